@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
 use client::survey::get::{Operator, parted, request};
 use client::survey::live::Endpoints;
@@ -11,6 +12,9 @@ use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
 use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
+
+use crate::Format;
+use crate::output::exit_code;
 
 /// Lists the nodes in maintenance, or requests or ends a maintenance permit
 ///
@@ -31,8 +35,11 @@ Exit codes: 0 success; 1 the request was rejected, or no node responded."
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Option<Command>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
     /// Same as `--output json`
-    #[arg(long)]
+    #[arg(long, hide = true)]
     json: bool,
     #[command(flatten)]
     whom: Endpoints,
@@ -41,13 +48,14 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Requests or renews a maintenance permit for a node
-    Ask {
+    #[command(alias = "ask")]
+    Request {
         /// How long the permit lasts; at most 24h
         #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, default_value = "10m")]
         time: Duration,
         /// Grants the permit even if a keyspace would lose its quorum
-        #[arg(long)]
-        anyway: bool,
+        #[arg(long, alias = "anyway")]
+        force: bool,
         #[command(flatten)]
         about: About,
     },
@@ -67,10 +75,10 @@ struct About {
 }
 
 /// Validates a node name, which becomes part of a URL path.
-fn name_of_node(text: &str) -> Result<String, String> {
+fn name_of_node(text: &str) -> Result<String> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
     if text.is_empty() || !text.chars().all(is_plain) {
-        return Err("a node name may contain only letters, digits, -, _ and .".to_owned());
+        bail!("a node name may contain only letters, digits, -, _ and .");
     }
     Ok(text.to_owned())
 }
@@ -78,27 +86,18 @@ fn name_of_node(text: &str) -> Result<String, String> {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         None => list(arguments),
-        Some(Command::Ask { time, anyway, about }) => ask(about, *time, *anyway),
+        Some(Command::Request { time, force, about }) => ask(about, *time, *force),
         Some(Command::End(about)) => end(about),
     };
-    match done {
-        Ok(said) => {
-            println!("{said}");
-            ExitCode::SUCCESS
-        }
-        Err(reason) => {
-            eprintln!("synod absence: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code("maintenance", done.map(|message| println!("{message}")))
 }
 
-fn list(arguments: &Arguments) -> Result<String, String> {
+fn list(arguments: &Arguments) -> Result<String> {
     let page = call(&arguments.whom, &Operator::default(), "GET", PATH, "")?;
-    if arguments.json {
+    if arguments.json || arguments.output == Format::Json {
         return Ok(format!("{page:#}"));
     }
-    let leaves: Vec<OnLeave> = serde_json::from_value(page["leaves"].clone()).map_err(senseless)?;
+    let leaves: Vec<OnLeave> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
     if leaves.is_empty() {
         return Ok("no node is in maintenance".to_owned());
     }
@@ -110,20 +109,24 @@ fn list(arguments: &Arguments) -> Result<String, String> {
     Ok(table.build().with(Style::sharp()).to_string())
 }
 
-fn ask(about: &About, time: Duration, anyway: bool) -> Result<String, String> {
+fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
     let asked = LeaveRequest {
         node: about.node.clone(),
         seconds: time.as_secs(),
-        anyway,
+        anyway: force,
         taken: false,
     };
-    let json = serde_json::to_string(&asked).map_err(|error| error.to_string())?;
+    let json = serde_json::to_string(&asked)?;
     let answer = call(&about.whom, &about.operator, "POST", PATH, &json)?;
-    let leave: OnLeave = serde_json::from_value(answer).map_err(senseless)?;
-    Ok(format!("{} is in maintenance for {}", leave.node, span(leave.seconds_left)))
+    let leave: OnLeave = serde_json::from_value(answer).context("invalid response")?;
+    Ok(format!(
+        "{} is in maintenance for {}",
+        leave.node,
+        span(leave.seconds_left)
+    ))
 }
 
-fn end(about: &About) -> Result<String, String> {
+fn end(about: &About) -> Result<String> {
     call(
         &about.whom,
         &about.operator,
@@ -136,7 +139,7 @@ fn end(about: &About) -> Result<String, String> {
 
 /// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
 /// because another node may reach more leaders.
-fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value, String> {
+fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value> {
     whom.trust.rule();
     let patience = whom.timeout
         + if method == "GET" {
@@ -149,24 +152,24 @@ fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &
         let (code, body) = match request(method, endpoint, path, json, operator, patience).map_err(String::from) {
             Ok(answer) => answer,
             Err(reason) => {
-                silences.push(reason);
+                silences.push(reason.to_string());
                 continue;
             }
         };
         let answer: Value = serde_json::from_str(&body).unwrap_or_default();
         match (code, answer["reason"].as_str()) {
             (200, _) => return Ok(answer),
-            (_, Some(reason)) if answer["again"] == true => _ = refusal.get_or_insert(format!("try again later: {reason}")),
-            (_, Some(reason)) => return Err(reason.to_owned()),
-            (404, None) => silences.push(format!("{endpoint} runs an older version that does not support maintenance permits")),
+            (_, Some(reason)) if answer["again"] == true => {
+                _ = refusal.get_or_insert(format!("try again later: {reason}"))
+            }
+            (_, Some(reason)) => bail!("{reason}"),
+            (404, None) => silences.push(format!(
+                "{endpoint} runs an older version that does not support maintenance permits"
+            )),
             _ => silences.push(format!("{endpoint}: {}", body.trim())),
         }
     }
-    Err(refusal.unwrap_or_else(|| silences.join("\n")))
-}
-
-fn senseless(error: serde_json::Error) -> String {
-    format!("invalid response: {error}")
+    Err(anyhow!(refusal.unwrap_or_else(|| silences.join("\n"))))
 }
 
 fn span(seconds: u64) -> String {

@@ -1,5 +1,6 @@
 //! The value of `synod start --bootstrap`: whether a node may start on an empty disk as an initial member.
 
+use anyhow::{Context, Result, anyhow};
 use time::{Date, Duration, Month, OffsetDateTime};
 
 /// How far in the future the bootstrap deadline may be. Until the deadline, a node that loses its disk would bootstrap
@@ -21,32 +22,33 @@ pub(super) enum Bootstrap {
 }
 
 impl Bootstrap {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self> {
         match text.to_ascii_lowercase().as_str() {
             "" | "n" | "no" | "f" | "false" | "off" | "0" => Ok(Self::No),
             "y" | "yes" | "t" | "true" | "on" | "1" => Ok(Self::Now),
-            _ => time_of(text).map(Self::Until).ok_or_else(|| {
-                "expected true, false, or a UTC time such as 2027-01-31T14:00:00Z: date -u -d '+15 min' +%FT%TZ".to_owned()
-            }),
+            _ => time_of(text).map(Self::Until).context(
+                "expected true, false, or a UTC time such as 2027-01-31T14:00:00Z: date -u -d '+15 min' +%FT%TZ",
+            ),
         }
     }
 
     /// Returns whether this start bootstraps the cluster. `begun` is true if the node has data or a join document.
     ///
     /// Fails if the deadline is too far in the future.
-    pub(super) fn founds(self, begun: bool, now: OffsetDateTime) -> Result<bool, String> {
+    pub(super) fn founds(self, begun: bool, now: OffsetDateTime) -> Result<bool> {
         match self {
             Self::No => Ok(false),
             Self::Now => Ok(true),
             Self::Until(_) if begun => Ok(false),
-            Self::Until(end) if end - now > LONGEST => Err(format!(
+            Self::Until(end) if end - now > LONGEST => Err(anyhow!(
                 "the --bootstrap deadline is more than {} hours ahead, and until then a node that loses its disk would vote \
                  without its promises: name an earlier one",
                 LONGEST.whole_hours()
             )),
             Self::Until(end) if end <= now => {
                 tracing::warn!(
-                    seconds_ago = (now - end).whole_seconds(), "--bootstrap deadline has passed; set a later one only if this node has never run"
+                    seconds_ago = (now - end).whole_seconds(),
+                    "--bootstrap deadline has passed; set a later one only if this node has never run"
                 );
                 Ok(false)
             }
@@ -82,9 +84,12 @@ mod tests {
 
     #[test]
     fn a_value_is_yes_no_or_a_time_in_utc() {
-        assert_eq!(Bootstrap::parse("TRUE"), Ok(Bootstrap::Now));
-        assert_eq!(Bootstrap::parse("0"), Ok(Bootstrap::No));
-        assert_eq!(Bootstrap::parse("2027-01-31T14:05:09Z"), Ok(Bootstrap::Until(end())));
+        assert_eq!(Bootstrap::parse("TRUE").ok(), Some(Bootstrap::Now));
+        assert_eq!(Bootstrap::parse("0").ok(), Some(Bootstrap::No));
+        assert_eq!(
+            Bootstrap::parse("2027-01-31T14:05:09Z").ok(),
+            Some(Bootstrap::Until(end()))
+        );
         for wrong in [
             "15m",
             "2027-01-31",
@@ -103,7 +108,7 @@ mod tests {
         for (ahead, founds) in [(86_401, None), (86_400, Some(true)), (1, Some(true)), (0, Some(false))] {
             let now = end() - Duration::seconds(ahead);
             assert_eq!(until.founds(false, now).ok(), founds, "{ahead} s before");
-            assert_eq!(until.founds(true, now), Ok(false), "{ahead} s before, with data");
+            assert_eq!(until.founds(true, now).ok(), Some(false), "{ahead} s before, with data");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Parses the command line, and improves some of clap's error messages.
 
 use std::error::Error as _;
-use std::io;
+
 use std::num::{IntErrorKind, ParseFloatError, ParseIntError};
 use std::process::ExitCode;
 
@@ -17,13 +17,7 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
         if error.use_stderr() {
             return ExitCode::from(2);
         }
-        // A reader such as `head` may close the pipe before the help ends.
-        if !printed
-            .as_ref()
-            .is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
-        {
-            base::output::note(printed);
-        }
+        base::output::note(printed);
         ExitCode::SUCCESS
     })
 }

@@ -23,13 +23,8 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    match std::io::stdout().write_all(&script(arguments.shell)) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("synod completions: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    base::output::note(std::io::stdout().write_all(&script(arguments.shell)));
+    ExitCode::SUCCESS
 }
 
 fn script(shell: Shell) -> Vec<u8> {

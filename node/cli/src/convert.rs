@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use anyhow::Result;
 use archive::{BackupFacts, Conversion, Converted, Target};
 use clap::{Args, ValueEnum};
 
@@ -42,7 +43,7 @@ enum To {
 
 impl Convert {
     /// Converts the file; returns the text to print.
-    pub(super) fn run(&self) -> Result<String, String> {
+    pub(super) fn run(&self) -> Result<String> {
         let conversion = Conversion {
             target: match self.to {
                 To::Synod => Target::Synod,

@@ -1,8 +1,8 @@
 //! Proposes copy steps to the log of a keyspace, for a restore or a migration.
 
-use std::fmt;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow};
 use client::survey::get::{Operator, fetch, in_keyspace, post};
 use serde::de::DeserializeOwned;
 use server::http::copy::{PATH, Proposed, Reached, Terms};
@@ -20,22 +20,28 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 
 /// An error during a restore or migration, classified by how the caller should react.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Trouble {
     /// A retry may succeed. The step may already have taken effect.
+    #[error("{0}")]
     Passing(String),
     /// The keyspace's mirror rejected the step.
+    #[error("{0}")]
     Refused(Objection),
     /// Retrying will not help; the administrator must act.
+    #[error("{0}")]
     Final(String),
 }
 
-impl fmt::Display for Trouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Trouble::Passing(reason) | Trouble::Final(reason) => reason.fmt(f),
-            Trouble::Refused(objection) => objection.fmt(f),
-        }
+impl Trouble {
+    /// Wraps an error after which a retry may succeed.
+    pub(crate) fn transient(error: impl Into<anyhow::Error>) -> Trouble {
+        Trouble::Passing(format!("{:#}", error.into()))
+    }
+
+    /// Wraps an error that a retry would only repeat.
+    pub(crate) fn fatal(error: impl Into<anyhow::Error>) -> Trouble {
+        Trouble::Final(format!("{:#}", error.into()))
     }
 }
 
@@ -50,22 +56,22 @@ pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A,
 }
 
 /// Returns the copy parameters of the first endpoint that supports copying.
-pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms, String> {
+pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms> {
     let mut reasons = Vec::new();
     for node in endpoints {
-        let reason = match fetch(node, PATH, timeout).map_err(String::from) {
-            Ok((200, text)) => return serde_json::from_str(&text).map_err(|error| format!("{node}: {error}")),
+        let reason = match fetch(node, PATH, timeout) {
+            Ok((200, text)) => return serde_json::from_str(&text).with_context(|| node.clone()),
             Ok((404, text)) if text.is_empty() => {
                 format!("{node} runs an older version that cannot copy into a keyspace: upgrade every node first")
             }
             // Skip duplicates: every node reports the same error about the versions of the others.
             Ok((_, text)) if reasons.iter().any(|reason: &String| reason.ends_with(text.trim())) => continue,
             Ok((_, text)) => format!("{node}: {}", text.trim()),
-            Err(reason) => reason,
+            Err(error) => error.to_string(),
         };
         reasons.push(reason);
     }
-    Err(reasons.join("; "))
+    Err(anyhow!(reasons.join("; ")))
 }
 
 /// Sends copy requests to the nodes of one keyspace.
@@ -77,7 +83,7 @@ pub(crate) struct Sender<'s> {
 }
 
 impl<'s> Sender<'s> {
-    pub(crate) fn new(name: &'s str, whom: &'s Whom) -> Result<Sender<'s>, String> {
+    pub(crate) fn new(name: &'s str, whom: &'s Whom) -> Result<Sender<'s>> {
         let endpoints = whom.nodes.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
         Ok(Sender {
             name,
@@ -115,7 +121,11 @@ impl<'s> Sender<'s> {
                     }
                     Err(reason) => reason,
                 },
-            );
+                // A node may not have opened a new keyspace yet.
+                Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
+                Ok((_, text)) => return Err(Trouble::Final(format!("{name}: {}", text.trim().replace("NAME", name)))),
+                Err(error) => error.to_string(),
+            });
             self.endpoints.rotate_left(1);
         }
         Err(Trouble::Passing(reasons.join("; ")))

@@ -266,7 +266,8 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
     }
     for (of, extent) in &journal.heard {
         line(
-            "peer", format!(
+            "peer",
+            format!(
                 "the disk of node {} (incarnation {}) last reported promised {} and chosen {}",
                 of.node, of.incarnation, extent.promised, extent.chosen
             ),

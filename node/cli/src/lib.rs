@@ -10,6 +10,8 @@ extern crate base;
 mod absence;
 mod bootstrap;
 pub mod certs;
+#[cfg(test)]
+mod compatibility;
 mod complaint;
 mod completions;
 mod convert;
@@ -23,8 +25,11 @@ mod log_level;
 mod manuals;
 mod member;
 mod move_leader;
+mod output;
 mod quorum;
 mod recover;
+#[cfg(test)]
+mod reference;
 mod snapshot;
 mod start;
 mod status;
@@ -73,9 +78,11 @@ enum Command {
     Quorum(quorum::Arguments),
     Member(member::Arguments),
     Keyspace(keyspace::Arguments),
-    TakeOver(Box<take_over::Arguments>),
+    #[command(alias = "take-over")]
+    Migrate(Box<take_over::Arguments>),
     MoveLeader(move_leader::Arguments),
-    Absence(absence::Arguments),
+    #[command(alias = "absence")]
+    Maintenance(absence::Arguments),
     Drain(drain::Arguments),
     LogLevel(log_level::Arguments),
     Disk(disk::Arguments),
@@ -85,7 +92,8 @@ enum Command {
     Recover(recover::Arguments),
     Bench(bench::Arguments),
     Completions(completions::Arguments),
-    Manuals(manuals::Arguments),
+    #[command(alias = "manuals")]
+    ManPages(manuals::Arguments),
 }
 
 /// Parses the arguments of this process, runs the command, and returns its exit code.
@@ -95,62 +103,25 @@ pub fn run() -> ExitCode {
 }
 
 fn execute(command: Command) -> ExitCode {
-    if command.only_talks() {
-        // If a reader such as `head` closes the pipe early, exit silently like other Unix tools.
-        sigpipe::reset();
-    }
     match command {
         Command::Start(arguments) => start::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Quorum(arguments) => quorum::run(&arguments),
         Command::Member(arguments) => member::run(&arguments),
         Command::Keyspace(arguments) => keyspace::run(&arguments),
-        Command::TakeOver(arguments) => take_over::run(&arguments),
+        Command::Migrate(arguments) => take_over::run(&arguments),
         Command::MoveLeader(arguments) => move_leader::run(&arguments),
-        Command::Absence(arguments) => absence::run(&arguments),
+        Command::Maintenance(arguments) => absence::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::LogLevel(arguments) => log_level::run(&arguments),
         Command::Disk(arguments) => disk::run(&arguments),
-        Command::Certs(arguments) => match certs::run(arguments) {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                eprintln!("synod certs: {error}");
-                ExitCode::FAILURE
-            }
-        },
+        Command::Certs(arguments) => output::exit_code("certs", certs::run(arguments).map_err(Into::into)),
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Snapshot(arguments) => snapshot::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Completions(arguments) => completions::run(&arguments),
-        Command::Manuals(arguments) => manuals::run(&arguments),
-    }
-}
-
-impl Command {
-    /// Returns whether `SIGPIPE` may kill the command, because the command only reads or can be repeated from any
-    /// point.
-    fn only_talks(&self) -> bool {
-        match self {
-            Command::Status(_)
-            | Command::Quorum(_)
-            | Command::Member(_)
-            | Command::Keyspace(_)
-            | Command::MoveLeader(_)
-            | Command::Absence(_)
-            | Command::Drain(_)
-            | Command::Disk(_)
-            | Command::Completions(_) => true,
-            Command::Start(_)
-            | Command::LogLevel(_)
-            | Command::Certs(_)
-            | Command::Demo(_)
-            | Command::TakeOver(_)
-            | Command::Snapshot(_)
-            | Command::Recover(_)
-            | Command::Bench(_)
-            | Command::Manuals(_) => false,
-        }
+        Command::ManPages(arguments) => manuals::run(&arguments),
     }
 }
 

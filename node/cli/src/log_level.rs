@@ -55,7 +55,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             },
             Ok((404, _)) => format!("{node} runs an older version that can change its log level only with a restart"),
             Ok((_, text)) => format!("{node}: {}", text.trim()),
-            Err(reason) => reason,
+            Err(error) => error.to_string(),
         };
         eprintln!("synod log-level: {failure}");
         code = ExitCode::FAILURE;

@@ -3,9 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::{Args, CommandFactory};
 
 use super::CommandLine;
+use super::output::exit_code;
 
 /// Writes man pages
 ///
@@ -23,13 +25,8 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    match write(&arguments.dir) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("synod manuals: cannot write to {}: {error}", arguments.dir.display());
-            ExitCode::FAILURE
-        }
-    }
+    let written = write(&arguments.dir).with_context(|| format!("cannot write to {}", arguments.dir.display()));
+    exit_code("man-pages", written)
 }
 
 fn write(dir: &Path) -> std::io::Result<()> {

@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use client::reach;
 use proto::etcdserverpb::cluster_client::ClusterClient;
@@ -10,6 +11,8 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusRequest};
 use settings::parse_duration;
 use tonic::Request;
+
+use crate::output::exit_code;
 
 /// Transfers leadership to another node
 ///
@@ -29,6 +32,7 @@ pub(super) struct Arguments {
     /// Client addresses (listen.clients) of members, comma-separated; one is enough
     #[arg(
         long,
+        alias = "endpoint",
         value_name = "HOST:PORT",
         value_delimiter = ',',
         env = "SYNOD_CLIENT_ENDPOINTS",
@@ -47,38 +51,30 @@ pub(super) struct Arguments {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     arguments.trust.rule();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let moved = match (runtime, arguments.login.rule().map_err(String::from)) {
-        (Ok(runtime), Ok(())) => runtime.block_on(move_leader(arguments)),
-        (Err(error), _) => Err(format!("cannot start the runtime: {error}")),
-        (_, Err(reason)) => Err(reason),
-    };
-    match moved {
-        Ok((from, to)) => {
-            println!("leadership transferred from node {from} to node {to}");
-            ExitCode::SUCCESS
-        }
-        Err(reason) => {
-            eprintln!("synod move-leader: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    let result = runtime.context("cannot start the runtime").and_then(|runtime| {
+        arguments.login.rule()?;
+        let (from, to) = runtime.block_on(move_leader(arguments))?;
+        println!("leadership transferred from node {from} to node {to}");
+        Ok(())
+    });
+    exit_code("move-leader", result)
 }
 
 /// Transfers leadership, and returns the old and the new leader.
-async fn move_leader(arguments: &Arguments) -> Result<(u64, u64), String> {
+async fn move_leader(arguments: &Arguments) -> Result<(u64, u64)> {
     let mut reasons = Vec::new();
     for endpoint in &arguments.endpoints {
         match find_leader(endpoint, arguments.timeout).await {
             Ok((leader, at)) => return ask(leader, &at, arguments).await,
-            Err(reason) => reasons.push(reason),
+            Err(reason) => reasons.push(format!("{reason:#}")),
         }
     }
-    Err(reasons.join("; "))
+    Err(anyhow!(reasons.join("; ")))
 }
 
 /// Returns the leader known to the member at `endpoint`, and that leader's client endpoint.
-async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String), String> {
-    let named = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
+async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String)> {
+    let named = |error: &dyn std::fmt::Display| anyhow!("{endpoint}: {error}");
     let channel = reach::channel(endpoint, timeout).await?;
     let status = MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await;
     let status = status.map_err(|status| named(&status.message()))?.into_inner();
@@ -102,8 +98,8 @@ async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String),
     }
 }
 
-async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64, u64), String> {
-    let named = |error: &dyn std::fmt::Display| format!("{endpoint}: {error}");
+async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64, u64)> {
+    let named = |error: &dyn std::fmt::Display| anyhow!("{endpoint}: {error}");
     let channel = reach::channel(endpoint, arguments.timeout).await?;
     let target_id = match &arguments.to {
         Some(node) => number_of(node, channel.clone()).await.map_err(|error| named(&error))?,
@@ -122,14 +118,14 @@ async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64,
 }
 
 /// Resolves a member's name or number to its number.
-async fn number_of(node: &str, channel: reach::Caller) -> Result<u64, String> {
+async fn number_of(node: &str, channel: reach::Caller) -> Result<u64> {
     if let Ok(number) = node.parse() {
         return Ok(number);
     }
     let asked = MemberListRequest { linearizable: false };
     let members = ClusterClient::new(channel).member_list(asked).await;
     let members = members
-        .map_err(|status| status.message().to_owned())?
+        .map_err(|status| anyhow!("{}", status.message()))?
         .into_inner()
         .members;
     if let Some(member) = members.iter().find(|member| member.name == node) {
@@ -139,5 +135,5 @@ async fn number_of(node: &str, channel: reach::Caller) -> Result<u64, String> {
         .iter()
         .map(|member| format!("{} ({})", member.name, member.id))
         .collect();
-    Err(format!("{node} is not a member; the members are {}", known.join(", ")))
+    Err(anyhow!("{node} is not a member; the members are {}", known.join(", ")))
 }

@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::{Context, Result, anyhow, bail};
 use archive::recover::{Recovered, Wreck, recover};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -87,7 +88,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(reason) => {
-            eprintln!("synod recover: {reason}");
+            eprintln!("synod recover: {reason:#}");
             if let Some(others) = others(arguments).filter(|_| !is_further) {
                 eprintln!("synod recover: {others}");
             }
@@ -96,12 +97,12 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
+fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf)> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let layers = Layers::new()
         .with_file(&arguments.settings)?
         .with_environment(environment());
-    let mut settings = Settings::resolve(&layers).map_err(|faults| faults.to_string())?;
+    let mut settings = Settings::resolve(&layers)?;
     if let Some(disk) = arguments.from.first() {
         settings.begin_as(disk)?;
     }
@@ -125,7 +126,7 @@ fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
         name.into()
     });
     if report.exists() {
-        return Err(format!("{} exists already", report.display()));
+        bail!("{} exists already", report.display());
     }
     let wreck = Wreck {
         cluster: &settings.cluster,
@@ -149,7 +150,7 @@ fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf), String> {
         bar.finish_and_clear();
     }
     let recovered = recovered?;
-    std::fs::write(&report, recovered.report.text()).map_err(|error| format!("{}: {error}", report.display()))?;
+    std::fs::write(&report, recovered.report.text()).with_context(|| report.display().to_string())?;
     Ok((recovered, report))
 }
 
@@ -173,30 +174,30 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
 }
 
 /// Returns the record of `keyspace` on `disk`, and fails if the keyspace's directory is missing there.
-fn record(disk: &Path, keyspace: &str) -> Result<Record, String> {
+fn record(disk: &Path, keyspace: &str) -> Result<Record> {
     let known: Vec<Record> = Record::all(disk).into_iter().flatten().collect();
     let shown = disk.display();
     let Some(record) = known.iter().rfind(|record| record.name() == keyspace) else {
         let names: Vec<&str> = [DEFAULT].into_iter().chain(known.iter().map(Record::name)).collect();
-        return Err(format!(
+        bail!(
             "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data folder of a node; leave out those without it",
             names.join(", ")
-        ));
+        );
     };
     if Store::found(&Record::dir(disk, record.number())) != Content::Something {
-        return Err(format!("{shown} has lost the folder of {keyspace}: leave it out"));
+        bail!("{shown} has lost the folder of {keyspace}: leave it out");
     }
     Ok(record.clone())
 }
 
 /// Checks that all disks hold the same keyspace. A disk that was offline may still hold a purged keyspace whose name
 /// has since been reused.
-fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<(), String> {
+fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<()> {
     let newest = records.iter().map(Record::number).max();
     let mut all = disks.iter().zip(records);
     match all.find(|(_, record)| Some(record.number()) != newest) {
         None => Ok(()),
-        Some((disk, record)) => Err(format!(
+        Some((disk, record)) => Err(anyhow!(
             "{} has an earlier keyspace of the name {} than the other disks: leave it out",
             disk.display(),
             record.name()

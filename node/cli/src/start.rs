@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use settings::{Layers, Log, LogFormat, Settings};
 use storage::{Content, Store};
@@ -15,6 +16,7 @@ use transport::wire::Versions;
 
 use super::bootstrap::Bootstrap;
 use super::environment::environment;
+use super::output::invalid_usage;
 
 /// Runs a node until it receives a signal to stop
 #[derive(Debug, Args)]
@@ -56,12 +58,13 @@ pub(super) struct Arguments {
     wire_versions: Option<Versions>,
 }
 
-fn parse_versions(text: &str) -> Result<Versions, String> {
-    let (oldest, newest) = text.split_once('-').ok_or("expected two numbers separated by a hyphen")?;
-    let number = |text: &str| text.parse::<u16>().map_err(|error| error.to_string());
-    let (oldest, newest) = (number(oldest)?, number(newest)?);
+fn parse_versions(text: &str) -> Result<Versions> {
+    let (oldest, newest) = text
+        .split_once('-')
+        .context("expected two numbers separated by a hyphen")?;
+    let (oldest, newest): (u16, u16) = (oldest.parse()?, newest.parse()?);
     if oldest == 0 || newest < oldest || newest - oldest > 255 {
-        return Err("expected an ascending range that starts above 0 and spans at most 256 versions".to_owned());
+        bail!("expected an ascending range that starts above 0 and spans at most 256 versions");
     }
     Ok(Versions { oldest, newest })
 }
@@ -69,7 +72,7 @@ fn parse_versions(text: &str) -> Result<Versions, String> {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let settings = match resolve(arguments) {
         Ok(settings) => settings,
-        Err(reason) => return faulty(&reason),
+        Err(error) => return invalid_usage("start", error),
     };
     start_logging(&settings.log);
     for remark in settings.remarks() {
@@ -77,7 +80,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
     let bootstrap = match founds(arguments, &settings) {
         Ok(bootstrap) => bootstrap,
-        Err(reason) => return faulty(&reason),
+        Err(error) => return invalid_usage("start", error),
     };
     abort_on_panic();
     settings::private::close(&settings.data_dir);
@@ -96,16 +99,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn faulty(reason: &str) -> ExitCode {
-    eprintln!("synod start: {reason}");
-    ExitCode::from(2)
-}
-
 /// Returns whether this start bootstraps a new cluster.
-fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool, String> {
+fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool> {
     let bootstrap = arguments.bootstrap.unwrap_or_default();
     if bootstrap == Bootstrap::Now && arguments.join.is_some() {
-        return Err("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one".to_owned());
+        bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
     let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Content::Something;
     bootstrap.founds(begun, OffsetDateTime::now_utc())
@@ -118,7 +116,7 @@ fn leave(code: i32) -> ! {
     signal_hook::low_level::exit(code)
 }
 
-fn resolve(arguments: &Arguments) -> Result<Settings, String> {
+fn resolve(arguments: &Arguments) -> Result<Settings> {
     let mut layers = Layers::new();
     if let Some(path) = &arguments.settings {
         layers = layers.with_file(path)?;
@@ -136,16 +134,16 @@ fn resolve(arguments: &Arguments) -> Result<Settings, String> {
     for pair in &arguments.set {
         let (key, value) = pair
             .split_once('=')
-            .ok_or_else(|| format!("--set {pair} is not KEY=VALUE"))?;
+            .with_context(|| format!("--set {pair} is not KEY=VALUE"))?;
         layers = layers.with_flag(key.trim(), value.trim());
     }
-    Settings::resolve(&layers).map_err(|faults| faults.to_string())
+    Ok(Settings::resolve(&layers)?)
 }
 
 /// Converts a path to a setting's value, which must be UTF-8.
-pub(super) fn named(path: &Path) -> Result<&str, String> {
+pub(super) fn named(path: &Path) -> Result<&str> {
     path.to_str()
-        .ok_or_else(|| format!("the path {} is not valid UTF-8", path.display()))
+        .with_context(|| format!("the path {} is not valid UTF-8", path.display()))
 }
 
 /// Sets up logging to standard error; standard output is reserved for results.

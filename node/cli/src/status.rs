@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use client::survey::get::RequestError;
 use client::survey::keyspaces::{self, Condition, Line};
 use client::survey::one_log::OneLog;
 use status::{Abstention, NodeStatus, Role};
@@ -38,11 +39,8 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let asked = arguments.whom.ask().into_iter();
-    let asked: Vec<_> = asked
-        .map(|(endpoint, answer)| (endpoint, answer.map_err(String::from)))
-        .collect();
-    let answered = asked.iter().filter(|(_, answer)| answer.is_ok()).count();
+    let asked = arguments.whom.ask();
+    let answered = asked.iter().any(|(_, answer)| parse_status(answer).is_some());
     match arguments.output {
         Format::Table => {
             let mut rows: Vec<Row> = asked
@@ -55,9 +53,13 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
                 println!("{}", table_of(keyspaces));
             }
             println!("{}", Table::new(rows).with(Style::sharp()));
-            for (_, answer) in &asked {
-                if let Err(reason) = answer {
-                    eprintln!("synod status: {reason}");
+            for (endpoint, answer) in &asked {
+                match answer {
+                    Err(error) => eprintln!("synod status: {error}"),
+                    Ok(_) if parse_status(answer).is_none() => {
+                        eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
+                    }
+                    Ok(_) => {}
                 }
             }
         }
@@ -69,23 +71,27 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
             println!("{:#}", serde_json::Value::Array(nodes));
         }
     }
-    if answered == 0 {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    }
+    if answered { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Returns the status in a response, or `None` if the request failed or something other than a Synod node responded.
+fn parse_status(response: &Result<String, RequestError>) -> Option<NodeStatus> {
+    serde_json::from_str(response.as_ref().ok()?).ok()
 }
 
 /// Returns the cluster summary and one line per keyspace. Also adds rows for the members that were not among the given
 /// endpoints.
-fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &mut Vec<Row>) -> (String, Vec<Line>) {
-    let parsed = |(endpoint, answer): &(&str, Result<String, String>)| {
-        let status = serde_json::from_str::<NodeStatus>(answer.as_ref().ok()?).ok()?;
-        Some(((*endpoint).to_owned(), status))
-    };
-    let nodes: Vec<_> = asked.iter().filter_map(parsed).collect();
+fn overview(
+    asked: &[(&str, Result<String, RequestError>)],
+    timeout: Duration,
+    rows: &mut Vec<Row>,
+) -> (String, Vec<Line>) {
+    let nodes = asked
+        .iter()
+        .filter_map(|(endpoint, answer)| Some(((*endpoint).to_owned(), parse_status(answer)?)));
+    let nodes: Vec<_> = nodes.collect();
     if nodes.is_empty() {
-        let nothing = "no node answers, so the state of the cluster is unknown";
+        let nothing = "no node responds, so the state of the cluster is unknown";
         return (nothing.to_owned(), Vec::new());
     }
     let named = nodes.len();
@@ -117,7 +123,7 @@ fn overview(asked: &[(&str, Result<String, String>)], timeout: Duration, rows: &
                 keyspaces,
             )
         }
-        Err(reason) => (reason, Vec::new()),
+        Err(error) => (error.to_string(), Vec::new()),
     }
 }
 
@@ -191,14 +197,13 @@ fn table_of(keyspaces: Vec<Line>) -> Table {
 }
 
 /// Returns a node's complete status as JSON, together with its endpoint.
-fn to_json(endpoint: &str, answer: &Result<String, String>) -> serde_json::Value {
-    let parsed = answer.clone().and_then(|text| {
-        serde_json::from_str::<serde_json::Value>(&text).map_err(|error| format!("the response is not JSON: {error}"))
-    });
-    match parsed {
-        Ok(status) => serde_json::json!({ "endpoint": endpoint, "status": status }),
-        Err(reason) => serde_json::json!({ "endpoint": endpoint, "error": reason }),
-    }
+fn to_json(endpoint: &str, answer: &Result<String, RequestError>) -> serde_json::Value {
+    let error = match answer.as_deref().map(serde_json::from_str::<serde_json::Value>) {
+        Ok(Ok(status)) => return serde_json::json!({ "endpoint": endpoint, "status": status }),
+        Ok(Err(error)) => format!("the response is not JSON: {error}"),
+        Err(error) => error.to_string(),
+    };
+    serde_json::json!({ "endpoint": endpoint, "error": error })
 }
 
 #[derive(Tabled)]
@@ -218,7 +223,7 @@ struct Row {
 }
 
 impl Row {
-    fn new(endpoint: &str, answer: &Result<String, String>) -> Row {
+    fn new(endpoint: &str, answer: &Result<String, RequestError>) -> Row {
         match answer.as_deref().map(serde_json::from_str::<NodeStatus>) {
             Ok(Ok(status)) => Row::of(endpoint, &status),
             Ok(Err(_)) => Row::without(endpoint, "not a synod node"),
@@ -330,7 +335,7 @@ mod tests {
             applied: 7,
             ..NodeStatus::default()
         };
-        let row = Row::new("e", &serde_json::to_string(&status).map_err(|error| error.to_string()));
+        let row = Row::new("e", &Ok(serde_json::to_string(&status).expect("valid JSON")));
         assert_eq!(
             (row.node.as_str(), row.leader.as_str(), row.lag.as_str()),
             ("b (2)", "1", "2")
@@ -346,7 +351,14 @@ mod tests {
         assert_eq!(Row::of("e", &learner).role, "learner");
         learner.node = 3;
         assert_eq!(Row::of("e", &learner).role, "not a member");
-        assert_eq!(Row::new("e", &Err("refused".to_owned())).health, "unreachable");
+        let failure = RequestError::Unsupported {
+            endpoint: "e".to_owned(),
+        };
+        assert_eq!(Row::new("e", &Err(failure)).health, "unreachable");
         assert_eq!(Row::new("e", &Ok("{}".to_owned())).health, "not a synod node");
+        assert!(
+            parse_status(&Ok("{}".to_owned())).is_none(),
+            "another server must not count as a node"
+        );
     }
 }

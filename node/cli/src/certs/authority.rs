@@ -61,14 +61,14 @@ pub enum CertsError {
         cluster: String,
     },
     /// A file cannot be read or written.
-    #[error("cannot {action} {}: {source}", path.display())]
+    #[error("cannot {action} {}: {cause}", path.display())]
     File {
         /// "read", "write" or "create".
         action: &'static str,
         /// The path of the file.
         path: PathBuf,
         /// The underlying I/O error.
-        source: io::Error,
+        cause: io::Error,
     },
     /// A file has invalid content.
     #[error("cannot use {}: {reason}", path.display())]
@@ -79,7 +79,7 @@ pub enum CertsError {
         reason: String,
     },
     /// Generating or signing the certificate failed.
-    #[error("cannot create the certificate: {0}")]
+    #[error("cannot create the certificate")]
     Make(#[from] rcgen::Error),
 }
 
@@ -172,7 +172,7 @@ impl Authority {
     pub fn load(dir: &Path, cluster: &str) -> Result<Self, CertsError> {
         let files = CertificateFiles::of_authority(dir);
         let read = |path: &Path, other: &Path| {
-            fs::read_to_string(path).map_err(|source| match source.kind() {
+            fs::read_to_string(path).map_err(|cause| match cause.kind() {
                 io::ErrorKind::NotFound if other.exists() => CertsError::Incomplete {
                     missing: path.into(),
                     present: other.into(),
@@ -185,7 +185,7 @@ impl Authority {
                 _ => CertsError::File {
                     action: "read",
                     path: path.into(),
-                    source,
+                    cause,
                 },
             })
         };
@@ -215,10 +215,10 @@ impl Authority {
 
     /// Writes ca.pem and ca.key into `dir`, which is created if missing.
     pub fn write(&self, dir: &Path, force: bool) -> Result<CertificateFiles, CertsError> {
-        fs::create_dir_all(dir).map_err(|source| CertsError::File {
+        fs::create_dir_all(dir).map_err(|cause| CertsError::File {
             action: "create",
             path: dir.into(),
-            source,
+            cause,
         })?;
         let files = CertificateFiles::of_authority(dir);
         write_pair(&files, &self.certificates, &self.key.serialize_pem(), force)?;
@@ -340,10 +340,10 @@ fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: boo
 
 /// Creates a new file, so that a key never inherits the wider permissions of an old one.
 fn write_file(path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
-    let error = |source| CertsError::File {
+    let error = |cause| CertsError::File {
         action: "write",
         path: path.into(),
-        source,
+        cause,
     };
     match fs::remove_file(path) {
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}

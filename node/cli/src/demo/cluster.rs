@@ -12,6 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::{Context, Result, bail};
 use client::survey::get::get;
 use quorum::NodeId;
 use relay::Relay;
@@ -49,11 +50,11 @@ struct Process {
 impl Cluster {
     /// Starts every node of the plan with the given quorum system. Settings, logs and data go into a subdirectory of
     /// `dir`, and certificates are read from `dir/certs`.
-    pub(super) fn start(plan: &Plan, system: &PlannedSystem, dir: &Path) -> Result<Self, String> {
+    pub(super) fn start(plan: &Plan, system: &PlannedSystem, dir: &Path) -> Result<Self> {
         let folder = dir.join(folder_name(system));
-        fs::create_dir_all(&folder).map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
+        fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let relay = match plan.table {
-            Some(_) => Some(Relay::start().map_err(|error| format!("cannot start the relay: {error}"))?),
+            Some(_) => Some(Relay::start().context("cannot start the relay")?),
             None => None,
         };
         let mut cluster = Self {
@@ -63,9 +64,9 @@ impl Cluster {
         for node in &plan.nodes {
             let settings = settings(plan, system, node, relay.as_ref(), &dir.join("certs"))?;
             let path = folder.join(format!("node-{}.toml", node.node));
-            fs::write(&path, settings).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
+            fs::write(&path, settings).with_context(|| format!("cannot write {}", path.display()))?;
             let process = Process::start(node, &path)
-                .map_err(|error| format!("cannot start node {} from {}: {error}", node.node, path.display()))?;
+                .with_context(|| format!("cannot start node {} from {}", node.node, path.display()))?;
             cluster.processes.push(process);
         }
         cluster._relay = relay;
@@ -73,7 +74,7 @@ impl Cluster {
     }
 
     /// Waits until all nodes follow one leader that has a phase 2 quorum, and returns that leader.
-    pub(super) async fn leader(&mut self) -> Result<NodeId, String> {
+    pub(super) async fn leader(&mut self) -> Result<NodeId> {
         let start = Instant::now();
         loop {
             self.check()?;
@@ -82,17 +83,17 @@ impl Cluster {
             }
             if start.elapsed() > ELECTION_PATIENCE {
                 let logs: String = self.processes.iter().map(Process::tail).collect();
-                return Err(format!("no leader within {ELECTION_PATIENCE:?}\n{logs}"));
+                bail!("no leader within {ELECTION_PATIENCE:?}\n{logs}");
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
     /// Fails if a node has exited. The error includes the tail of the node's log.
-    pub(super) fn check(&mut self) -> Result<(), String> {
+    pub(super) fn check(&mut self) -> Result<()> {
         for process in &mut self.processes {
             if let Ok(Some(status)) = process.child.try_wait() {
-                return Err(process.obituary(status));
+                bail!(process.obituary(status));
             }
         }
         Ok(())
@@ -217,7 +218,7 @@ fn settings(
     node: &PlannedNode,
     relay: Option<&Relay>,
     certificates: &Path,
-) -> Result<String, String> {
+) -> Result<String> {
     let leader = plan.nodes.iter().find(|node| node.node == system.leader);
     let home = leader.is_some_and(|leader| leader.region == node.region);
     // The planned leader campaigns first, then the other nodes of its region.
@@ -254,12 +255,7 @@ fn settings(
         let target = SocketAddr::from((Ipv4Addr::LOCALHOST, other.peers));
         let address = relay
             .link(node.node, other.node, target, plan.round_trip(node, other))
-            .map_err(|error| {
-                format!(
-                    "cannot open a link from node {} to node {}: {error}",
-                    node.node, other.node
-                )
-            })?;
+            .with_context(|| format!("cannot open a link from node {} to node {}", node.node, other.node))?;
         write!(text, "\n[[dial]]\nnode = {}\naddress = \"{address}\"\n", other.node)
             .expect("writing to a String cannot fail");
     }

@@ -4,6 +4,7 @@
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use client::survey::get::{Operator, get, post};
 use quorum::everywhere::{Everywhere, FARTHEST};
 use status::NodeStatus;
@@ -37,26 +38,26 @@ pub(super) struct Figures {
 }
 
 /// Turns local reads on or off for `default`, and waits until the change has taken effect.
-pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<(), String> {
+pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<()> {
     let endpoint = format!("127.0.0.1:{}", leader.http);
     let request = request("default", everywhere.then_some(Duration::ZERO), false);
-    let json = serde_json::to_string(&request).map_err(|error| error.to_string())?;
+    let json = serde_json::to_string(&request)?;
     let begun = Instant::now();
     loop {
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = spawn_blocking(move || {
             let text = get(&endpoint, "/v1/status", PATIENCE)?;
-            let status: NodeStatus = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+            let status: NodeStatus = serde_json::from_str(&text)?;
             if status.reads.everywhere != everywhere {
                 let (_, answer) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), PATIENCE)?;
-                return Err(answer);
+                bail!(answer);
             }
             let waiting = status.reads_everywhere().filter(|_| status.reads.lent_ms.is_none());
-            waiting.map_or(Ok(()), Err)
+            waiting.map_or(Ok(()), |state| Err(anyhow!(state)))
         });
-        match asked.await.map_err(|error| error.to_string())? {
+        match asked.await? {
             Err(reason) if begun.elapsed() > PATIENCE => {
-                return Err(format!("cannot change the read mode of default: {reason}"));
+                bail!("cannot change the read mode of default: {reason:#}");
             }
             Err(_) => sleep(POLL).await,
             Ok(()) => return Ok(()),
@@ -70,7 +71,7 @@ pub(super) async fn play(
     system: &PlannedSystem,
     leader: &PlannedNode,
     writes: usize,
-) -> Result<Vec<Figures>, String> {
+) -> Result<Vec<Figures>> {
     let nodes: Vec<&PlannedNode> = plan.regions.iter().map(|region| plan.nearest(region, leader)).collect();
     let quiet = load_all(&nodes, QUIET, 0).await?;
     let busy = load_all(&nodes, writes, writes).await?;
@@ -98,20 +99,20 @@ struct Times {
     writes: Vec<Duration>,
 }
 
-async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Result<Vec<Times>, String> {
+async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Result<Vec<Times>> {
     let length = Duration::from_secs(seconds as u64);
     let loads = nodes
         .iter()
         .map(|node| tokio::spawn(load((*node).clone(), length, writes)));
     let mut all = Vec::new();
     for load in loads.collect::<Vec<_>>() {
-        all.push(load.await.map_err(|error| format!("a measurement failed: {error}"))??);
+        all.push(load.await.context("a measurement failed")??);
     }
     Ok(all)
 }
 
 /// Reads continuously for `length`, and writes at random times.
-async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Times, String> {
+async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Times> {
     let (client, key) = (connect(&node).await?, key_of(&node));
     let (begun, random) = (Instant::now(), RandomState::new());
     let mut writing = JoinSet::new();

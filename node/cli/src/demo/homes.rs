@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, anyhow, bail};
 use client::survey::get::{Operator, get, post};
 use server::http::keyspaces::KeyspaceRequest;
 use status::KeyspaceStatus;
@@ -15,6 +16,7 @@ use super::report::milliseconds;
 
 /// Timeout for a keyspace to elect a leader in its home region.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How often to check for that leader.
 const POLL: Duration = Duration::from_millis(50);
 const ANSWER: Duration = Duration::from_secs(15);
 
@@ -44,7 +46,7 @@ pub(super) fn keyspace_of(region: &str) -> String {
 }
 
 /// Creates a keyspace for each region, and measures clients in the region of its leader.
-pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) -> Result<Vec<AtHome>, String> {
+pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) -> Result<Vec<AtHome>> {
     let mut found = Vec::new();
     for region in &plan.regions {
         let name = keyspace_of(region);
@@ -72,8 +74,8 @@ pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) ->
 }
 
 /// Creates a keyspace, waits for a leader in `region`, and returns that node.
-async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -> Result<PlannedNode, String> {
-    let json = serde_json::to_string(wish).map_err(|error| error.to_string())?;
+async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -> Result<PlannedNode> {
+    let json = serde_json::to_string(wish)?;
     let begun = Instant::now();
     let mut reason = "it has no leader yet".to_owned();
     let mut there = false;
@@ -84,13 +86,13 @@ async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -
             if !there {
                 let (code, answer) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), ANSWER)?;
                 if code != 200 {
-                    return Err(answer);
+                    bail!(answer);
                 }
             }
             let shown = get(&endpoint, "/v1/keyspaces", ANSWER)?;
-            serde_json::from_str::<Vec<KeyspaceStatus>>(&shown).map_err(|error| error.to_string())
+            serde_json::from_str::<Vec<KeyspaceStatus>>(&shown).map_err(anyhow::Error::from)
         });
-        match asked.await.map_err(|error| error.to_string())? {
+        match asked.await? {
             Ok(all) => {
                 there = true;
                 let shown = all.into_iter().find(|shown| shown.name == name);
@@ -100,11 +102,11 @@ async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -
                     return Ok(leader.clone());
                 }
             }
-            Err(why) => reason = why,
+            Err(error) => reason = format!("{error:#}"),
         }
         tokio::time::sleep(POLL).await;
     }
-    Err(format!(
+    Err(anyhow!(
         "the keyspace {name} has no leader in {region} after {PATIENCE:?}: {reason}"
     ))
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow};
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::sync::Semaphore;
@@ -39,7 +40,7 @@ pub(super) async fn measure(
     leader: &PlannedNode,
     samples: usize,
     done: impl Fn() + Clone + Send + 'static,
-) -> Result<Vec<Sample>, String> {
+) -> Result<Vec<Sample>> {
     let commit = plan.commit_cost(system, leader);
     let at_once = if plan.in_turn { 1 } else { plan.regions.len() };
     let turns = Arc::new(Semaphore::new(at_once));
@@ -54,8 +55,8 @@ pub(super) async fn measure(
         running.spawn(async move {
             let _turn = turns.acquire().await;
             let measured = measure_node(&node, samples, done).await;
-            let (write, read) = measured.map_err(|reason| format!("node {} ({region}): {reason}", node.node))?;
-            Ok::<_, String>((
+            let (write, read) = measured.with_context(|| format!("node {} ({region})", node.node))?;
+            anyhow::Ok((
                 position,
                 Sample {
                     leads,
@@ -68,7 +69,7 @@ pub(super) async fn measure(
     }
     let mut found = Vec::new();
     while let Some(result) = running.join_next().await {
-        found.push(result.map_err(|error| format!("a measurement failed: {error}"))??);
+        found.push(result.context("a measurement failed")??);
     }
     found.sort_by_key(|(position, _)| *position);
     Ok(found.into_iter().map(|(_, sample)| sample).collect())
@@ -80,11 +81,7 @@ pub(super) fn requests_per_region(samples: usize) -> usize {
 }
 
 /// Returns the median write and read latency at `node`.
-pub(super) async fn measure_node(
-    node: &PlannedNode,
-    samples: usize,
-    done: impl Fn(),
-) -> Result<(Duration, Duration), String> {
+pub(super) async fn measure_node(node: &PlannedNode, samples: usize, done: impl Fn()) -> Result<(Duration, Duration)> {
     let (mut client, key) = (connect(node).await?, key_of(node));
     let begun = Instant::now();
     while begun.elapsed() < WARM_UP {
@@ -106,11 +103,12 @@ pub(super) async fn measure_node(
     Ok((median(&mut writes.list), median(&mut reads.list)))
 }
 
-pub(super) async fn connect(node: &PlannedNode) -> Result<KvClient<Channel>, String> {
+pub(super) async fn connect(node: &PlannedNode) -> Result<KvClient<Channel>> {
     let endpoint = format!("http://127.0.0.1:{}", node.clients);
-    let sentence = |error: tonic::transport::Error| format!("cannot connect to {endpoint}: {error}");
-    let channel = Endpoint::from_shared(endpoint.clone()).map_err(sentence)?;
-    Ok(KvClient::new(channel.connect().await.map_err(sentence)?))
+    let channel = Endpoint::from_shared(endpoint.clone())?.connect().await;
+    Ok(KvClient::new(
+        channel.with_context(|| format!("cannot connect to {endpoint}"))?,
+    ))
 }
 
 /// Returns the key that the clients of `node` read and write.
@@ -145,7 +143,7 @@ impl Times {
     }
 }
 
-pub(super) async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
+pub(super) async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<Duration> {
     let put = PutRequest {
         key: key.to_owned().into(),
         value: vec![b'x'; VALUE_BYTES].into(),
@@ -154,11 +152,11 @@ pub(super) async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<D
     let start = Instant::now();
     let answer = client.put(put).await;
     let took = start.elapsed();
-    answer.map_err(|status| format!("a write failed: {}", status.message()))?;
+    answer.map_err(|status| anyhow!("a write failed: {}", status.message()))?;
     Ok(took)
 }
 
-pub(super) async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Duration, String> {
+pub(super) async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Duration> {
     let range = RangeRequest {
         key: key.to_owned().into(),
         ..RangeRequest::default()
@@ -166,10 +164,10 @@ pub(super) async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Du
     let start = Instant::now();
     let answer = client.range(range).await;
     let took = start.elapsed();
-    let answer = answer.map_err(|status| format!("a read failed: {}", status.message()))?;
+    let answer = answer.map_err(|status| anyhow!("a read failed: {}", status.message()))?;
     match answer.get_ref().kvs.first() {
         Some(kv) if kv.value.len() == VALUE_BYTES => Ok(took),
-        _ => Err(format!("a read did not see the value written to {key}")),
+        _ => Err(anyhow!("a read did not see the value written to {key}")),
     }
 }
 

@@ -27,11 +27,13 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{Context, Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
 use storage::{Content, Store};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::output::{exit_code, invalid_usage};
 use cluster::Cluster;
 use measure::{measure, requests_per_region};
 use plan::{Plan, PlannedNode, PlannedSystem};
@@ -108,38 +110,20 @@ pub struct Args {
     once: bool,
 }
 
-/// Why the demo ended without success.
-enum Failure {
-    /// Nothing was started.
-    Command(String),
-    /// Something started and failed.
-    Node(String),
-}
-
 /// Runs the demo until it finishes or receives a signal to stop.
 pub fn run(args: &Args) -> ExitCode {
-    let result = prepare(args).map_err(Failure::Command).and_then(|(plan, folder)| {
-        let runtime = tokio::runtime::Runtime::new()
-            .map_err(|error| Failure::Node(format!("cannot start the runtime: {error}")))?;
-        // Remove the directory last, after every process that writes to it has stopped.
-        let result = runtime.block_on(until_told(play(args, &plan, folder.path())));
-        folder.close();
-        result.map_err(Failure::Node)
-    });
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Command(reason)) => {
-            eprintln!("synod demo: {reason}");
-            ExitCode::from(2)
-        }
-        Err(Failure::Node(reason)) => {
-            eprintln!("synod demo: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    let (plan, folder) = match prepare(args) {
+        Ok(prepared) => prepared,
+        Err(error) => return invalid_usage("demo", error),
+    };
+    let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime");
+    let result = runtime.and_then(|runtime| runtime.block_on(until_told(play(args, &plan, folder.path()))));
+    // Remove the directory last, after every process that writes to it has stopped.
+    folder.close();
+    exit_code("demo", result)
 }
 
-fn prepare(args: &Args) -> Result<(Plan, Folder), String> {
+fn prepare(args: &Args) -> Result<(Plan, Folder)> {
     let plan = Plan::new(args)?;
     let folder = Folder::open(args)?;
     plan.certify(&folder.path().join("certs"))?;
@@ -150,10 +134,9 @@ fn prepare(args: &Args) -> Result<(Plan, Folder), String> {
 }
 
 /// Runs `work` until it finishes or Ctrl-C or SIGTERM arrives. Dropping `work` stops the nodes that it has started.
-async fn until_told(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("cannot listen for signals: {error}");
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
-    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+async fn until_told(work: impl Future<Output = Result<()>>) -> Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for signals")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for signals")?;
     tokio::select! {
         result = work => result,
         _ = interrupt.recv() => { eprintln!("Stopping the nodes."); Ok(()) }
@@ -161,7 +144,7 @@ async fn until_told(work: impl Future<Output = Result<(), String>>) -> Result<()
     }
 }
 
-async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<(), String> {
+async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<()> {
     let samples = usize::from(args.samples);
     let mut measured = Vec::new();
     let mut overheads = Vec::new();
@@ -202,16 +185,17 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<(), String> {
     };
     println!("{}", invitation(plan, &leader));
     println!("Settings, logs and data: {}", dir.display());
-    loop {
+    while !base::output::is_stdout_closed() {
         tokio::time::sleep(WATCH).await;
         // Users may kill a node of the demo to see that the others continue.
         for sentence in cluster.bury() {
             println!("{sentence}");
         }
         if cluster.is_extinct() {
-            return Err("all nodes have exited".to_owned());
+            bail!("all nodes have exited");
         }
     }
+    Ok(())
 }
 
 /// Starts the nodes with one quorum system, waits for a leader, and measures latency.
@@ -220,14 +204,14 @@ async fn play_system(
     system: &PlannedSystem,
     dir: &Path,
     samples: usize,
-) -> Result<(Cluster, PlannedNode, Vec<measure::Sample>), String> {
+) -> Result<(Cluster, PlannedNode, Vec<measure::Sample>)> {
     let progress = progress(plan.regions.len() * requests_per_region(samples));
     progress.set_message(format!("{}: starting {} nodes", system.text, plan.nodes.len()));
     let mut cluster = Cluster::start(plan, system, dir)?;
     progress.set_message(format!("{}: waiting for a leader", system.text));
     let leader = cluster.leader().await?;
     let leader = plan.nodes.iter().find(|node| node.node == leader).cloned();
-    let leader = leader.ok_or("the nodes follow a leader that is not among them")?;
+    let leader = leader.context("the nodes follow a leader that is not among them")?;
     progress.set_message(format!(
         "{}: node {} in {} leads, measuring",
         system.text, leader.node, leader.region
@@ -255,26 +239,26 @@ enum Folder {
 }
 
 impl Folder {
-    fn open(args: &Args) -> Result<Self, String> {
+    fn open(args: &Args) -> Result<Self> {
         let Some(path) = &args.dir else {
             let dir = tempfile::Builder::new().prefix("synod-demo-").tempdir();
-            let dir = dir.map_err(|error| format!("cannot create a temporary folder: {error}"))?;
+            let dir = dir.context("cannot create a temporary folder")?;
             return Ok(Self::Temporary { dir, keep: args.keep });
         };
-        let sentence = |error: std::io::Error| format!("cannot use the folder {}: {error}", path.display());
+        let context = || format!("cannot use the directory {}", path.display());
         match fs::create_dir(path) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                 if Store::found(path) != Content::Nothing {
-                    return Err(format!(
+                    bail!(
                         "the folder {} is not empty; empty it or choose another --dir",
                         path.display()
-                    ));
+                    );
                 }
             }
-            other => other.map_err(sentence)?,
+            other => other.with_context(context)?,
         }
         // The path must be absolute, because nodes resolve relative paths against their settings file.
-        Ok(Self::Given(path.canonicalize().map_err(sentence)?))
+        Ok(Self::Given(path.canonicalize().with_context(context)?))
     }
 
     fn path(&self) -> &Path {

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{Context, Result, anyhow, bail};
 use quorum::{
     Configuration, NodeId, Phase, Proposal, SystemSpec,
     latency::{commit_cost, quorum_cost},
@@ -69,14 +70,14 @@ pub(super) struct PlannedSystem {
 
 impl Plan {
     /// Validates the arguments and builds the plan.
-    pub(super) fn new(args: &Args) -> Result<Self, String> {
+    pub(super) fn new(args: &Args) -> Result<Self> {
         let regions: Vec<String> = args.regions.iter().map(|region| region.trim().to_owned()).collect();
         if let Some(twice) = regions
             .iter()
             .enumerate()
             .find(|(at, region)| regions[..*at].contains(region))
         {
-            return Err(format!("region {} is listed twice", twice.1));
+            bail!("region {} is listed twice", twice.1);
         }
         let counts = match (args.homes, &args.nodes[..]) {
             // A commit within the home region needs the vote of a second node there.
@@ -90,20 +91,20 @@ impl Plan {
         };
         let total: usize = counts.iter().sum();
         if total > MAX_NODES {
-            return Err(format!(
-                "{total} nodes are more than the {MAX_NODES} that fit on one machine"
-            ));
+            bail!("{total} nodes are more than the {MAX_NODES} that fit on one machine");
         }
         let ports = match args.base_port {
             Some(base) => fixed_ports(base, total)?,
-            None => free_row(total).map_or_else(|| free_ports(total), Ok)?,
+            None => free_row(total)
+                .map_or_else(|| free_ports(total), Ok)
+                .context("cannot find free ports on 127.0.0.1")?,
         };
         let mut nodes = Vec::new();
         for (region, count) in regions.iter().zip(&counts) {
             for number in 1..=*count {
                 let node = NodeId(nodes.len() as u64 + 1);
                 let [peers, clients, http, home] = ports[nodes.len()];
-                Identity::new(CLUSTER, node, region)?;
+                Identity::new(CLUSTER, node, region).map_err(anyhow::Error::msg)?;
                 let name = if *count == 1 {
                     region.clone()
                 } else {
@@ -142,12 +143,12 @@ impl Plan {
     }
 
     /// Checks that a quorum system is safe for these nodes.
-    fn system(&self, text: &str) -> Result<PlannedSystem, String> {
+    fn system(&self, text: &str) -> Result<PlannedSystem> {
         let toml = format!("system = {}\n{}", toml::Value::from(text), self.members());
         let proposal: Proposal =
-            toml::from_str(&toml).map_err(|error| format!("quorum system {text:?}: {}", error.message()))?;
+            toml::from_str(&toml).map_err(|error| anyhow!("quorum system {text:?}: {}", error.message()))?;
         let configuration = Configuration::new(proposal)
-            .map_err(|faults| format!("quorum system {text:?} cannot be used: {faults}"))?;
+            .map_err(|faults| anyhow!("quorum system {text:?} cannot be used: {faults}"))?;
         Ok(PlannedSystem {
             text: text.to_owned(),
             configuration,
@@ -156,20 +157,17 @@ impl Plan {
     }
 
     /// Returns all quorum systems that the planner recommends for these nodes, each with its planned leader.
-    fn recommended(&self) -> Result<Vec<PlannedSystem>, String> {
+    fn recommended(&self) -> Result<Vec<PlannedSystem>> {
         let members = self.system("majority")?.configuration.members().to_vec();
-        let table = self
-            .table
-            .as_ref()
-            .ok_or("--planned needs round-trip times")?;
-        let trip = |from: &String, to: &String| -> Result<u64, String> {
-            let trip = table.round_trip(from, to).map_err(|error| error.to_string())?;
+        let table = self.table.as_ref().context("--planned needs round-trip times")?;
+        let trip = |from: &String, to: &String| -> Result<u64> {
+            let trip = table.round_trip(from, to)?;
             Ok(trip.as_micros() as u64)
         };
         let row = |from: &String| self.regions.iter().map(|to| trip(from, to)).collect();
-        let round_trips: Result<Vec<Vec<u64>>, String> = self.regions.iter().map(row).collect();
+        let round_trips: Result<Vec<Vec<u64>>> = self.regions.iter().map(row).collect();
         let wish = Wish::usual(members, self.regions.clone(), round_trips?);
-        let planned = planner::plan(&wish).map_err(|reason| reason.to_string())?;
+        let planned = planner::plan(&wish)?;
         let systems = planned.choices.into_iter().map(|choice| {
             Ok(PlannedSystem {
                 leader: choice.leader,
@@ -204,16 +202,12 @@ impl Plan {
     }
 
     /// Issues every node's certificate into `dir`.
-    pub(super) fn certify(&self, dir: &std::path::Path) -> Result<(), String> {
-        let sentence = |error: crate::certs::CertsError| error.to_string();
-        let authority = Authority::create(CLUSTER, 30).map_err(sentence)?;
-        authority.write(dir, false).map_err(sentence)?;
+    pub(super) fn certify(&self, dir: &std::path::Path) -> Result<()> {
+        let authority = Authority::create(CLUSTER, 30)?;
+        authority.write(dir, false)?;
         for node in &self.nodes {
-            let identity = Identity::new(CLUSTER, node.node, &node.region)?;
-            authority
-                .issue(&identity, &[], 30)
-                .and_then(|issued| issued.write(dir, &identity, false))
-                .map_err(sentence)?;
+            let identity = Identity::new(CLUSTER, node.node, &node.region).map_err(anyhow::Error::msg)?;
+            authority.issue(&identity, &[], 30)?.write(dir, &identity, false)?;
         }
         Ok(())
     }
@@ -289,21 +283,21 @@ impl Plan {
 }
 
 /// Returns the number of nodes in each region.
-fn counts(given: &[usize], regions: usize) -> Result<Vec<usize>, String> {
+fn counts(given: &[usize], regions: usize) -> Result<Vec<usize>> {
     let counts = match given {
         [] if regions == 3 => vec![2, 2, 1],
         [] => vec![1; regions],
         [each] => vec![*each; regions],
         each if each.len() == regions => each.to_vec(),
         each => {
-            return Err(format!(
+            bail!(
                 "--nodes lists {} counts for {regions} regions: give one for each, or one for all",
                 each.len()
-            ));
+            );
         }
     };
     if counts.contains(&0) {
-        return Err("every region needs at least one node; leave a region out instead".to_owned());
+        bail!("every region needs at least one node; leave a region out instead");
     }
     Ok(counts)
 }
@@ -317,28 +311,28 @@ fn default_system(nodes: usize) -> String {
     }
 }
 
-fn table(name: &str, regions: &[String]) -> Result<RttTable, String> {
-    let table = RttTable::named(name).map_err(|error| error.to_string())?;
+fn table(name: &str, regions: &[String]) -> Result<RttTable> {
+    let table = RttTable::named(name)?;
     for region in regions {
-        table.check(region).map_err(|error| error.to_string())?;
+        table.check(region)?;
     }
     Ok(table)
 }
 
 /// Assigns ports counting up from `base`, and checks that each is free.
-fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>, String> {
+fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>> {
     let last = usize::from(base) + nodes * usize::from(PORTS_PER_NODE);
     if base < 1024 || last > usize::from(u16::MAX) {
-        return Err(format!(
+        bail!(
             "--base-port {base} is out of range: {nodes} nodes need the ports {base} to {last}, which must lie between 1024 and 65535"
-        ));
+        );
     }
     let mut ports = Vec::new();
     for node in 0..nodes as u16 {
         let first = base + node * PORTS_PER_NODE;
         let [peers, clients, http, home] = [first + 2, first, first + 1, first + 3];
         let taken = |port: u16, kind: &str, error: std::io::Error| {
-            format!("port {port}/{kind} on 127.0.0.1 cannot be used ({error}); choose another --base-port")
+            anyhow!("port {port}/{kind} on 127.0.0.1 cannot be used ({error}); choose another --base-port")
         };
         for port in [clients, http, home] {
             TcpListener::bind(("127.0.0.1", port)).map_err(|error| taken(port, "tcp", error))?;
@@ -361,14 +355,13 @@ fn free_row(nodes: usize) -> Option<Vec<[u16; 4]>> {
 }
 
 /// Finds arbitrary free ports. All sockets stay open until the last port is found, so that the ports are distinct.
-fn free_ports(nodes: usize) -> Result<Vec<[u16; 4]>, String> {
-    let sentence = |error: std::io::Error| format!("cannot find free ports on 127.0.0.1: {error}");
+fn free_ports(nodes: usize) -> Result<Vec<[u16; 4]>> {
     let mut held = Vec::new();
     for _ in 0..nodes {
-        let udp = UdpSocket::bind(("127.0.0.1", 0)).map_err(sentence)?;
-        let clients = TcpListener::bind(("127.0.0.1", 0)).map_err(sentence)?;
-        let http = TcpListener::bind(("127.0.0.1", 0)).map_err(sentence)?;
-        let home = TcpListener::bind(("127.0.0.1", 0)).map_err(sentence)?;
+        let udp = UdpSocket::bind(("127.0.0.1", 0))?;
+        let clients = TcpListener::bind(("127.0.0.1", 0))?;
+        let http = TcpListener::bind(("127.0.0.1", 0))?;
+        let home = TcpListener::bind(("127.0.0.1", 0))?;
         held.push((udp, clients, http, home));
     }
     let mut ports = Vec::new();
@@ -380,12 +373,7 @@ fn free_ports(nodes: usize) -> Result<Vec<[u16; 4]>, String> {
             home.local_addr(),
         ];
         let [peers, clients, http, home] = ports_of_node.map(|address| address.map(|address| address.port()));
-        ports.push([
-            peers.map_err(sentence)?,
-            clients.map_err(sentence)?,
-            http.map_err(sentence)?,
-            home.map_err(sentence)?,
-        ]);
+        ports.push([peers?, clients?, http?, home?]);
     }
     Ok(ports)
 }
@@ -404,7 +392,7 @@ mod tests {
         args: Args,
     }
 
-    fn plan(line: &[&str]) -> Result<Plan, String> {
+    fn plan(line: &[&str]) -> Result<Plan> {
         Plan::new(
             &Cli::try_parse_from([&["demo"], line].concat())
                 .expect("a good command line")
@@ -485,7 +473,7 @@ mod tests {
             (&["--base-port", &base], "cannot be used"),
             (&["--base-port", "65530"], "is out of range"),
         ] {
-            let error = plan(line).expect_err(expected);
+            let error = format!("{:#}", plan(line).expect_err(expected));
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -59,10 +59,9 @@ pub(super) fn check(
 fn judge(inspection: &Inspection, node: Option<NodeId>) -> (Verdict, Vec<String>) {
     let owner = inspection.journal.identity.as_ref().map(|identity| identity.node);
     match owner.zip(node) {
-        Some((owner, node)) if owner != node => (
-            Verdict::MustNotVote,
-            vec![format!("journal: belongs to node {owner}")],
-        ),
+        Some((owner, node)) if owner != node => {
+            (Verdict::MustNotVote, vec![format!("journal: belongs to node {owner}")])
+        }
         _ => (inspection.verdict, faults(inspection)),
     }
 }

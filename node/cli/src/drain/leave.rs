@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow};
 use client::survey::get::{Operator, request};
 use serde_json::Value;
 use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
@@ -66,7 +67,7 @@ impl Departure<'_> {
                     (told, silences) = (reason, 0);
                 }
                 Err(reason) if silences + 1 == SILENCES => {
-                    eprintln!("synod drain: continuing without a maintenance permit: {reason}");
+                    eprintln!("synod drain: continuing without a maintenance permit: {reason:#}");
                     return false;
                 }
                 Err(_) => silences += 1,
@@ -80,7 +81,7 @@ impl Departure<'_> {
         let _ = self.ask(LeaveKind::Forced);
     }
 
-    fn ask(&self, kind: LeaveKind) -> Result<Verdict, String> {
+    fn ask(&self, kind: LeaveKind) -> Result<Verdict> {
         let status = self.status("")?;
         if status.may_stop.is_some() {
             return Ok(Verdict::Go);
@@ -91,7 +92,7 @@ impl Departure<'_> {
             anyway: kind == LeaveKind::Forced,
             taken: kind == LeaveKind::Taken,
         };
-        let json = serde_json::to_string(&asked).map_err(|error| error.to_string())?;
+        let json = serde_json::to_string(&asked)?;
         let (code, body) = request(
             "POST",
             self.endpoint,
@@ -107,7 +108,7 @@ impl Departure<'_> {
             (409, Some(reason)) => Ok(Verdict::Wait(reason.to_owned())),
             // This node or another member runs a version without permits.
             (404 | 501, _) => unrecorded::judge(self, status, kind),
-            _ => Err(format!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
+            _ => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
     }
 
@@ -127,17 +128,17 @@ impl Departure<'_> {
     }
 
     /// Fetches `path` from the node's admin port. Returns `None` on status 404.
-    pub(super) fn page(&self, path: &str) -> Result<Option<String>, String> {
+    pub(super) fn page(&self, path: &str) -> Result<Option<String>> {
         match request("GET", self.endpoint, path, "", self.operator, GRACE)? {
             (200, body) => Ok(Some(body)),
             (404, _) => Ok(None),
-            (code, body) => Err(format!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
+            (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
         }
     }
 
     /// Returns the node's status in the keyspace with the URL prefix `log`.
-    pub(super) fn status(&self, log: &str) -> Result<NodeStatus, String> {
+    pub(super) fn status(&self, log: &str) -> Result<NodeStatus> {
         let page = self.page(&format!("{log}/v1/status"))?.unwrap_or_default();
-        serde_json::from_str(&page).map_err(|error| format!("{}: invalid status response: {error}", self.endpoint))
+        serde_json::from_str(&page).with_context(|| format!("{}: invalid status response", self.endpoint))
     }
 }

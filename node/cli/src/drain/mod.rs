@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::reach::{ClientCertificate, Trust};
 use client::survey::get::{Operator, post};
@@ -25,6 +26,7 @@ use settings::{Layers, Settings, parse_duration};
 use storage::machine::LeaveKind;
 
 use super::environment::environment;
+use super::output::exit_code;
 use leave::Departure;
 use shutdown::ShutdownWatch;
 use supervisor::Supervisor;
@@ -56,7 +58,7 @@ Exit codes: 0 the node has no clients and is not the leader (with --force: the n
 timed out, or the node did not respond.")]
 pub(super) struct Arguments {
     /// The admin address (listen.http) of the one node to drain [default: from its settings, otherwise 127.0.0.1:7480]
-    #[arg(long, value_name = "HOST:PORT", env = "SYNOD_ENDPOINT")]
+    #[arg(long = "endpoints", alias = "endpoint", value_name = "HOST:PORT", env = "SYNOD_ENDPOINT", value_parser = parse_single_endpoint)]
     endpoint: Option<String>,
     /// The settings file of a local node, which provides defaults for the address, the admin token and the certificates
     #[arg(long, value_name = "FILE", env = "SYNOD_SETTINGS")]
@@ -68,15 +70,15 @@ pub(super) struct Arguments {
     #[arg(long, value_parser = parse_duration, default_value = "20s")]
     timeout: Duration,
     /// First waits up to this long for a maintenance permit; after that, drains without one and prints a warning
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    leave: Option<Duration>,
+    #[arg(long, alias = "leave", value_name = "TIME", value_parser = parse_duration)]
+    wait: Option<Duration>,
     /// With --wait: stops without a permit once all running nodes have been waiting to stop for this long and none has
     /// come back
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "40s")]
     cluster_stop_after: Duration,
     /// Lets the node stop without a permit, even if the cluster loses its quorum; also ends a --wait that is in
     /// progress
-    #[arg(long, conflicts_with = "leave")]
+    #[arg(long, conflicts_with = "wait")]
     force: bool,
     #[command(flatten)]
     operator: Operator,
@@ -84,41 +86,39 @@ pub(super) struct Arguments {
     trust: Trust,
 }
 
-pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    arguments.trust.rule();
-    match depart(arguments) {
-        Ok(said) => {
-            println!("{said}");
-            ExitCode::SUCCESS
-        }
-        Err(reason) => {
-            eprintln!("synod drain: {reason}");
-            ExitCode::FAILURE
-        }
+fn parse_single_endpoint(text: &str) -> Result<String> {
+    if text.contains(',') {
+        bail!("a drain affects one node: give exactly one address");
     }
+    Ok(text.to_owned())
 }
 
-fn depart(arguments: &Arguments) -> Result<&'static str, String> {
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    arguments.trust.rule();
+    exit_code("drain", depart(arguments).map(|message| println!("{message}")))
+}
+
+fn depart(arguments: &Arguments) -> Result<&'static str> {
     let settings = arguments.settings.as_deref().and_then(of_node);
     let (endpoint, operator) = whom(arguments, settings.as_ref());
     let departure = Departure {
         endpoint: &endpoint,
         operator: &operator,
         begun: Instant::now(),
-        longest: arguments.leave.unwrap_or_default(),
+        longest: arguments.wait.unwrap_or_default(),
         granted_until: Instant::now().into(),
     };
     if arguments.force {
         departure.record_forced_leave();
         // The last nodes of a cluster cannot transfer leadership, and must stop regardless.
         if let Err(reason) = drain(arguments, &endpoint, &operator) {
-            eprintln!("synod drain: {reason}");
+            eprintln!("synod drain: {reason:#}");
         }
         // Announce last, because this releases a waiting `synod drain`, after which the node is stopped.
-        shutdown::announce(&departure, StopIntent::Force).map_err(|error| error.to_string())?;
+        shutdown::announce(&departure, StopIntent::Force)?;
         return Ok("the node may be stopped without a maintenance permit");
     }
-    if arguments.leave.is_none() {
+    if arguments.wait.is_none() {
         return drain(arguments, &endpoint, &operator);
     }
     let mut watch = ShutdownWatch::new(Supervisor::detect(), arguments.cluster_stop_after);
@@ -131,42 +131,41 @@ fn depart(arguments: &Arguments) -> Result<&'static str, String> {
     drained
 }
 
-fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&'static str, String> {
+fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&'static str> {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let wish = DrainRequest {
         linger_ms: millis(arguments.linger),
         timeout_ms: millis(arguments.timeout),
     };
-    let json = serde_json::to_string(&wish).map_err(|error| error.to_string())?;
+    let json = serde_json::to_string(&wish)?;
     let patience = arguments.timeout + GRACE;
     let (code, body) = post(endpoint, "/v1/drain", &json, operator, patience)?;
     if code != 200 {
-        return Err(format!("{endpoint}: HTTP status {code}: {}", body.trim()));
+        bail!("{endpoint}: HTTP status {code}: {}", body.trim());
     }
-    let drained: Drained =
-        serde_json::from_str(&body).map_err(|error| format!("{endpoint}: invalid response: {error}"))?;
+    let drained: Drained = serde_json::from_str(&body).with_context(|| format!("{endpoint}: invalid response"))?;
     match drained {
         Drained {
             done: false, waiting, ..
-        } => Err(format!(
+        } => Err(anyhow!(
             "timed out with clients still connected and {waiting} requests in flight"
         )),
-        Drained { leads: true, .. } => {
-            Err("no client is left, but no other node could take over: this node is still the leader".to_owned())
-        }
+        Drained { leads: true, .. } => Err(anyhow!(
+            "no client is left, but no other node could take over: this node is still the leader"
+        )),
         Drained { .. } => Ok("drained: no client is left; the node still votes until it is stopped"),
     }
 }
 
 /// Loads the node's settings. Errors are only printed, because a node with invalid settings must be stoppable too.
 fn of_node(file: &Path) -> Option<Settings> {
-    let layers = Layers::new().with_file(file).map_err(String::from);
+    let layers = Layers::new().with_file(file).map_err(anyhow::Error::from);
     let settings = layers.and_then(|layers| {
         let layers = layers.with_environment(environment());
-        Settings::resolve(&layers).map_err(|faults| faults.to_string())
+        Settings::resolve(&layers).map_err(anyhow::Error::from)
     });
     settings
-        .inspect_err(|reason| eprintln!("synod drain: continuing without the node's settings: {reason}"))
+        .inspect_err(|reason| eprintln!("synod drain: continuing without the node's settings: {reason:#}"))
         .ok()
 }
 
@@ -241,7 +240,7 @@ mod tests {
             (shown.certificate, shown.key),
             (folder.path().join("c"), folder.path().join("k"))
         );
-        let (endpoint, operator) = asked(&["--endpoint", "db:1", "--token-file", "mine"], Some(&settings));
+        let (endpoint, operator) = asked(&["--endpoints", "db:1", "--token-file", "mine"], Some(&settings));
         assert_eq!((endpoint.as_str(), operator.token_file), ("db:1", Some("mine".into())));
     }
 

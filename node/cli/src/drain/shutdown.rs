@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use client::survey::get::{get, post};
+use client::survey::get::{RequestError, get, post};
 use client::survey::live::Live;
 use server::http::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use status::{MemberStatus, NodeStatus};
@@ -47,8 +47,8 @@ impl fmt::Display for ShutdownCause {
 /// An error while announcing a stop intent.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AnnounceError {
-    #[error("{0}")]
-    Unreachable(String),
+    #[error(transparent)]
+    Unreachable(RequestError),
     #[error("the running node is too old for --force; to end its wait for a maintenance permit, send it SIGTERM")]
     Unsupported,
     #[error("HTTP status {code}: {body}")]

@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use anyhow::Result;
 use client::survey::get::{fetch, get};
 use client::survey::live::Live;
 use quorum::NodeId;
@@ -20,7 +21,7 @@ use super::leave::{Departure, Verdict};
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Decides whether the node may stop now. `own` is its status in the keyspace `default`.
-pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind) -> Result<Verdict, String> {
+pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind) -> Result<Verdict> {
     let me = own.node;
     let mut live = Live::of(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
     live.look_around(PATIENCE);

@@ -1,5 +1,6 @@
 //! `synod keyspace create`. Restores and migrations also use this code to create their keyspace.
 
+use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use client::survey::live::Live;
 use client::survey::now::Now;
@@ -11,6 +12,8 @@ use status::KeyspaceStatus;
 
 use super::Whom;
 use super::reads::{self, ASSUMED_WRITES, Writes};
+use crate::Format;
+use crate::output::print_step;
 use crate::quorum::apply::object;
 use crate::quorum::comparison::Comparison;
 use crate::quorum::danger::Accepted;
@@ -28,7 +31,7 @@ pub(super) struct Create {
     #[arg(long, value_name = "SYSTEM")]
     system: Option<String>,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
-    #[arg(long = "read-everywhere")]
+    #[arg(long = "local-reads", alias = "read-everywhere")]
     everywhere: bool,
     #[command(flatten)]
     writes: Writes,
@@ -43,7 +46,7 @@ pub(super) struct Create {
 }
 
 impl Create {
-    pub(super) fn run(&self) -> Result<(), String> {
+    pub(super) fn run(&self, output: Format) -> Result<()> {
         let wanted = Wanted {
             name: &self.name,
             home: Some(&self.home),
@@ -53,6 +56,7 @@ impl Create {
             for_restore: false,
             nodes_check: false,
             everywhere: self.everywhere.then_some(&self.writes),
+            output,
         };
         if !self.everywhere {
             return wanted.create(&self.whom);
@@ -64,12 +68,11 @@ impl Create {
         if self.dry_run {
             return Ok(());
         }
-        reads::place(&nodes, &self.name, write_within)
+        reads::place(&nodes, &self.name, write_within, output)
     }
 }
 
 /// Describes a keyspace that must exist.
-#[derive(Default)]
 pub(crate) struct Wanted<'a> {
     pub(crate) name: &'a str,
     /// The home region. With `None`, an existing keyspace may have any home, and a new one gets the region of the
@@ -86,18 +89,23 @@ pub(crate) struct Wanted<'a> {
     pub(crate) nodes_check: bool,
     /// If set, the cost of local reads under this write load is shown too.
     pub(crate) everywhere: Option<&'a Writes>,
+    /// The format of the progress messages.
+    pub(crate) output: Format,
 }
 
 impl Wanted<'_> {
     /// Creates the keyspace unless it exists, waits until it has a leader, and prints the progress.
-    pub(crate) fn create(&self, whom: &Whom) -> Result<(), String> {
+    pub(crate) fn create(&self, whom: &Whom) -> Result<()> {
         let (name, nodes) = (self.name, whom.nodes());
         let present = nodes.find(name);
         if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
-            self.say(&format!(
-                "{name} already exists, with the home region {} and the quorum system {}",
-                present.home, present.quorum_system
-            ));
+            self.print(
+                "info",
+                &format!(
+                    "{name} already exists, with the home region {} and the quorum system {}",
+                    present.home, present.quorum_system
+                ),
+            );
         } else {
             let live = Live::ask_all(&nodes.whom)?;
             let home = self.home.map_or_else(|| led_from(&live), Ok)?;
@@ -128,17 +136,17 @@ impl Wanted<'_> {
             }
         }
         if !self.dry_run {
-            self.say(&nodes.wait_for_leader(name, None)?);
+            self.print("done", &nodes.wait_for_leader(name, None)?);
         }
         Ok(())
     }
 
-    /// A restore prints its own result, which may be JSON.
-    fn say(&self, text: &str) {
+    /// Prints progress. During a restore it goes to standard error, because the restore prints its own result.
+    fn print(&self, step: &str, text: &str) {
         if self.for_restore {
             eprintln!("{text}");
         } else {
-            println!("{text}");
+            print_step(self.output, step, text);
         }
     }
 
@@ -149,28 +157,28 @@ impl Wanted<'_> {
     }
 
     /// Returns the keyspace's configuration: the cluster's members with the keyspace's quorum system.
-    fn configuration(&self, live: &Live, home: &str) -> Result<Configuration, String> {
+    fn configuration(&self, live: &Live, home: &str) -> Result<Configuration> {
         let now = live.newest();
         if let Some(system) = self.system {
             let text = format!("system = {}\n", toml::Value::from(system));
             return target("--system", &text, now).map_err(|faults| {
                 let faults: Vec<String> = faults.iter().map(ToString::to_string).collect();
-                faults.join("\n")
+                anyhow!(faults.join("\n"))
             });
         }
         let system = at_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
-            self.say(&format!("using the quorum system of default, because {reason}"));
+            self.print("info", &format!("using the quorum system of default, because {reason}"));
             now.spec().clone()
         });
         let proposal = Proposal {
             system,
             ..now.proposal().clone()
         };
-        now.followed_by(proposal).map_err(|faults| faults.to_string())
+        now.followed_by(proposal).map_err(anyhow::Error::from)
     }
 
     /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.
-    fn show(&self, live: &Live, wanted: &Configuration, home: &str) -> Result<(), String> {
+    fn show(&self, live: &Live, wanted: &Configuration, home: &str) -> Result<()> {
         let round_trips = live.round_trips();
         let comparison = Comparison {
             before: live.newest(),
@@ -178,7 +186,7 @@ impl Wanted<'_> {
             round_trips: &round_trips,
             down: &Now::of(live).away(),
         };
-        self.say(comparison.table_of(["default", self.name]).trim_end());
+        self.print("info", comparison.table_of(["default", self.name]).trim_end());
         let mut members = wanted.members().iter();
         if let Some(writes) = self.everywhere
             && let Some(leader) = members.find(|member| member.role.leads() && member.region == home)
@@ -189,7 +197,7 @@ impl Wanted<'_> {
             );
             let planned = known.planned(rate, Some(writes.write_within.unwrap_or_default()));
             let trades = planned.trades(wanted, leader, &round_trips, known.leases);
-            self.say(&reads::table(&trades, &planned));
+            self.print("info", &reads::table(&trades, &planned));
         }
         // The dry run of a migration must reject everything that the real run would reject.
         object(&comparison, self.accept, self.dry_run && !self.for_restore)
@@ -197,9 +205,9 @@ impl Wanted<'_> {
 }
 
 /// Returns the region of the leader of `default`.
-fn led_from(live: &Live) -> Result<&str, String> {
+fn led_from(live: &Live) -> Result<&str> {
     let mut statuses = live.nodes.iter().map(|(_, status)| status);
     let leader = statuses.find_map(|status| status.member(status.leader?));
     let region = leader.map(|leader| leader.region.as_str());
-    region.ok_or_else(|| "the keyspace default has no leader: `synod status` shows why".to_owned())
+    region.context("the keyspace default has no leader: `synod status` shows why")
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, anyhow};
 use client::survey::live::Live;
 use client::survey::now::Now;
 use quorum::NodeId;
@@ -54,7 +55,7 @@ impl Following {
     /// Returns the stuck keyspaces, once every keyspace has either adopted the change or is stuck.
     ///
     /// Until then, the error describes what is still pending.
-    pub(crate) fn look(&mut self, live: &Live, timeout: Duration) -> Result<Vec<Stuck>, String> {
+    pub(crate) fn look(&mut self, live: &Live, timeout: Duration) -> Result<Vec<Stuck>> {
         let lists = Lists::of(live, timeout)?;
         let now = Now::of(live);
         let absent = |node: u64| {
@@ -75,7 +76,7 @@ impl Following {
         lists: &Lists,
         member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
         now: Instant,
-    ) -> Result<Vec<Stuck>, String> {
+    ) -> Result<Vec<Stuck>> {
         let (mut stuck, mut moving) = (Vec::new(), Vec::new());
         for shown in lists.0.iter().take(1).flat_map(|(_, list)| list) {
             let Some(changes) = &shown.following else { continue };
@@ -97,7 +98,7 @@ impl Following {
         if moving.is_empty() {
             Ok(stuck)
         } else {
-            Err(moving.join("; "))
+            Err(anyhow!(moving.join("; ")))
         }
     }
 }
@@ -121,7 +122,7 @@ impl Hindrance {
 }
 
 impl Lists {
-    fn of(live: &Live, timeout: Duration) -> Result<Lists, String> {
+    fn of(live: &Live, timeout: Duration) -> Result<Lists> {
         let mut nodes: Vec<_> = live.nodes.iter().collect();
         // Ask the leader first and removed nodes last, because a removed node gets no more updates about keyspaces.
         nodes.sort_by_key(|(_, status)| {

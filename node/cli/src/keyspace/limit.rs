@@ -2,10 +2,13 @@
 
 use std::num::NonZeroU32;
 
+use anyhow::Result;
 use clap::{ArgGroup, Args};
 use server::http::keyspaces::KeyspaceRequest;
 
 use super::Whom;
+use crate::Format;
+use crate::output::print_step;
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("limit").required(true), after_help = "\
@@ -35,13 +38,14 @@ fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
 }
 
 impl Limit {
-    pub(super) fn run(&self) -> Result<(), String> {
+    pub(super) fn run(&self, output: Format) -> Result<()> {
         let (name, writes) = (self.name.clone(), self.writes);
         self.whom.nodes().ask(&KeyspaceRequest::Limit { name, writes })?;
-        match writes {
-            Some(writes) => println!("{} is limited to {writes} writes per second", self.name),
-            None => println!("{} has no limit", self.name),
-        }
+        let text = match writes {
+            Some(writes) => format!("{} is limited to {writes} writes per second", self.name),
+            None => format!("{} has no limit", self.name),
+        };
+        print_step(output, "done", &text);
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! `synod keyspace list`.
 
+use anyhow::{Result, anyhow};
 use clap::Args;
 use client::survey::live::Endpoints;
 use serde_json::json;
@@ -12,17 +13,14 @@ use crate::Format;
 
 #[derive(Debug, Args)]
 pub(super) struct List {
-    /// Output format
-    #[arg(short, long, value_enum, default_value = "table")]
-    output: Format,
     #[command(flatten)]
     whom: Endpoints,
 }
 
 impl List {
-    pub(super) fn run(&self) -> Result<(), String> {
+    pub(super) fn run(&self, output: Format) -> Result<()> {
         let all = self.first_answer()?;
-        if self.output == Format::Json {
+        if output == Format::Json {
             println!("{:#}", json!(all));
             return Ok(());
         }
@@ -54,17 +52,17 @@ impl List {
     }
 
     /// Returns all keyspaces, as reported by the first node that responds.
-    fn first_answer(&self) -> Result<Vec<KeyspaceStatus>, String> {
+    fn first_answer(&self) -> Result<Vec<KeyspaceStatus>> {
         self.whom.trust.rule();
         let mut reasons = Vec::new();
         for endpoint in &self.whom.endpoints {
             match seen_by(endpoint, self.whom.timeout) {
                 Ok(all) if all.is_empty() => reasons.push(older(endpoint)),
                 Ok(all) => return Ok(all),
-                Err(reason) => reasons.push(reason),
+                Err(reason) => reasons.push(format!("{reason:#}")),
             }
         }
-        Err(reasons.join("; "))
+        Err(anyhow!(reasons.join("; ")))
     }
 }
 
@@ -92,11 +90,7 @@ fn remark(shown: &KeyspaceStatus) -> String {
                 .map(|writes| format!("at most {writes} writes per second")),
         )
         .chain(restoring)
-        .chain(
-            shown
-                .handed_back
-                .then(|| "rolled back to etcd".to_owned()),
-        )
+        .chain(shown.handed_back.then(|| "rolled back to etcd".to_owned()))
         .chain(changes)
         .collect::<Vec<_>>()
         .join("; ")

@@ -9,6 +9,7 @@ pub(crate) mod reads;
 
 use std::process::ExitCode;
 
+use anyhow::Result;
 use clap::{Args, Subcommand};
 
 pub(super) use create::Wanted;
@@ -19,6 +20,8 @@ use client::survey::get::Operator;
 use server::http::keyspaces::{KeyspaceRequest, Risk};
 use settings::keyspace::check_name;
 
+use super::Format;
+use super::output::{change_exit_code, exit_code, invalid_usage, print_step};
 use super::quorum::live::Endpoints;
 use create::Create;
 use limit::Limit;
@@ -47,6 +50,9 @@ Exit codes: 0 success; 1 the request was rejected, or no node responded; 2 inval
 pub(super) struct Arguments {
     #[command(subcommand)]
     command: Command,
+    /// Output format; in JSON, a change prints one line per step
+    #[arg(short, long, global = true, value_enum, default_value = "table")]
+    output: Format,
 }
 
 #[derive(Debug, Subcommand)]
@@ -115,34 +121,28 @@ pub(super) struct Whom {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let output = arguments.output;
     let done = match &arguments.command {
         Command::Create(create) => {
             if let Err(reason) = check_name(&create.name) {
-                eprintln!("synod keyspace create: {reason}");
-                return ExitCode::from(2);
+                return invalid_usage("keyspace create", reason);
             }
-            create.run()
+            create.run(output)
         }
-        Command::List(list) => list.run(),
-        Command::Move(moved) => moved.run(),
-        Command::Reads(reads) => reads.run(),
-        Command::Limit(limit) => limit.run(),
-        Command::Delete(delete) => delete.run(),
-        Command::Undelete(named) => named.undelete(),
-        Command::Purge(named) => named.purge(),
+        Command::List(list) => return exit_code("keyspace", list.run(output)),
+        Command::Move(moved) => moved.run(output),
+        Command::Reads(reads) => reads.run(output),
+        Command::Limit(limit) => limit.run(output),
+        Command::Delete(delete) => delete.run(output),
+        Command::Undelete(named) => named.undelete(output),
+        Command::Purge(named) => named.purge(output),
     };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => {
-            eprintln!("synod keyspace: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    change_exit_code("keyspace", output, done)
 }
 
 impl Whom {
     /// Deletes and purges a keyspace.
-    pub(super) fn erase(&self, name: &str) -> Result<(), String> {
+    pub(super) fn erase(&self, name: &str) -> Result<()> {
         let (name, accept) = (name.to_owned(), Vec::new());
         self.nodes().ask(&KeyspaceRequest::Delete {
             name: name.clone(),
@@ -157,47 +157,51 @@ impl Whom {
 }
 
 impl Move {
-    fn run(&self) -> Result<(), String> {
+    fn run(&self, output: Format) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.whom.nodes());
         nodes.ask(&KeyspaceRequest::Move { name, home })?;
-        println!("{}", nodes.wait_for_leader(&self.name, Some(&self.home))?);
+        print_step(output, "done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
         Ok(())
     }
 }
 
 impl Delete {
-    fn run(&self) -> Result<(), String> {
+    fn run(&self, output: Format) -> Result<()> {
         let name = &self.name;
         let warning = self.whom.nodes().ask(&KeyspaceRequest::Delete {
             name: name.clone(),
             accept: self.accept.clone(),
         })?;
-        println!("{name} is deleted; for one day, `synod keyspace undelete {name}` restores it");
-        println!("its data takes disk space until then; `synod keyspace purge {name}` erases it now");
+        let text = format!(
+            "{name} is deleted; for one day, `synod keyspace undelete {name}` restores it\n\
+             its data takes disk space until then; `synod keyspace purge {name}` erases it now"
+        );
+        print_step(output, "done", &text);
         if let Some(warning) = warning {
-            println!("WARNING: {warning}");
+            print_step(output, "warning", &format!("WARNING: {warning}"));
         }
         Ok(())
     }
 }
 
 impl Named {
-    fn undelete(&self) -> Result<(), String> {
+    fn undelete(&self, output: Format) -> Result<()> {
         let name = self.name.clone();
         self.whom.nodes().ask(&KeyspaceRequest::Undelete { name })?;
-        println!("{} is restored", self.name);
+        print_step(output, "done", &format!("{} is restored", self.name));
         Ok(())
     }
 
-    fn purge(&self) -> Result<(), String> {
+    fn purge(&self, output: Format) -> Result<()> {
         let name = self.name.clone();
-        match self.whom.nodes().ask(&KeyspaceRequest::Purge { name })? {
-            Some(remark) => println!("{remark}"),
-            None => println!(
+        let remark = self.whom.nodes().ask(&KeyspaceRequest::Purge { name })?;
+        let purged = || {
+            format!(
                 "{} is purged: each node erases its data, and the name is free",
                 self.name
-            ),
-        }
+            )
+        };
+        print_step(output, "done", &remark.unwrap_or_else(purged));
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, anyhow, bail};
 use client::survey::get::{Operator, fetch, in_keyspace, parted, post};
 use client::survey::live::{Endpoints, Live};
 use serde_json::Value;
@@ -35,13 +36,13 @@ impl<'a> Nodes<'a> {
 
     /// Tries each node until one accepts the request or rejects it permanently. Returns the node's remark, if it made
     /// one.
-    pub(super) fn ask(&self, wish: &KeyspaceRequest) -> Result<Option<String>, String> {
+    pub(super) fn ask(&self, wish: &KeyspaceRequest) -> Result<Option<String>> {
         self.whom.trust.rule();
-        let json = serde_json::to_string(wish).map_err(|error| error.to_string())?;
+        let json = serde_json::to_string(wish)?;
         let mut reasons = Vec::new();
         for endpoint in &self.whom.endpoints {
-            let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, ANSWER).map_err(String::from) {
-                Err(reason) => reason,
+            let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, ANSWER) {
+                Err(error) => error.to_string(),
                 Ok((404 | 422, _)) => older(endpoint),
                 Ok((code, body)) => {
                     let answer: Value = serde_json::from_str(&body).unwrap_or_default();
@@ -51,7 +52,7 @@ impl<'a> Nodes<'a> {
                     }
                     let reason = text("reason").unwrap_or_else(|| format!("{endpoint}: {}", body.trim()));
                     if answer["again"] != true {
-                        return Err(reason);
+                        bail!(reason);
                     }
                     reason
                 }
@@ -60,16 +61,16 @@ impl<'a> Nodes<'a> {
                 reasons.push(reason);
             }
         }
-        Err(reasons.join("\n"))
+        Err(anyhow!(reasons.join("\n")))
     }
 
     /// Returns the keyspace's status at every member that can be reached.
-    pub(super) fn live(&self, name: &str) -> Result<Live, String> {
+    pub(super) fn live(&self, name: &str) -> Result<Live> {
         let mut whom = self.whom.clone();
         for endpoint in &mut whom.endpoints {
             *endpoint = in_keyspace(endpoint, name)?;
         }
-        Live::ask_all(&whom).map_err(String::from)
+        Ok(Live::ask_all(&whom)?)
     }
 
     /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the
@@ -88,7 +89,7 @@ impl<'a> Nodes<'a> {
 
     /// Waits for a leader in `home` (by default the current home region), and returns a message that names the leader
     /// and its region. The leader is in another region if no node in the home region can lead.
-    pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String, String> {
+    pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String> {
         let begun = Instant::now();
         let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
         let led = loop {
@@ -104,10 +105,10 @@ impl<'a> Nodes<'a> {
         let Some((region, leader)) = leader else {
             let unserved = self.find(name).and_then(|shown| shown.unserved);
             let unserved = unserved.map_or(String::new(), |reason| format!(" ({reason})"));
-            return Err(format!(
+            bail!(
                 "{name} exists, but has no leader yet{unserved}. {}",
                 without_quorum(name)
-            ));
+            );
         };
         let mut text = format!("{name} is led from {region}, by node {leader}");
         if !led.as_ref().is_some_and(is_at_home) {
@@ -119,13 +120,13 @@ impl<'a> Nodes<'a> {
 
 /// Returns all keyspaces that a node knows. The list is empty, without even `default`, if the node's version has no
 /// keyspaces.
-pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>, String> {
+pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>> {
     match fetch(parted(endpoint).0, "/v1/keyspaces", timeout)? {
         (200, text) => {
-            serde_json::from_str(&text).map_err(|_| format!("{endpoint}: the response is not a list of keyspaces"))
+            serde_json::from_str(&text).map_err(|_| anyhow!("{endpoint}: the response is not a list of keyspaces"))
         }
         (404, _) => Ok(Vec::new()),
-        (code, text) => Err(format!("{endpoint}: HTTP status {code}: {}", text.trim())),
+        (code, text) => Err(anyhow!("{endpoint}: HTTP status {code}: {}", text.trim())),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Context, Result};
 use clap::Args;
 use client::survey::live::Live;
 use client::survey::reads::{trades, writes_per_second};
@@ -15,6 +16,8 @@ use tabled::settings::{Alignment, Style};
 
 use super::Whom;
 use super::nodes::Nodes;
+use crate::Format;
+use crate::output::print_step;
 use crate::quorum::comparison::millis;
 
 /// The number of writes per second to assume if no rate was measured.
@@ -22,6 +25,8 @@ pub(crate) const ASSUMED_WRITES: f64 = 1.0;
 
 /// How long the command waits for the leader to apply a change of the read mode.
 const SETTLING: Duration = Duration::from_secs(10);
+
+/// How often the command checks whether the change has been applied.
 const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
@@ -38,7 +43,7 @@ pub(super) struct Reads {
     /// The keyspace; may be `default`
     name: String,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
-    #[arg(long)]
+    #[arg(long = "local", alias = "everywhere")]
     everywhere: bool,
     /// Lets every node confirm reads with the leader, which is the default for a new keyspace
     #[arg(long, conflicts_with = "everywhere")]
@@ -56,20 +61,20 @@ pub(super) struct Reads {
 #[derive(Debug, Args)]
 pub(crate) struct Writes {
     /// Lets a write wait up to this long, so that writes become visible in batches and reads wait less often
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
+    #[arg(long = "max-write-delay", alias = "write-within", value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
     pub(crate) write_within: Option<Duration>,
     /// The total write rate to assume in the prediction [default: the rate of the last minute; 1 for a new keyspace]
     #[arg(long, value_name = "N", value_parser = rate, requires = "everywhere")]
     pub(crate) writes_per_second: Option<f64>,
 }
 
-fn rate(text: &str) -> Result<f64, String> {
+fn rate(text: &str) -> Result<f64> {
     let rate = text.parse().ok().filter(|rate| (0.0..=1e6).contains(rate));
-    rate.ok_or_else(|| "expected a number from 0 to a million, such as 0.5".to_owned())
+    rate.context("expected a number from 0 to a million, such as 0.5")
 }
 
 impl Reads {
-    pub(super) fn run(&self) -> Result<(), String> {
+    pub(super) fn run(&self, output: Format) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.whom.nodes());
         let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
         let changes = self.everywhere || self.at_leader;
@@ -83,12 +88,12 @@ impl Reads {
         let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(ASSUMED_WRITES);
         let planned = status.reads.planned(rate, write_within);
         if let Some(trades) = trades(status, &planned, &live.round_trips()) {
-            println!("{}", table(&trades, &planned));
+            print_step(output, "info", &table(&trades, &planned));
         }
         if changes && !self.dry_run {
-            return place(&nodes, name, write_within);
+            return place(&nodes, name, write_within, output);
         }
-        println!("{}", sentence(name, status));
+        print_step(output, "done", &sentence(name, status));
         Ok(())
     }
 }
@@ -104,7 +109,7 @@ pub(crate) fn request(name: &str, write_within: Option<Duration>, dry_run: bool)
 
 /// Enables local reads if `write_within` is set, and otherwise reads at the leader. Waits until the leader has applied
 /// the change, and prints the resulting read mode.
-pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration>) -> Result<(), String> {
+pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration>, output: Format) -> Result<()> {
     nodes.ask(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {
         let reads = &status.reads;
@@ -116,7 +121,7 @@ pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration
         let live = nodes.live(name)?;
         let status = best_informed(&live);
         if is_settled(status) || begun.elapsed() > SETTLING {
-            println!("{}", sentence(name, status));
+            print_step(output, "done", &sentence(name, status));
             return Ok(());
         }
         std::thread::sleep(POLL);

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::Result;
 use client::survey::get::keyspace_of;
 use client::survey::live::{Endpoints, Live};
 use client::survey::now::Now;
@@ -31,7 +32,7 @@ pub(super) enum Activity {
 }
 
 /// Queries the nodes for a member's activity. Polls for a few seconds if the result may be about to change.
-pub(super) fn ask(whom: &Endpoints, member: &str) -> Result<(Live, Activity), String> {
+pub(super) fn ask(whom: &Endpoints, member: &str) -> Result<(Live, Activity)> {
     let begun = Instant::now();
     loop {
         let live = Live::ask_all(whom)?;

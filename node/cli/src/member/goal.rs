@@ -1,5 +1,6 @@
 //! Computes the configuration that results from changing one member.
 
+use anyhow::{Context, Result, anyhow};
 use quorum::{Configuration, Fault, Incarnation, Member, NodeId, Place, Proposal, Role};
 use settings::spelling::{host_and_port, tidy, trimmed};
 
@@ -24,12 +25,12 @@ impl Goal<'_> {
     }
 
     /// Returns the member with this name or number.
-    pub(super) fn find(&self, member: &str) -> Result<&Member, String> {
+    pub(super) fn find(&self, member: &str) -> Result<&Member> {
         let member = trimmed(member);
         let members = self.now.members();
         let named = members.iter().find(|known| known.name == member);
         let found = named.or_else(|| members.iter().find(|known| member.parse() == Ok(known.node.0)));
-        found.ok_or_else(|| {
+        found.with_context(|| {
             let known: Vec<String> = members
                 .iter()
                 .map(|known| format!("{} ({})", known.name, known.node))
@@ -39,7 +40,7 @@ impl Goal<'_> {
     }
 
     /// Adds a learner.
-    pub(super) fn add(&self, told: &Newcomer<'_>) -> Result<Configuration, String> {
+    pub(super) fn add(&self, told: &Newcomer<'_>) -> Result<Configuration> {
         let used = |node: NodeId| self.now.member(node).is_some();
         let free = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
         let mut proposal = self.now.proposal().clone();
@@ -58,11 +59,11 @@ impl Goal<'_> {
         self.checked(proposal)
     }
 
-    pub(super) fn give_role(&self, member: &str, role: Role) -> Result<Configuration, String> {
+    pub(super) fn give_role(&self, member: &str, role: Role) -> Result<Configuration> {
         self.update(member, |member| member.role = role)
     }
 
-    pub(super) fn remove(&self, member: &str) -> Result<Configuration, String> {
+    pub(super) fn remove(&self, member: &str) -> Result<Configuration> {
         let node = self.find(member)?.node;
         let mut proposal = self.now.proposal().clone();
         proposal.members.retain(|member| member.node != node);
@@ -71,7 +72,7 @@ impl Goal<'_> {
 
     /// Gives a member a new incarnation. The member keeps its role: the old incarnation no longer responds, so the
     /// change does not reduce availability.
-    pub(super) fn replace(&self, member: &str, address: Option<&str>) -> Result<Configuration, String> {
+    pub(super) fn replace(&self, member: &str, address: Option<&str>) -> Result<Configuration> {
         self.update(member, |member| {
             member.incarnation = self.now.next_incarnation(member.node);
             if let Some(address) = address {
@@ -80,7 +81,7 @@ impl Goal<'_> {
         })
     }
 
-    pub(super) fn update(&self, member: &str, change: impl Fn(&mut Member)) -> Result<Configuration, String> {
+    pub(super) fn update(&self, member: &str, change: impl Fn(&mut Member)) -> Result<Configuration> {
         let node = self.find(member)?.node;
         let mut proposal = self.now.proposal().clone();
         let members = proposal.members.iter_mut().filter(|member| member.node == node);
@@ -88,14 +89,13 @@ impl Goal<'_> {
         self.checked(proposal)
     }
 
-    fn checked(&self, proposal: Proposal) -> Result<Configuration, String> {
+    fn checked(&self, proposal: Proposal) -> Result<Configuration> {
         self.now.followed_by(proposal).map_err(|faults| {
             let is_of_member = |fault: &&Fault| !fault.places().contains(&Place::Key("system"));
             let mistakes: Vec<String> = faults.iter().filter(is_of_member).map(ToString::to_string).collect();
             if !mistakes.is_empty() {
-                return mistakes.join("\n");
-            }
-            format!(
+                return anyhow!(mistakes.join("\n")); }
+anyhow!(
                 "the quorum system {} would not fit the new members: {faults}. Change both together: synod quorum apply FILE",
                 self.now.spec(),
             )
@@ -151,11 +151,18 @@ mod tests {
     #[test]
     fn strangers_and_misfits_are_told_in_a_sentence() {
         let now = now("grid [1 2 4] rows/columns");
-        let stranger = Goal::new(&now).give_role("n9", Role::Voter).expect_err("an unknown member");
-        assert_eq!(stranger, "n9 is not a member; the members are n1 (1), n2 (2), n4 (4)");
+        let stranger = Goal::new(&now)
+            .give_role("n9", Role::Voter)
+            .expect_err("an unknown member");
+        assert_eq!(
+            stranger.to_string(),
+            "n9 is not a member; the members are n1 (1), n2 (2), n4 (4)"
+        );
         let misfit = Goal::new(&now).remove("n4").expect_err("a hole in the grid");
         assert!(
-            misfit.contains("would not fit the new members: row 1, column 3 of the grid holds node 4"),
+            misfit
+                .to_string()
+                .contains("would not fit the new members: row 1, column 3 of the grid holds node 4"),
             "{misfit}"
         );
     }
@@ -164,6 +171,9 @@ mod tests {
     fn a_mistyped_address_is_not_blamed_on_the_quorum_system() {
         let now = now("majority");
         let mistyped = Goal::new(&now).replace("n4", Some("10.2.0.3")).expect_err("no port");
-        assert_eq!(mistyped, "n4: the address \"10.2.0.3\" is not of the form host:port");
+        assert_eq!(
+            mistyped.to_string(),
+            "n4: the address \"10.2.0.3\" is not of the form host:port"
+        );
     }
 }

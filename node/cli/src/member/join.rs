@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::{Context, Result, anyhow, bail};
 use client::survey::get::keyspace_of;
 use client::survey::live::{Endpoints, Live};
 use quorum::{Configuration, Member, NodeId, Role};
@@ -13,9 +14,10 @@ use super::activity::{self, Activity};
 use super::goal::{Goal, Newcomer};
 use super::{Add, JoinAgain, Replace, go};
 use crate::Format;
+use crate::output::print_step;
 use crate::quorum::apply::walk;
 
-pub(super) fn add(add: &Add) -> Result<(), String> {
+pub(super) fn add(add: &Add) -> Result<()> {
     let (how, name) = (&add.how, trimmed(&add.name));
     let whom = &how.going.whom;
     let live = Live::ask(whom)?;
@@ -23,19 +25,19 @@ pub(super) fn add(add: &Add) -> Result<(), String> {
     if let Some(known) = live.newest().members().iter().find(|member| member.name == name) {
         // The command is being repeated, perhaps because the document was lost or the promotion has not finished.
         if known.address != host_and_port(&add.address) {
-            return Err(format!(
+            bail!(
                 "{name} is already a member, at {}. If it has moved with its disk: synod member update {name} --address {address}. If \
                  it starts on an empty disk: synod member replace {name} --address {address}",
                 known.address,
                 address = add.address
-            ));
+            );
         }
         has_run = activity::has_run(&Live::ask_all(whom)?, known);
         if has_run && activity::ask(whom, name)?.1 != Activity::Running {
-            return Err(format!(
+            bail!(
                 "{name} is already a member, and has run. Start it with its data; if its disk is lost: {}",
                 replacing(whom, name)
-            ));
+            );
         }
     } else {
         check_vacant(live.newest(), add)?;
@@ -57,7 +59,7 @@ pub(super) fn add(add: &Add) -> Result<(), String> {
             "{name} runs already, and needs no join document. If it loses its disk: {}",
             replacing(whom, name)
         );
-        say_running(&words, how.output);
+        print_step(how.output, "running", &words);
     } else {
         write(&Live::ask(whom)?, name, Disk::Empty, add.out.as_deref(), how.output)?;
     }
@@ -69,20 +71,20 @@ pub(super) fn add(add: &Add) -> Result<(), String> {
 
 /// Rejects a number or address that is in use. A node that lost its disk must not rejoin as a second member next to its
 /// old entry.
-fn check_vacant(newest: &Configuration, add: &Add) -> Result<(), String> {
+fn check_vacant(newest: &Configuration, add: &Add) -> Result<()> {
     let is_taken = |known: &&Member| Some(known.node.0) == add.node || known.address == host_and_port(&add.address);
     match newest.members().iter().find(is_taken) {
         None => Ok(()),
         Some(Member {
             name, node, address, ..
-        }) => Err(format!(
+        }) => Err(anyhow!(
             "{name} is node {node}, at {address}: a new member needs another number and address. If {name} has lost its disk: {}",
             replacing(&add.how.going.whom, name)
         )),
     }
 }
 
-pub(super) fn replace(replace: &Replace) -> Result<(), String> {
+pub(super) fn replace(replace: &Replace) -> Result<()> {
     let (how, address) = (&replace.how, replace.address.as_deref());
     let (live, activity) = activity::ask(&how.going.whom, &replace.member)?;
     let goal = Goal::new(live.newest());
@@ -96,9 +98,9 @@ pub(super) fn replace(replace: &Replace) -> Result<(), String> {
             );
             if keyspace(&how.going.whom).is_none() {
                 // Fail, because the caller expects a join document.
-                return Err(words);
+                bail!(words);
             }
-            say_running(&words, how.output);
+            print_step(how.output, "running", &words);
             return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
         }
         // The incarnation has never been used, so it can be kept.
@@ -117,7 +119,7 @@ pub(super) fn replace(replace: &Replace) -> Result<(), String> {
     write(&live, name, Disk::Empty, replace.out.as_deref(), how.output)
 }
 
-pub(super) fn again(join: &JoinAgain) -> Result<(), String> {
+pub(super) fn again(join: &JoinAgain) -> Result<()> {
     let live = Live::ask_all(&join.whom)?;
     let goal = Goal::new(live.newest());
     let member = goal.find(&join.member)?;
@@ -127,10 +129,10 @@ pub(super) fn again(join: &JoinAgain) -> Result<(), String> {
             Some(_) => String::new(),
             None => format!(". If it has lost only join.toml of its data folder: synod member join {name} --has-data"),
         };
-        return Err(format!(
+        bail!(
             "{name} has run, or is an initial member: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
             replacing(&join.whom, name)
-        ));
+        );
     }
     let disk = if join.has_data { Disk::Kept } else { Disk::Empty };
     write(&live, name, disk, join.out.as_deref(), Format::Table)
@@ -153,15 +155,8 @@ fn replacing(whom: &Endpoints, name: &str) -> String {
     format!("synod member replace {name}{}", keyspace.unwrap_or_default())
 }
 
-fn say_running(words: &str, output: Format) {
-    match output {
-        Format::Table => println!("{words}"),
-        Format::Json => println!("{}", json!({ "step": "running", "text": words })),
-    }
-}
-
 /// Writes a member's join document.
-fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Format) -> Result<(), String> {
+fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Format) -> Result<()> {
     let newest = live.newest();
     let goal = Goal::new(newest);
     let member = goal.find(member)?;
@@ -177,7 +172,7 @@ fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Form
     let join = Join {
         cluster: status.cluster.clone(),
         node,
-        genesis: genesis.ok_or_else(|| {
+        genesis: genesis.with_context(|| {
             format!("{endpoint} does not know the cluster's first configuration: use another node (--endpoints)")
         })?,
         introduced: newest.proposal().clone(),
@@ -188,7 +183,7 @@ fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Form
     };
     let shown = path.display();
     std::fs::write(path, join.to_text()).map_err(|error| {
-        format!("cannot write {shown}: {error}. `synod member join {name} --out FILE` writes the document elsewhere")
+        anyhow!("cannot write {shown}: {error}. `synod member join {name} --out FILE` writes the document elsewhere")
     })?;
     let disk = match disk {
         Disk::Empty => "on an empty disk",

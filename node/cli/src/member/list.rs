@@ -1,5 +1,6 @@
 //! `synod member list`.
 
+use anyhow::Result;
 use clap::Args;
 use client::survey::one_log::OneLog;
 use serde_json::{Value, json};
@@ -18,7 +19,7 @@ pub(super) struct List {
     whom: OneLog,
 }
 
-pub(super) fn run(list: &List) -> Result<(), String> {
+pub(super) fn run(list: &List) -> Result<()> {
     let live = Live::ask_all(&list.whom)?;
     match list.output {
         Format::Table => {

@@ -10,12 +10,14 @@ mod list;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
 use client::survey::one_log::OneLog;
 use quorum::{Configuration, Role};
 use settings::spelling::{host_and_port, trimmed};
 
 use super::Format;
+use super::output::{change_exit_code, exit_code};
 use super::quorum::apply::{Going, walk};
 use super::quorum::live::Live;
 use goal::Goal;
@@ -204,34 +206,29 @@ struct How {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let done = match &arguments.command {
-        Command::List(list) => list::run(list),
-        Command::Add(add) => join::add(add),
-        Command::Promote(change) => go(&change.how, |goal| goal.give_role(&change.member, Role::Voter)),
-        Command::Demote(change) => go(&change.how, |goal| goal.give_role(&change.member, Role::Learner)),
-        Command::Role(wish) => go(&wish.how, |goal| goal.give_role(&wish.member, wish.role.into())),
-        Command::Remove(change) => run_remove(change),
-        Command::Replace(replace) => join::replace(replace),
-        Command::Update(update) => run_update(update),
-        Command::Join(wish) => join::again(wish),
+    let set_role = |how: &How, member: &str, role| go(how, |goal| goal.give_role(member, role));
+    let (how, result) = match &arguments.command {
+        Command::List(args) => return exit_code("member", list::run(args)),
+        Command::Join(args) => return exit_code("member", join::again(args)),
+        Command::Add(args) => (&args.how, join::add(args)),
+        Command::Promote(args) => (&args.how, set_role(&args.how, &args.member, Role::Voter)),
+        Command::Demote(args) => (&args.how, set_role(&args.how, &args.member, Role::Learner)),
+        Command::Role(args) => (&args.how, set_role(&args.how, &args.member, args.role.into())),
+        Command::Remove(args) => (&args.how, run_remove(args)),
+        Command::Replace(args) => (&args.how, join::replace(args)),
+        Command::Update(args) => (&args.how, run_update(args)),
     };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => {
-            eprintln!("synod member: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    change_exit_code("member", how.output, result)
 }
 
 /// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
-fn go(how: &How, wish: impl Fn(&Goal<'_>) -> Result<Configuration, String>) -> Result<(), String> {
+fn go(how: &How, edit: impl Fn(&Goal<'_>) -> Result<Configuration>) -> Result<()> {
     let live = Live::ask_all(&how.going.whom)?;
-    let after = wish(&Goal::new(live.newest()))?;
+    let after = edit(&Goal::new(live.newest()))?;
     walk(&live, &after, &how.going, how.dry_run, how.output)
 }
 
-fn run_remove(change: &Change) -> Result<(), String> {
+fn run_remove(change: &Change) -> Result<()> {
     let how = &change.how;
     let live = Live::ask_all(&how.going.whom)?;
     let is_gone = Goal::new(live.newest()).find(&change.member).is_err();
@@ -245,7 +242,7 @@ fn run_remove(change: &Change) -> Result<(), String> {
     go(how, |goal| goal.remove(&change.member))
 }
 
-fn run_update(update: &Update) -> Result<(), String> {
+fn run_update(update: &Update) -> Result<()> {
     go(&update.how, |goal| {
         goal.update(&update.member, |member| {
             for (value, new, meant) in [

@@ -4,21 +4,23 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use client::survey::get::Operator;
 use client::survey::one_log::OneLog;
 use quorum::{Configuration, Obstacle};
-use serde_json::json;
+
 use settings::{parse_duration, text};
 
 use super::comparison::Comparison;
-use super::danger::{Accepted, Danger};
+use super::danger::{Accepted, Danger, UnacceptedRisksError};
 use super::live::Live;
 use super::now::Now;
 use super::show::standing;
 use super::steps::Way;
 use super::target::target;
 use crate::Format;
+use crate::output::{change_exit_code, invalid_usage};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -67,8 +69,8 @@ pub(crate) struct Going {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     pub(crate) accept: Vec<Accepted>,
     /// How long to wait for the change to finish. After that the command fails, and running it again resumes the change
-    #[arg(long, value_parser = parse_duration, default_value = "1h")]
-    pub(crate) patience: Duration,
+    #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
+    pub(crate) wait: Duration,
     #[command(flatten)]
     pub(crate) whom: OneLog,
 }
@@ -76,38 +78,22 @@ pub(crate) struct Going {
 pub(super) fn run(apply: &Apply) -> ExitCode {
     let (name, text) = match read(apply) {
         Ok(read) => read,
-        Err(reason) => {
-            eprintln!("synod quorum apply: {reason}");
-            return ExitCode::from(2);
-        }
+        Err(error) => return invalid_usage("quorum apply", error),
     };
-    let done = Live::ask_all(&apply.going.whom).map_err(String::from).and_then(|live| {
-        let after = target(&name, &text, live.newest()).map_err(|faults| {
-            let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
-            format!("{name} cannot be used:{}", faults.concat())
-        })?;
-        walk(&live, &after, &apply.going, apply.dry_run, apply.output)
-    });
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => {
-            eprintln!("synod quorum apply: {reason}");
-            if apply.output == Format::Json {
-                println!("{}", json!({ "step": "failed", "text": reason }));
-            }
-            ExitCode::FAILURE
-        }
-    }
+    let done = Live::ask_all(&apply.going.whom)
+        .map_err(anyhow::Error::from)
+        .and_then(|live| {
+            let after = target(&name, &text, live.newest()).map_err(|faults| {
+                let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
+                anyhow!("{name} cannot be used:{}", faults.concat())
+            })?;
+            walk(&live, &after, &apply.going, apply.dry_run, apply.output)
+        });
+    change_exit_code("quorum apply", apply.output, done)
 }
 
 /// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
-pub(crate) fn walk(
-    live: &Live,
-    after: &Configuration,
-    going: &Going,
-    dry_run: bool,
-    output: Format,
-) -> Result<(), String> {
+pub(crate) fn walk(live: &Live, after: &Configuration, going: &Going, dry_run: bool, output: Format) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
         if output == Format::Table {
@@ -140,7 +126,7 @@ pub(crate) fn walk(
         named: &going.whom,
         operator: &going.operator,
         accept: &going.accept,
-        patience: going.patience,
+        patience: going.wait,
         output,
     };
     way.go(before, live.older().as_ref().unwrap_or(before), after)
@@ -148,10 +134,10 @@ pub(crate) fn walk(
 
 /// Fails if the change is invalid, or has risks that are not accepted. New voters are not an obstacle, because they
 /// join as learners first.
-pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool) -> Result<(), String> {
+pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool) -> Result<()> {
     for obstacle in change.after.obstacles(change.before) {
         if !matches!(obstacle, Obstacle::Risk { .. } | Obstacle::Unready { .. }) {
-            return Err(format!("rejected: {obstacle}"));
+            bail!("rejected: {obstacle}");
         }
     }
     let open = change.dangers().into_iter();
@@ -166,27 +152,20 @@ pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool
             names.push(danger.name);
         }
     }
-    let names: Vec<String> = names
-        .iter()
-        .map(|name| format!("--accept-risk {}", name.name()))
-        .collect();
-    Err(format!(
-        "refused, because of the risk shown above. To accept it: {}",
-        names.join(" ")
-    ))
+    Err(UnacceptedRisksError(names).into())
 }
 
 /// Returns the name and the TOML text of the requested configuration.
-fn read(apply: &Apply) -> Result<(String, String), String> {
+fn read(apply: &Apply) -> Result<(String, String)> {
     match (&apply.file, &apply.system) {
         (_, Some(system)) => Ok((
             "--system".to_owned(),
             format!("system = {}\n", toml::Value::from(system.as_str())),
         )),
         (Some(file), None) => {
-            let text = text::read(file).map_err(|reason| format!("{} {reason}", file.display()))?;
+            let text = text::read(file).map_err(|reason| anyhow!("{} {reason}", file.display()))?;
             Ok((file.display().to_string(), text))
         }
-        (None, None) => Err("give a file, or a quorum system with --system".to_owned()),
+        (None, None) => Err(anyhow!("give a file, or a quorum system with --system")),
     }
 }

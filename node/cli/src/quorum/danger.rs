@@ -87,6 +87,20 @@ impl Accepted {
     }
 }
 
+/// A change was rejected because it adds these risks, which the administrator has not accepted.
+///
+/// The Kubernetes operator of version 0.2.0 looks for "To accept it:" in the message, so that phrase must not change.
+#[derive(Debug, thiserror::Error)]
+#[error("rejected because of the risks shown above. To accept it: --accept-risk {}", self.names().join(" --accept-risk "))]
+pub(crate) struct UnacceptedRisksError(pub(crate) Vec<Accepted>);
+
+impl UnacceptedRisksError {
+    /// Returns the values for `--accept-risk` that would let the change pass.
+    pub(crate) fn names(&self) -> Vec<String> {
+        self.0.iter().map(|risk| risk.name()).collect()
+    }
+}
+
 /// A risk that a change adds, and that the administrator must accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Danger {

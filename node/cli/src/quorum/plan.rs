@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::get::keyspace_of;
 use client::survey::one_log::OneLog;
@@ -64,22 +65,22 @@ pub(super) struct Plan {
     #[arg(long)]
     leases: bool,
     /// Assumes that every node serves reads locally, which makes writes slower [default: as in the running keyspace]
-    #[arg(long = "read-everywhere")]
+    #[arg(long = "local-reads", alias = "read-everywhere")]
     everywhere: bool,
     #[command(flatten)]
     writes: Writes,
     /// The failures that elections and commits must survive [default: a region and a node if there are three regions,
     /// otherwise a node]
-    #[arg(long, value_name = "LOSSES")]
+    #[arg(long, value_name = "FAILURES")]
     survive: Option<Losses>,
     /// The failures that elections must survive; overrides --survive
-    #[arg(long, value_name = "LOSSES")]
+    #[arg(long = "elections-survive", alias = "electing", value_name = "FAILURES")]
     electing: Option<Losses>,
     /// The failures that commits must survive; overrides --survive
-    #[arg(long, value_name = "LOSSES")]
+    #[arg(long = "commits-survive", alias = "committing", value_name = "FAILURES")]
     committing: Option<Losses>,
     /// The maximum commit latency
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long = "max-commit-latency", alias = "commit-within", value_name = "TIME", value_parser = parse_duration)]
     commit_within: Option<Duration>,
     /// Adds this quorum system to the comparison; may be repeated
     #[arg(long = "system", value_name = "SYSTEM")]
@@ -134,9 +135,9 @@ pub(super) fn run(plan: &Plan) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(reason) => {
-            eprintln!("synod quorum plan: {reason}");
+            eprintln!("synod quorum plan: {reason:#}");
             if plan.output == Format::Json {
-                println!("{:#}", json!({ "impossible": reason }));
+                println!("{:#}", json!({ "impossible": format!("{reason:#}") }));
             }
             ExitCode::FAILURE
         }
@@ -144,16 +145,16 @@ pub(super) fn run(plan: &Plan) -> ExitCode {
 }
 
 impl Plan {
-    fn make(&self) -> Result<(Ground, Wish, Planned), String> {
+    fn make(&self) -> Result<(Ground, Wish, Planned)> {
         let ground = self.ground()?;
         let wish = self.wish(&ground)?;
-        let mut planned = plan(&wish).map_err(|reason| reason.to_string())?;
+        let mut planned = plan(&wish)?;
         let now = ground
             .now
             .iter()
             .map(|now| (now.spec().to_string(), ground.led_from.as_ref()));
         for (text, region) in now.chain(self.systems.iter().map(|text| (text.clone(), None))) {
-            let choice = appraised(&wish, &text, region).map_err(|reason| format!("{text}: {reason}"))?;
+            let choice = appraised(&wish, &text, region).with_context(|| text.clone())?;
             let known = |known: &Choice| (&known.system, &known.region) == (&choice.system, &choice.region);
             if !planned.choices.iter().any(known) {
                 planned.choices.push(choice);
@@ -162,15 +163,18 @@ impl Plan {
         Ok((ground, wish, planned))
     }
 
-    fn ground(&self) -> Result<Ground, String> {
+    fn ground(&self) -> Result<Ground> {
         if !self.regions.is_empty() {
             return Ok(Ground::planned(on_paper(&self.regions, &self.nodes)?));
         }
         if let Some(file) = &self.file {
             return Ok(Ground::planned(in_file(file)?));
         }
-        let live = Live::ask(&self.whom).map_err(|reason| {
-            format!("{reason}\nTo plan without a running cluster, list the nodes: --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1")
+        let live = Live::ask(&self.whom).map_err(|error| {
+            anyhow!(
+                "{error}\nTo plan without a running cluster, list the nodes: \
+                 --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1"
+            )
         })?;
         let leader = live
             .leader()
@@ -186,7 +190,7 @@ impl Plan {
         })
     }
 
-    fn wish(&self, ground: &Ground) -> Result<Wish, String> {
+    fn wish(&self, ground: &Ground) -> Result<Wish> {
         let mut regions: Vec<String> = Vec::new();
         let homes = ground.members.iter().map(|member| &member.region);
         for region in homes.chain(self.clients.iter().map(|clients| &clients.region)) {
@@ -219,32 +223,32 @@ impl Plan {
 }
 
 /// Evaluates a quorum system with its leader in `region`, or else in the best region.
-fn appraised(wish: &Wish, text: &str, region: Option<&String>) -> Result<Choice, String> {
-    let system = SystemSpec::read(text, &wish.members).map_err(|error| error.to_string())?;
-    let choices = appraise(wish, &system).map_err(|reason| reason.to_string())?;
+fn appraised(wish: &Wish, text: &str, region: Option<&String>) -> Result<Choice> {
+    let system = SystemSpec::read(text, &wish.members)?;
+    let choices = appraise(wish, &system)?;
     let elsewhere = |choice: &Choice| region.is_some_and(|region| *region != choice.region);
     let best = choices
         .into_iter()
         .min_by_key(|choice| (elsewhere(choice), choice.mean));
-    best.ok_or_else(|| "no member may lead".to_owned())
+    best.context("no member may lead")
 }
 
-fn clients(text: &str) -> Result<Clients, String> {
+fn clients(text: &str) -> Result<Clients> {
     let (region, share) = text.rsplit_once('=').unwrap_or((text, "1"));
     let region = region.trim().to_owned();
     match share.trim().parse() {
         Ok(share) if !region.is_empty() && share <= 1_000_000 => Ok(Clients { region, share }),
-        _ => Err(format!("\"{text}\" is not of the form REGION=PART, as in us-east-1=3")),
+        _ => Err(anyhow!("\"{text}\" is not of the form REGION=PART, as in us-east-1=3")),
     }
 }
 
 /// Returns hypothetical members, named like those of `synod demo`.
-fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>, String> {
+fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>> {
     let count = |position: usize| match nodes {
         [] => Ok(1),
         [all] => Ok(*all),
         each if each.len() == regions.len() => Ok(each[position]),
-        each => Err(format!(
+        each => Err(anyhow!(
             "--nodes lists {} counts for {} regions: give one for each, or one for all",
             each.len(),
             regions.len()
@@ -253,7 +257,7 @@ fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>, String> 
     let mut members = Vec::new();
     for (position, region) in regions.iter().map(|region| region.trim()).enumerate() {
         if regions[..position].iter().any(|known| known.trim() == region) {
-            return Err(format!("region {region} is listed twice"));
+            bail!("region {region} is listed twice");
         }
         let count = count(position)?;
         for number in 1..=count.min(65) {
@@ -277,9 +281,9 @@ fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>, String> 
     Ok(members)
 }
 
-fn in_file(path: &Path) -> Result<Vec<Member>, String> {
+fn in_file(path: &Path) -> Result<Vec<Member>> {
     let name = path.display().to_string();
-    let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
     let (mut values, faults) = document::parse(&name, &text);
     // The file's quorum system is irrelevant to the plan.
     values.remove("system");
@@ -292,15 +296,15 @@ fn in_file(path: &Path) -> Result<Vec<Member>, String> {
         Ok(configuration) => Ok(configuration.members().to_vec()),
         Err(faults) => {
             let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
-            Err(format!("{name} cannot be used:{}", faults.concat()))
+            Err(anyhow!("{name} cannot be used:{}", faults.concat()))
         }
     }
 }
 
-fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>, String> {
-    let table = RttTable::named(name).map_err(|error| error.to_string())?;
+fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>> {
+    let table = RttTable::named(name)?;
     let trip = |from: &String, to: &String| {
-        let trip = table.round_trip(from, to).map_err(|error| error.to_string())?;
+        let trip = table.round_trip(from, to)?;
         Ok(trip.as_micros() as u64)
     };
     regions
@@ -310,7 +314,7 @@ fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>, Strin
 }
 
 /// Returns the shortest measured round-trip time for each pair of regions.
-fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips) -> Result<Vec<Vec<u64>>, String> {
+fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips) -> Result<Vec<Vec<u64>>> {
     let trip = |from: &String, to: &String| {
         let of = |region: &String| {
             members
@@ -320,9 +324,7 @@ fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips)
         };
         let (ours, theirs) = (of(from), of(to));
         if ours.is_empty() || theirs.is_empty() {
-            return Err(format!(
-                "no node measures round trips between {from} and {to}: give a table with --rtt"
-            ));
+            bail!("no node measures round trips between {from} and {to}: give a table with --rtt");
         }
         let pairs = ours
             .iter()
@@ -335,10 +337,10 @@ fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips)
         match known {
             Some(micros) => Ok(micros),
             None if pairs.count() == 0 => Ok(0),
-            None if from == to => Err(format!(
+            None if from == to => Err(anyhow!(
                 "the round trip between the nodes of {from} is not known: add one of them to --endpoints, or give a table with --rtt"
             )),
-            None => Err(format!(
+            None => Err(anyhow!(
                 "the round trip between {from} and {to} is not known: add a node in one of them to --endpoints, or give a table with --rtt"
             )),
         }
@@ -361,9 +363,9 @@ mod tests {
         plan: Plan,
     }
 
-    fn planned(line: &[&str]) -> Result<(Ground, Wish, Planned), String> {
+    fn planned(line: &[&str]) -> Result<(Ground, Wish, Planned)> {
         let cli = Cli::try_parse_from([&["plan"], line].concat());
-        cli.map_err(|error| error.to_string())?.plan.make()
+        cli?.plan.make()
     }
 
     #[test]
@@ -483,7 +485,7 @@ mod tests {
             (&["/no/such/file.toml"], "cannot read /no/such/file.toml"),
         ] {
             let said = planned(line).err().unwrap_or_else(|| panic!("{line:?} is possible"));
-            assert!(said.contains(reason), "{line:?}: {said}");
+            assert!(format!("{said:#}").contains(reason), "{line:?}: {said:#}");
         }
     }
 
@@ -497,7 +499,9 @@ mod tests {
         measured.note(&members[1], &members[3], 150_000);
         let unknown = trips_measured(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
         assert!(
-            unknown.starts_with("the round trip between eu and ap is not known"),
+            unknown
+                .to_string()
+                .starts_with("the round trip between eu and ap is not known"),
             "{unknown}"
         );
         measured.note(&members[3], &members[2], 210_000);

@@ -57,7 +57,11 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
     };
     writeln!(out, "\nclients wait for {what}:\n{}", waits(wish, plan))?;
     if let Some((planned, trades)) = wish.everywhere.zip(best.trades(wish)) {
-        writeln!(out, "\nchoice 1 in both read modes:\n{}", reads::table(&trades, &planned))?;
+        writeln!(
+            out,
+            "\nchoice 1 in both read modes:\n{}",
+            reads::table(&trades, &planned)
+        )?;
     }
     for hazard in &best.hazards {
         writeln!(out, "\nwarning: {hazard}")?;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, anyhow, bail};
 use client::survey::get::{Operator, parted, post};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
@@ -114,12 +115,7 @@ impl Way<'_> {
     /// configuration is retired. Reports the members that have left since `oldest`.
     ///
     /// An error says which steps have finished and which have not.
-    pub(crate) fn go(
-        &self,
-        before: &Configuration,
-        oldest: &Configuration,
-        goal: &Configuration,
-    ) -> Result<(), String> {
+    pub(crate) fn go(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
         let begun = Instant::now();
         let (mut told, mut following) = (Reported::new(self.output), Following::default());
         let mut expected = before.clone();
@@ -127,13 +123,14 @@ impl Way<'_> {
         let mut asked: Option<Configuration> = None;
         loop {
             if begun.elapsed() > self.patience {
-                return Err(format!(
+                bail!(
                     "not finished within {:?}; the change is not rolled back, and running the command again resumes it (waiting for: {})",
-                    self.patience, told.last_wait
-                ));
+                    self.patience,
+                    told.last_wait
+                );
             }
-            match Live::ask(self.whom).map_err(String::from) {
-                Err(reason) => told.waiting(&reason),
+            match Live::ask(self.whom) {
+                Err(error) => told.waiting(&error.to_string()),
                 Ok(live) if live.newest().epoch() < expected.epoch() => {
                     told.waiting("the nodes have not learned of the change yet")
                 }
@@ -147,12 +144,12 @@ impl Way<'_> {
                     return conclude(&told, oldest, &expected, &[]);
                 }
                 Ok(live) if live.newest() != &expected => {
-                    return Err(format!(
+                    bail!(
                         "the configuration was changed concurrently: it is now epoch {} ({}). See `synod member list`, \
                          and repeat the command if it is still wanted",
                         live.newest().epoch(),
                         live.newest().spec()
-                    ));
+                    );
                 }
                 Ok(live) if live.newest().is_same(goal) => {
                     if self.watch(&live, &mut told)
@@ -192,12 +189,12 @@ impl Way<'_> {
         }
         let looked = following.look(live, self.whom.timeout);
         looked
-            .inspect_err(|left| told.waiting(&format!("keyspaces are updating their members: {left}")))
+            .inspect_err(|left| told.waiting(&format!("keyspaces are updating their members: {left:#}")))
             .ok()
     }
 
     /// Requests a configuration. Returns true if it was chosen, and false if the request must be repeated.
-    fn ask(&self, live: &Live, configuration: &Configuration, told: &mut Reported) -> Result<bool, String> {
+    fn ask(&self, live: &Live, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
         let leader = live.leader().map(|status| status.node);
         let leads = |status: &NodeStatus| Some(status.node) == leader;
         let named = || {
@@ -215,12 +212,13 @@ impl Way<'_> {
             configuration: configuration.proposal().clone(),
             accept: Accepted::to_nodes(self.accept),
         };
-        let wish = serde_json::to_string(&wish).map_err(|error| error.to_string())?;
-        let answer = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER).map_err(String::from) {
-            Ok((_, body)) => {
-                serde_json::from_str::<Said>(&body).map_err(|_| format!("unexpected response from {endpoint}: {}", body.trim()))?
-            }
-            Err(reason) => Said::Unknown { reason },
+        let wish = serde_json::to_string(&wish)?;
+        let answer = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER) {
+            Ok((_, body)) => serde_json::from_str::<Said>(&body)
+                .map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))?,
+            Err(error) => Said::Unknown {
+                reason: error.to_string(),
+            },
         };
         let epoch = configuration.epoch();
         match answer {
@@ -246,11 +244,13 @@ impl Way<'_> {
                 if live.is_ok_and(|live| live.newest() == configuration) {
                     Ok(true)
                 } else {
-                    Err(format!("epoch {epoch} is rejected: {reason}"))
+                    Err(anyhow!("epoch {epoch} is rejected: {reason}"))
                 }
             }
             Said::Unknown { reason } => {
-                told.waiting(&format!("it is not yet known whether epoch {epoch} is chosen: {reason}"));
+                told.waiting(&format!(
+                    "it is not yet known whether epoch {epoch} is chosen: {reason}"
+                ));
                 self.settle(configuration, told)
             }
         }
@@ -258,7 +258,7 @@ impl Way<'_> {
 
     /// After a lost response, returns whether the nodes report the configuration as chosen in time. If they do not,
     /// requesting it again is safe, because it can be chosen only once (R2).
-    fn settle(&self, configuration: &Configuration, told: &mut Reported) -> Result<bool, String> {
+    fn settle(&self, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
         let begun = Instant::now();
         while begun.elapsed() < SETTLING {
             std::thread::sleep(POLL);
@@ -323,7 +323,7 @@ impl Way<'_> {
 ///
 /// Fails if a keyspace still depends on a removed node. A change that adds a node never fails here, because the command
 /// must go on to write that node's join document.
-fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuck: &[Stuck]) -> Result<(), String> {
+fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuck: &[Stuck]) -> Result<()> {
     for Stuck { name, reason, .. } in stuck {
         let words = format!("WARNING: the keyspace {name} cannot update its members: {reason}");
         told.step("keyspace_stuck", json!({ "keyspace": name }), &words);
@@ -336,7 +336,7 @@ fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuc
     }
     let holding = stuck.iter().filter(|stuck| !stuck.leaving.is_empty());
     let holding: Vec<&str> = holding.map(|stuck| stuck.name.as_str()).collect();
-    Err(format!(
+    Err(anyhow!(
         "the cluster has changed, but these keyspaces cannot update their members: {}. Take the steps above; each then updates automatically. \
          Until `synod keyspace list` shows no more changes, do not switch off or wipe {}",
         holding.join(", "),
@@ -369,9 +369,9 @@ fn is_changing(live: &Live) -> bool {
 }
 
 /// Returns the next configuration on the way to `goal`, or the condition to wait for first.
-fn next(live: &Live, goal: &Configuration) -> Result<Next, String> {
+fn next(live: &Live, goal: &Configuration) -> Result<Next> {
     let newest = live.newest();
-    let next = newest.towards(goal).map_err(|faults| faults.to_string())?;
+    let next = newest.towards(goal)?;
     if let Some(leader) = live.leader() {
         let voters = next.new_voters(newest).into_iter();
         let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Instant;
 
+use anyhow::{Result, anyhow};
 use archive::{Facts, Steps};
 use clap::Args;
 use client::survey::get::parted;
@@ -12,6 +13,7 @@ use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{Copied, CopyStep};
 
 use super::bar;
+use crate::Format;
 use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
 use crate::keyspace::{Wanted, Whom};
 use crate::quorum::danger::Accepted;
@@ -37,7 +39,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
-    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<Facts, String> {
+    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<Facts> {
         let nodes = &self.whom.nodes;
         nodes.trust.rule();
         if name != DEFAULT {
@@ -51,14 +53,17 @@ impl Target {
         // The keyspace may not exist yet, or an earlier run may have copied part of the file.
         let present = terms(&sender.endpoints, nodes.timeout).ok();
         let capacity = terms(&endpoints, nodes.timeout)?.capacity;
-        check_capacity(&steps, &capacity, present).map_err(|error| format!("nothing is restored, because {error}"))?;
+        check_capacity(&steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))?;
         let wanted = Wanted {
             name,
             home: self.home.as_deref(),
             system: self.system.as_deref(),
             accept: &self.accept,
             for_restore: true,
-            ..Wanted::default()
+            dry_run: false,
+            nodes_check: false,
+            everywhere: None,
+            output: Format::Table,
         };
         if name != DEFAULT {
             wanted.create(&self.whom)?;
@@ -79,15 +84,17 @@ fn check_capacity(steps: &Steps, capacity: &Capacity, present: Option<Terms>) ->
     capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
-fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<(), String> {
+fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<()> {
     let name = sender.name;
-    let mut send = |step: CopyStep| -> Result<Copied, String> {
+    let mut send = |step: CopyStep| -> Result<Copied> {
         let sent = until(Instant::now() + PATIENCE, || {
             sender.send(steps.source, step.clone(), ANSWER)
         });
         sent.map_err(|trouble| match trouble {
-            Trouble::Final(reason) => reason,
-            trouble => format!("{name} is not restored yet, and running the command again resumes the restore: {trouble}"),
+            Trouble::Final(reason) => anyhow!(reason),
+            trouble => {
+                anyhow!("{name} is not restored yet, and running the command again resumes the restore: {trouble}")
+            }
         })
     };
     let mut reached = send(steps.begin())?;
@@ -97,7 +104,7 @@ fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<(), String> {
     }
     let bar = bar("{bar:24} {human_pos} of {human_len} versions");
     bar.set_length(steps.inventory.versions);
-    let sent = steps.rest(&mut |step| {
+    let sent = steps.rest(&mut |step| -> Result<()> {
         // An earlier or concurrent run may already have sent this step.
         let is_known = match &step {
             CopyStep::Page { after, versions } => after + versions.len() as u64 <= reached.versions,

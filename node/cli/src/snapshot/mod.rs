@@ -7,6 +7,7 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupFolder, Facts};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -18,6 +19,7 @@ use self::save::Save;
 use super::Format;
 use super::convert::Convert;
 use super::environment::environment;
+use super::output::exit_code;
 use super::start::named;
 
 /// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
@@ -105,25 +107,16 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         Command::Save(told) => told.run(),
         Command::Status(told) => newest(&told.file)
-            .and_then(|file| archive::look(&file).map_err(String::from))
+            .and_then(|file| Ok(archive::look(&file)?))
             .map(shown(told.output)),
         Command::Restore(told) => restore(told).map(shown(told.output)),
         Command::Convert(told) => told.run(),
     };
-    match done {
-        Ok(facts) => {
-            print!("{facts}");
-            ExitCode::SUCCESS
-        }
-        Err(reason) => {
-            eprintln!("synod snapshot: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code("snapshot", done.map(|summary| print!("{summary}")))
 }
 
 /// Returns `path`, or the newest backup in it if it is a directory.
-fn newest(path: &Path) -> Result<PathBuf, String> {
+fn newest(path: &Path) -> Result<PathBuf> {
     if !path.is_dir() {
         return Ok(path.to_owned());
     }
@@ -142,20 +135,22 @@ pub(super) fn bar(template: &str) -> ProgressBar {
     bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
-fn restore(told: &Restore) -> Result<Facts, String> {
+fn restore(told: &Restore) -> Result<Facts> {
     // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
     // changes.
     if told.mark_compacted != (told.bump_revision > 0) {
-        return Err("--mark-compacted and a --bump-revision above 0 must be used together".to_owned());
+        bail!("--mark-compacted and a --bump-revision above 0 must be used together");
     }
     match (&told.keyspace, &told.settings) {
         (Some(name), _) => told.target.restore(name, &newest(&told.file)?, told.bump_revision),
         (None, Some(settings)) => restore_node(told, settings),
-        (None, None) => Err("give a keyspace with --keyspace, or a node's settings with --settings".to_owned()),
+        (None, None) => Err(anyhow!(
+            "give a keyspace with --keyspace, or a node's settings with --settings"
+        )),
     }
 }
 
-fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
+fn restore_node(told: &Restore, settings: &Path) -> Result<Facts> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = Layers::new().with_file(settings)?.with_environment(environment());
     let folder = told.data_dir.as_deref().map(named).transpose()?;
@@ -164,11 +159,11 @@ fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
             layers = layers.with_flag(key, value);
         }
     }
-    let settings = Settings::resolve(&layers).map_err(|faults| faults.to_string())?;
+    let settings = Settings::resolve(&layers)?;
     let member = settings
         .genesis
         .member(settings.node)
-        .ok_or_else(|| format!("node {} is not among the members of the settings", settings.node))?;
+        .with_context(|| format!("node {} is not among the members of the settings", settings.node))?;
     let identity = |first| Identity {
         cluster: settings.cluster.clone(),
         cluster_id: restored::cluster_id(&settings.cluster, first),
@@ -176,7 +171,7 @@ fn restore_node(told: &Restore, settings: &Path) -> Result<Facts, String> {
         incarnation: member.incarnation,
     };
     private::close(&settings.data_dir);
-    archive::restore(&told.file, &settings, told.bump_revision, identity).map_err(String::from)
+    Ok(archive::restore(&told.file, &settings, told.bump_revision, identity)?)
 }
 
 pub(super) fn show(facts: &Facts, output: Format) -> String {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupFolder, Facts};
 use clap::{ArgGroup, Args};
 use client::reach::{Login, Trust};
@@ -36,7 +37,7 @@ pub(super) struct Save {
     /// Addresses of nodes, comma-separated: client addresses (listen.clients), or admin addresses (listen.http) with
     /// --keyspace or --all-keyspaces [default: SYNOD_CLIENT_ENDPOINTS or 127.0.0.1:2379; for admin addresses
     /// SYNOD_ENDPOINTS or 127.0.0.1:7480]
-    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
+    #[arg(long, alias = "endpoint", value_name = "HOST:PORT", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Saves every keyspace into DIR/NAME, through the admin port
     #[arg(long, requires = "into")]
@@ -44,14 +45,7 @@ pub(super) struct Save {
     /// Saves this keyspace, through the admin port
     #[arg(long, value_name = "NAME")]
     keyspace: Option<String>,
-    /// For those two: a node's HTTP address (listen.http); may be repeated [default: SYNOD_ENDPOINTS, or 127.0.0.1:7480]
-    #[arg(
-        long = "endpoint",
-        value_name = "HOST:PORT",
-        value_delimiter = ',',
-        requires = "named"
-    )]
-    nodes: Vec<String>,
+
     #[command(flatten)]
     operator: Operator,
     /// Output format
@@ -64,11 +58,11 @@ pub(super) struct Save {
 }
 
 /// A function that downloads a backup into the given file.
-type Fetch<'f> = dyn Fn(&Path) -> Result<Facts, String> + 'f;
+type Fetch<'f> = dyn Fn(&Path) -> Result<Facts> + 'f;
 
 impl Save {
     /// Saves the backups, and returns the summary to print.
-    pub(super) fn run(&self) -> Result<String, String> {
+    pub(super) fn run(&self) -> Result<String> {
         self.trust.rule();
         let fetch = |file: &Path| match &self.keyspace {
             Some(name) => self.as_operator(name, file),
@@ -77,13 +71,13 @@ impl Save {
         let facts = match (&self.into, &self.file) {
             (Some(dir), _) if self.all_keyspaces => return self.all(dir),
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
-            (None, file) => fetch(file.as_deref().ok_or("give a file, or a folder with --into")?)?,
+            (None, file) => fetch(file.as_deref().context("give a file, or a folder with --into")?)?,
         };
         Ok(show(&facts, self.output))
     }
 
     /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
-    fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, Facts), String> {
+    fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, Facts)> {
         let backups = BackupFolder::open(dir)?;
         let file = backups.place(OffsetDateTime::now_utc())?;
         let facts = fetch(&file)?;
@@ -96,16 +90,13 @@ impl Save {
         Ok((file, facts))
     }
 
-    fn as_client(&self, file: &Path) -> Result<Facts, String> {
+    fn as_client(&self, file: &Path) -> Result<Facts> {
         self.login.rule()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
-            .map_err(|error| format!("cannot start the runtime: {error}"))?;
-        let mut endpoints: Vec<&str> = self.endpoints.iter().map(String::as_str).collect();
-        if endpoints.is_empty() {
-            endpoints.push("127.0.0.1:2379");
-        }
+            .context("cannot start the runtime")?;
+        let endpoints = self.endpoints_or("SYNOD_CLIENT_ENDPOINTS", "127.0.0.1:2379");
         first_that_saves(&endpoints, |endpoint| {
             let bar = bar("{bar:24} {bytes} of about {total_bytes}, {bytes_per_sec}");
             let mut progress = |there, expected| {
@@ -116,27 +107,30 @@ impl Save {
                 .block_on(archive::save(endpoint, file, &mut progress))
                 .map_err(String::from);
             bar.finish_and_clear();
-            saved
+            Ok(saved?)
         })
     }
 
-    /// The ports for operators. `--endpoints` counts as `--endpoint`, from which few can tell it.
-    fn nodes(&self) -> Vec<String> {
-        let named = [&self.nodes[..], &self.endpoints].concat();
-        if !named.is_empty() {
-            return named;
+    /// Returns `--endpoints`, or else the endpoints in the environment `variable`, or else `default`.
+    fn endpoints_or(&self, variable: &str, default: &str) -> Vec<String> {
+        if !self.endpoints.is_empty() {
+            return self.endpoints.clone();
         }
-        let usual = std::env::var("SYNOD_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:7480".to_owned());
-        usual.split(',').map(str::to_owned).collect()
+        let list = std::env::var(variable).unwrap_or_else(|_| default.to_owned());
+        list.split(',').map(str::to_owned).collect()
+    }
+
+    fn admin_endpoints(&self) -> Vec<String> {
+        self.endpoints_or("SYNOD_ENDPOINTS", "127.0.0.1:7480")
     }
 
     /// Saves a keyspace through the admin port. The backup is linearizable if any node has a quorum; otherwise it is
     /// the local state of the first node that has one.
-    fn as_operator(&self, name: &str, file: &Path) -> Result<Facts, String> {
+    fn as_operator(&self, name: &str, file: &Path) -> Result<Facts> {
         if name != DEFAULT {
             check_name(name)?;
         }
-        let nodes = self.nodes();
+        let nodes = self.admin_endpoints();
         let endpoints = nodes.iter().map(|node| in_keyspace(node, name));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
         let fetch = |page: &str| {
@@ -147,23 +141,23 @@ impl Save {
         fetch(BACKUP).or_else(|reason| {
             let facts = fetch(&format!("{BACKUP}?serializable=true"))?;
             eprintln!(
-                "warning: the backup of {name} may lack the newest writes, because no quorum has confirmed it: {reason}"
+                "warning: the backup of {name} may lack the newest writes, because no quorum has confirmed it: {reason:#}"
             );
             Ok(facts)
         })
     }
 
     /// Saves as many keyspaces as possible, and fails if any could not be saved.
-    fn all(&self, dir: &Path) -> Result<String, String> {
+    fn all(&self, dir: &Path) -> Result<String> {
         BackupFolder::open(dir)?;
         let (mut saved, mut failed) = (Vec::new(), Vec::new());
         let mut save = |name: &str| {
             let own = dir.join(name);
-            let made = std::fs::create_dir_all(&own).map_err(|error| format!("{}: {error}", own.display()));
+            let made = std::fs::create_dir_all(&own).with_context(|| own.display().to_string());
             match made.and_then(|()| self.add_to(&own, &|file| self.as_operator(name, file))) {
                 Ok((file, facts)) => saved.push((name.to_owned(), file, facts)),
                 Err(reason) => {
-                    eprintln!("{name} is NOT saved: {reason}");
+                    eprintln!("{name} is NOT saved: {reason:#}");
                     failed.push(name.to_owned());
                 }
             }
@@ -176,7 +170,7 @@ impl Save {
             return Ok(text);
         }
         print!("{text}");
-        Err(format!(
+        Err(anyhow!(
             "not saved: {}. `synod keyspace list` shows their state; add more nodes to --endpoints if others serve them",
             failed.join(", ")
         ))
@@ -184,27 +178,26 @@ impl Save {
 
     /// Returns the keyspaces other than `default` that any node knows, except those that are deleted or being migrated
     /// from etcd.
-    fn others(&self) -> Result<BTreeSet<String>, String> {
-        let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.nodes());
+    fn others(&self) -> Result<BTreeSet<String>> {
+        let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.admin_endpoints());
         for (node, _) in nodes.iter().map(|node| parted(node)) {
-            let read = |text: String| {
-                serde_json::from_str::<Vec<KeyspaceStatus>>(&text).map_err(|error| format!("{node}: {error}"))
-            };
-            match get(node, "/v1/keyspaces", SILENCE).map_err(String::from).and_then(read) {
+            let read =
+                |text: String| serde_json::from_str::<Vec<KeyspaceStatus>>(&text).with_context(|| node.to_owned());
+            match get(node, "/v1/keyspaces", SILENCE)
+                .map_err(anyhow::Error::from)
+                .and_then(read)
+            {
                 Ok(all) => {
                     let all = all
                         .into_iter()
                         .filter(|one| one.deleted.is_none() && one.take_over.is_none());
                     names.extend(all.map(|one| one.name));
                 }
-                Err(reason) => reasons.push(reason),
+                Err(reason) => reasons.push(format!("{reason:#}")),
             }
         }
         if reasons.len() == nodes.len() {
-            return Err(format!(
-                "cannot list the keyspaces: {}",
-                reasons.join("; ")
-            ));
+            bail!("cannot list the keyspaces: {}", reasons.join("; "));
         }
         // Each name becomes a directory name, so it must be valid.
         names.retain(|name| check_name(name).is_ok());
@@ -230,16 +223,13 @@ impl Save {
     }
 }
 
-fn first_that_saves(
-    endpoints: &[impl AsRef<str>],
-    save: impl Fn(&str) -> Result<Facts, String>,
-) -> Result<Facts, String> {
+fn first_that_saves(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<Facts>) -> Result<Facts> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
         match save(endpoint.as_ref()) {
             Ok(facts) => return Ok(facts),
-            Err(reason) => reasons.push(reason),
+            Err(reason) => reasons.push(format!("{reason:#}")),
         }
     }
-    Err(reasons.join("; "))
+    Err(anyhow!(reasons.join("; ")))
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use anyhow::{Context, Result, bail};
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
 use client::reach::{ConnectError, ForeignEndpoint, Login, Trust};
@@ -93,22 +94,22 @@ pub(crate) struct Arguments {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<Risk>,
     /// Reads all keys and reports what would block the migration, without changing anything
-    #[arg(long, conflicts_with = "give_up")]
+    #[arg(long, conflicts_with = "abort")]
     pub(super) dry_run: bool,
     /// Opens the copy to test clients, and leaves the old etcd unchanged. A trial keyspace cannot be used for the real
     /// switch
     #[arg(long, conflicts_with = "switch")]
     trial: bool,
     /// Permanently stops writes to the old etcd, and opens the keyspace to clients
-    #[arg(long, conflicts_with = "give_up")]
+    #[arg(long, conflicts_with = "abort")]
     switch: bool,
     /// Before the switch: cancels the migration, lets the old etcd accept writes, and deletes the copy
-    #[arg(long)]
-    give_up: bool,
+    #[arg(long, alias = "give-up")]
+    abort: bool,
     /// After the switch: stops writes to the keyspace and sends its clients back to their old addresses, where you
     /// restore an etcd from the keyspace's backup
-    #[arg(long, conflicts_with_all = ["dry_run", "trial", "switch", "give_up"])]
-    pub(super) back: bool,
+    #[arg(long, alias = "back", conflicts_with_all = ["dry_run", "trial", "switch", "abort"])]
+    pub(super) rollback: bool,
     /// Switches even if no client has contacted the keyspace; with --abort, deletes the keyspace even if clients still
     /// contact it
     #[arg(long)]
@@ -147,7 +148,8 @@ pub(crate) struct Arguments {
 struct Synod {
     /// Admin addresses (listen.http) of Synod nodes, comma-separated
     #[arg(
-        long = "endpoint",
+        long,
+        alias = "endpoint",
         value_name = "HOST:PORT",
         env = "SYNOD_ENDPOINTS",
         value_delimiter = ',',
@@ -169,7 +171,7 @@ struct Synod {
 
 impl Arguments {
     pub(super) fn aim(&self) -> Aim {
-        match (self.give_up, self.switch, self.trial) {
+        match (self.abort, self.switch, self.trial) {
             (true, ..) => Aim::GiveUp,
             (_, true, _) => Aim::Switch,
             (.., true) => Aim::Trial,
@@ -223,14 +225,15 @@ fn url(text: &str) -> Result<String, ConnectError> {
     text.parse::<ForeignEndpoint>().map(|_| text.trim().to_owned())
 }
 
-fn name(text: &str) -> Result<String, String> {
+fn name(text: &str) -> Result<String> {
     if text == DEFAULT {
-        return Err("`default` stores the list of keyspaces, and cannot be a migration target: choose another name".to_owned());
+        bail!("`default` stores the list of keyspaces, and cannot be a migration target: choose another name");
     }
-    check_name(text).map_err(String::from).map(|()| text.to_owned())
+    check_name(text)?;
+    Ok(text.to_owned())
 }
 
-fn rate(text: &str) -> Result<usize, String> {
+fn rate(text: &str) -> Result<usize> {
     let rate = Some(parse_bytes(text)?).filter(|rate| *rate >= 1024);
-    rate.ok_or_else(|| "the rate must be at least 1KiB".to_owned())
+    rate.context("the rate must be at least 1KiB")
 }

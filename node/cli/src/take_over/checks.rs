@@ -137,7 +137,7 @@ impl Move<'_> {
                 nodes_check,
                 ..self.wanted()
             };
-            results.push(wanted.create(self.whom).map_err(Trouble::Final));
+            results.push(wanted.create(self.whom).map_err(Trouble::fatal));
         }
         if nodes_check && self.keyspace().is_some() {
             results.push(self.rehearse_steps());
@@ -145,7 +145,7 @@ impl Move<'_> {
         let troubles = results.into_iter().filter_map(Result::err);
         findings.obstacles.extend(troubles.map(|trouble| match trouble {
             Trouble::Passing(reason) => reason,
-            trouble => self.explain(trouble),
+            trouble => self.explain(trouble).to_string(),
         }));
         findings.conclude()?;
         let next = "nothing stops the move: run the command without --dry-run to start the migration";
@@ -168,7 +168,7 @@ impl Move<'_> {
         }
         let (keys, largest) = (HumanCount(keys), DecimalBytes(largest as u64));
         println!("{}", line("keys", &format!("{keys}, the largest with {largest}")));
-        findings.obstacles.extend(unfit);
+        findings.obstacles.extend(unfit.map(|error| error.to_string()));
         let prepared = Prepared::read(etcd, &rounds.leased, self.largest)?;
         findings.warnings.extend(prepared.slowness());
         Ok(())
@@ -176,7 +176,7 @@ impl Move<'_> {
 
     /// Asks the keyspace whether it would accept copy steps.
     fn rehearse_steps(&self) -> Result<(), Trouble> {
-        let mut sender = Sender::new(self.name, self.whom).map_err(Trouble::Final)?;
+        let mut sender = Sender::new(self.name, self.whom).map_err(Trouble::fatal)?;
         let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK, "", ANSWER))?;
         is_usable.then_some(()).ok_or(Trouble::Refused(Objection::NotEmpty))
     }

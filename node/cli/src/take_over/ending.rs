@@ -3,6 +3,7 @@
 
 use std::time::Instant;
 
+use anyhow::{Result, anyhow, bail};
 use indicatif::HumanCount;
 use server::http::copy::BACK;
 use storage::machine::{Copied, MirrorStep, Objection};
@@ -17,10 +18,10 @@ use crate::keyspace::seen_by;
 
 impl Move<'_> {
     /// Runs `--abort`. The abort is recorded in the log before the fences are lifted (B11).
-    pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&Copied>) -> Result<(), String> {
+    pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&Copied>) -> Result<()> {
         let name = self.name;
         if copied.is_none() && self.keyspace().is_none_or(|keyspace| !keyspace.restoring) {
-            return Err(format!("{name} is not being migrated, so there is nothing to abort"));
+            bail!("{name} is not being migrated, so there is nothing to abort");
         }
         if copied.is_none() {
             // The first run exited before it proposed its first step.
@@ -34,7 +35,7 @@ impl Move<'_> {
         }
         let lifted = until(Instant::now() + PATIENCE, || follower.lift_fences());
         lifted.map_err(|trouble| {
-            format!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
+            anyhow!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
         })?;
         println!(
             "{}",
@@ -48,8 +49,9 @@ impl Move<'_> {
             // Keep the keyspace for now: clients would not fail over to their next endpoint on the error of a deleted
             // keyspace.
             println!("{}", line("clients", &format!("at {name}: {}", listed(&clients))));
-            let next =
-                format!("1. remove the address of {name} from these clients   2. a minute later, run this command again to delete the copy");
+            let next = format!(
+                "1. remove the address of {name} from these clients   2. a minute later, run this command again to delete the copy"
+            );
             println!("{}", line("next", &next));
             return Ok(());
         }
@@ -59,16 +61,16 @@ impl Move<'_> {
     }
 
     /// Runs `--rollback`.
-    pub(super) fn hand_back(&self) -> Result<(), String> {
+    pub(super) fn hand_back(&self) -> Result<()> {
         let name = self.name;
         if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
-            return Err(format!("there is no keyspace {name}: see `synod keyspace list`"));
+            bail!("there is no keyspace {name}: see `synod keyspace list`");
         }
         let mut sender = Sender::new(name, self.whom)?;
         let revision = match until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER)) {
             Ok(revision) => HumanCount(revision),
-            Err(Trouble::Final(reason)) => return Err(reason),
-            Err(trouble) => return Err(format!("{trouble}. {name} may still accept writes: repeat the command")),
+            Err(Trouble::Final(reason)) => bail!(reason),
+            Err(trouble) => bail!("{trouble}. {name} may still accept writes: repeat the command"),
         };
         let copy = format!(
             "{name} is frozen at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
@@ -121,18 +123,12 @@ impl Move<'_> {
     }
 
     /// Prints the final status and the next step for a keyspace that was opened at `revision`.
-    pub(super) fn tell(
-        &self,
-        etcd: &Etcd,
-        is_trial: bool,
-        revision: i64,
-        opened: Option<Opened>,
-    ) -> Result<(), String> {
+    pub(super) fn tell(&self, etcd: &Etcd, is_trial: bool, revision: i64, opened: Option<Opened>) -> Result<()> {
         let (name, aim, revision) = (self.name, self.arguments.aim(), HumanCount(revision.cast_unsigned()));
         if is_trial {
             let end = format!("`synod keyspace delete {name}` ends the trial");
             if aim != Aim::Trial {
-                return Err(format!("{name} is open for a trial, and has writes of its own: {end}"));
+                bail!("{name} is open for a trial, and has writes of its own: {end}");
             }
             println!(
                 "{}",
@@ -166,7 +162,8 @@ impl Move<'_> {
             format!("now, because its shortest lease has a TTL of {ttl} s")
         });
         let next = if running.is_empty() {
-            "no member of the old etcd answers: keep them stopped, and remove their addresses from the clients".to_owned()
+            "no member of the old etcd answers: keep them stopped, and remove their addresses from the clients"
+                .to_owned()
         } else {
             format!(
                 "stop the old etcd {haste}, and keep it stopped. Stale data can still be read at {}",
@@ -178,9 +175,9 @@ impl Move<'_> {
     }
 
     /// Turns an error into a message that includes the next step.
-    pub(super) fn explain(&self, trouble: Trouble) -> String {
+    pub(super) fn explain(&self, trouble: Trouble) -> anyhow::Error {
         let name = self.name;
-        match trouble {
+        let message = match trouble {
             Trouble::Refused(Objection::NotEmpty) => {
                 format!("{name} has data, and a migration needs an empty keyspace: choose another name")
             }
@@ -201,6 +198,7 @@ impl Move<'_> {
             ),
             Trouble::Final(reason) => reason,
             trouble => format!("{trouble}. The old etcd is unchanged: repeat the command"),
-        }
+        };
+        anyhow!(message)
     }
 }

@@ -149,7 +149,9 @@ async fn watch(
         if !whole.is_empty() {
             let bytes = whole.iter().map(size).sum::<usize>().min(WAITING_BYTES);
             let share = room.clone().acquire_many_owned(bytes as u32).await;
-            let _ = arrivals.send(Ok((whole, share.expect("the semaphore is never closed")))).await;
+            let _ = arrivals
+                .send(Ok((whole, share.expect("the semaphore is never closed"))))
+                .await;
         }
     }
     Err(Status::aborted("the member closed the stream"))

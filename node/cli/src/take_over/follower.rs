@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, anyhow, bail};
 use archive::shown;
 use status::TakeOver;
 use storage::machine::{CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorStep, Objection, Origin, Sighting};
@@ -97,7 +98,7 @@ impl<'a> Follower<'a> {
         let begun = Instant::now();
         self.forget();
         loop {
-            let terms = terms(&self.sender.endpoints, CHECK).map_err(Trouble::Passing);
+            let terms = terms(&self.sender.endpoints, CHECK).map_err(Trouble::transient);
             let ended = terms.and_then(|terms| {
                 self.mirror = terms.copied.and_then(|copied| copied.mirror).unwrap_or_default();
                 self.send(step.clone())
@@ -270,23 +271,23 @@ impl<'a> Follower<'a> {
     }
 
     pub(super) fn admit(&self, version: &CopiedVersion) -> Result<(), Trouble> {
-        fits(version, self.largest).map_err(Trouble::Final)
+        fits(version, self.largest).map_err(Trouble::fatal)
     }
 }
 
 /// Checks that the mirror can store a version. Data that goes through the log has the same size limit as a put.
-pub(super) fn fits(version: &CopiedVersion, largest: usize) -> Result<(), String> {
+pub(super) fn fits(version: &CopiedVersion, largest: usize) -> Result<()> {
     if !version.is_possible(i64::MAX) {
         let key = shown(&version.key);
-        return Err(format!(
+        bail!(
             "the old etcd has impossible revisions or an impossible version for the key {key}: delete it, and put it again"
-        ));
+        );
     }
     let size = payload(version) + PUT;
     if size <= largest {
         return Ok(());
     }
-    Err(format!(
+    Err(anyhow!(
         "the key {} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {largest}. Raise that limit on \
          every node, and repeat the command",
         shown(&version.key)

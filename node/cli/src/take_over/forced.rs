@@ -58,7 +58,7 @@ impl Move<'_> {
 
         let mut etcd = self.connect(std::slice::from_ref(&mirror.origin.address))?;
         etcd.cluster = copied.source;
-        let sender = Sender::new(name, self.whom).map_err(Trouble::Final)?;
+        let sender = Sender::new(name, self.whom).map_err(Trouble::fatal)?;
         if !etcd.present().is_empty() || self.is_followed(&sender, mirror) {
             return Err(Trouble::Final(format!(
                 "the old etcd is not lost: it answers at {}, or to a command that follows it. Give that address, and switch without --accept-risk lost-writes",

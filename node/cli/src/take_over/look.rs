@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, bail};
 use client::survey::get::{get, in_keyspace};
 use client::survey::live::Live;
 use indicatif::{DecimalBytes, HumanCount};
@@ -111,7 +112,7 @@ pub(super) fn check_foreign(
     live: &Live,
     all: &[KeyspaceStatus],
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<()> {
     let (endpoint, own) = &live.nodes[0];
     if status
         .header
@@ -122,9 +123,7 @@ pub(super) fn check_foreign(
     for KeyspaceStatus { name, .. } in all {
         let page = get(&in_keyspace(endpoint, name)?, "/v1/status", timeout).unwrap_or_default();
         if serde_json::from_str::<NodeStatus>(&page).is_ok_and(|own| own.cluster_id == cluster_of(status)) {
-            return Err(format!(
-                "that address is the keyspace {name} of this Synod: give the address of the old etcd"
-            ));
+            bail!("that address is the keyspace {name} of this Synod: give the address of the old etcd");
         }
     }
     Ok(())

@@ -32,6 +32,7 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 use std::time::Instant;
 
+use anyhow::{Result, anyhow, bail};
 use client::reach::login::Credentials;
 use client::survey::get::{in_keyspace, parted};
 use client::survey::live::Live;
@@ -40,8 +41,10 @@ use storage::machine::{Copied, Objection, Origin};
 
 pub(crate) use arguments::Arguments;
 
+use crate::Format;
 use crate::copy::{PATIENCE, Sender, Trouble, terms, until};
 use crate::keyspace::{Wanted, Whom, seen_by};
+use crate::output::exit_code;
 use crate::quorum::danger::Accepted;
 use etcd::Etcd;
 use follower::{CHECK, Follower};
@@ -77,17 +80,11 @@ struct Move<'a> {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let whom = arguments.whom();
-    match Move::find(arguments, &whom).and_then(|found| found.run()) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(reason) => {
-            eprintln!("synod take-over: {reason}");
-            ExitCode::FAILURE
-        }
-    }
+    exit_code("migrate", Move::find(arguments, &whom).and_then(|found| found.run()))
 }
 
 impl<'a> Move<'a> {
-    fn find(arguments: &'a Arguments, whom: &'a Whom) -> Result<Move<'a>, String> {
+    fn find(arguments: &'a Arguments, whom: &'a Whom) -> Result<Move<'a>> {
         whom.nodes.trust.rule_alone();
         let mut nodes = whom.nodes.clone();
         (nodes.endpoints.iter_mut()).for_each(|endpoint| *endpoint = parted(endpoint).0.to_owned());
@@ -100,7 +97,7 @@ impl<'a> Move<'a> {
             keyspaces: seen_by(&live.nodes[0].0, nodes.timeout)?,
             quorum_risks: arguments.quorum_risks(),
             // `--rollback` does not contact the old etcd, so it must not prompt for a password.
-            user: if arguments.back {
+            user: if arguments.rollback {
                 None
             } else {
                 arguments.login.credentials()?
@@ -113,12 +110,12 @@ impl<'a> Move<'a> {
         })
     }
 
-    fn run(&self) -> Result<(), String> {
+    fn run(&self) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.aim());
-        if arguments.back {
+        if arguments.rollback {
             return self.hand_back();
         }
-        let mut etcd = self.connect(&arguments.urls).map_err(|trouble| trouble.to_string())?;
+        let mut etcd = self.connect(&arguments.urls)?;
         let copied = self.copied()?;
         let greeting = look::greet(&mut etcd);
         if let Ok(status) = &greeting {
@@ -126,10 +123,10 @@ impl<'a> Move<'a> {
         }
         if let Some(copied) = &copied {
             if self.is_handed_back() {
-                return Err(format!(
+                bail!(
                     "{0} was rolled back to etcd. To migrate that etcd again, first run `synod keyspace delete {0}` and `synod keyspace purge {0}`",
                     self.name
-                ));
+                );
             }
             if greeting.is_ok() && etcd.cluster != copied.source {
                 return Err(self.explain(Trouble::Refused(Objection::OtherSource)));
@@ -149,24 +146,24 @@ impl<'a> Move<'a> {
             (Ok(status), _) => status,
             (Err(GreetingError::Unanswered(error)), Some((copied, mirror))) if error.is_down() => {
                 if aim != Aim::Switch {
-                    return Err(format!("{}.\n{FORCE_HINT}", error.with_advice()));
+                    bail!("{}.\n{FORCE_HINT}", error.with_advice());
                 }
                 return self
                     .open_without_etcd(copied, mirror, &error)
                     .map_err(|trouble| self.explain(trouble));
             }
-            (Err(error), _) => return Err(error.to_string()),
+            (Err(error), _) => return Err(error.into()),
         };
         let look = Look::at(&mut etcd, status).map_err(|error| match mirrored {
-            Some(_) if !error.is_permanent() => format!("{}.\n{FORCE_HINT}", error.with_advice()),
-            _ => error.with_advice(),
+            Some(_) if !error.is_permanent() => anyhow!("{}.\n{FORCE_HINT}", error.with_advice()),
+            _ => anyhow!(error.with_advice()),
         })?;
         println!("{}", line("old etcd", &look.to_string()));
         self.migrate(&etcd, &look, copied.as_ref())
     }
 
     /// Continues the migration, given a working old etcd and a keyspace that is not open yet.
-    fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Result<(), String> {
+    fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.aim());
         let explain = |trouble| self.explain(trouble);
         let mut follower = Follower::new(etcd, Sender::new(self.name, self.whom)?, self.largest, self.rounds());
@@ -195,6 +192,9 @@ impl<'a> Move<'a> {
             self.wanted().create(self.whom)?;
         }
         let opened = self.pursue(&mut follower).map_err(|trouble| self.explain(trouble))?;
+        if aim == Aim::Follow && base::output::is_stdout_closed() {
+            return Ok(());
+        }
         // Another command may have opened the keyspace, so read the revision from the nodes.
         let terms = terms(&follower.sender.endpoints, arguments.timeout());
         let revision = terms
@@ -211,7 +211,7 @@ impl<'a> Move<'a> {
         let etcd = Etcd::new(trust, user, arguments.etcd_timeout());
         let mut etcd = etcd.map_err(|error| Trouble::Final(format!("cannot start the runtime: {error}")))?;
         let added = urls.iter().try_for_each(|url| etcd.add(url));
-        added.map(|()| etcd).map_err(|error| Trouble::Final(error.to_string()))
+        added.map(|()| etcd).map_err(Trouble::fatal)
     }
 
     fn rounds(&self) -> Rounds {
@@ -236,6 +236,7 @@ impl<'a> Move<'a> {
             for_restore: true,
             nodes_check: false,
             everywhere: None,
+            output: Format::Table,
         }
     }
 
@@ -248,20 +249,20 @@ impl<'a> Move<'a> {
     }
 
     /// Returns the state of the keyspace's mirror if it has one. Fails if the keyspace can never be a migration target.
-    fn copied(&self) -> Result<Option<Copied>, String> {
+    fn copied(&self) -> Result<Option<Copied>> {
         let (name, Some(keyspace)) = (self.name, self.keyspace()) else {
             return Ok(None);
         };
         if keyspace.deleted.is_some() {
-            return Err(format!(
+            bail!(
                 "{name} is deleted. `synod keyspace undelete {name}` restores it, and `synod keyspace purge {name}` frees its name. If it \
                  was deleted in the middle of a switch, undelete it and use --abort, so that the old etcd accepts writes again"
-            ));
+            );
         }
         let nodes = self.live.nodes.iter().map(|(node, _)| in_keyspace(node, name));
         let endpoints = nodes.collect::<Result<Vec<_>, _>>()?;
-        let ask = || terms(&endpoints, self.arguments.timeout()).map_err(Trouble::Passing);
-        let terms = until(Instant::now() + CHECK, ask).map_err(|trouble| trouble.to_string())?;
+        let ask = || terms(&endpoints, self.arguments.timeout()).map_err(Trouble::transient);
+        let terms = until(Instant::now() + CHECK, ask)?;
         match terms.copied {
             Some(copied) if copied.mirror.is_some() => Ok(Some(copied)),
             None if keyspace.revision <= 1 => Ok(None),
@@ -273,8 +274,8 @@ impl<'a> Move<'a> {
     fn mismatch(&self, copied: &Copied, revision: i64) -> Option<String> {
         let (name, mirror) = (self.name, copied.mirror.as_ref()?);
         match (mirror.origin.trial, self.arguments.aim() == Aim::Trial) {
-            _ if mirror.abandoned => Some(self.explain(Trouble::Refused(Objection::Abandoned))),
-            _ if revision < copied.revision => Some(self.explain(Trouble::Refused(Objection::Diverged))),
+            _ if mirror.abandoned => Some(self.explain(Trouble::Refused(Objection::Abandoned)).to_string()),
+            _ if revision < copied.revision => Some(self.explain(Trouble::Refused(Objection::Diverged)).to_string()),
             (true, false) => Some(format!("{name} is for a trial: add --trial, or name another keyspace")),
             (false, true) => Some(format!(
                 "{name} is for the real switch, and clients may have its address: name another keyspace for --trial"

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use anyhow::Context;
 use archive::{Accounts, shown};
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
@@ -172,8 +173,8 @@ fn read_accounts(etcd: &Etcd) -> Result<(Stamp, Accounts), Trouble> {
     let file = tempfile::NamedTempFile::new();
     let file = file.map_err(|error| Trouble::Final(format!("cannot create a file in TMPDIR: {error}")))?;
     etcd.save(file.as_file())?;
-    let accounts = Accounts::read(file.path()).map_err(|reason| format!("the old etcd's backup: {reason}"));
-    let accounts = accounts.map_err(Trouble::Passing)?;
+    let accounts = Accounts::read(file.path()).context("the old etcd's backup");
+    let accounts = accounts.map_err(Trouble::transient)?;
     let is_same = stamp
         .status
         .is_none_or(|status| status == (accounts.enabled, accounts.revision));

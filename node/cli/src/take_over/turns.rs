@@ -36,7 +36,7 @@ impl Move<'_> {
             match aim {
                 Aim::Switch => follower.switch(&mut report).map(Some),
                 Aim::Trial => follower.open_trial(&mut report).map(|()| None),
-                Aim::Follow | Aim::GiveUp => Err(self.follow(follower, &origin, &mut report)),
+                Aim::Follow | Aim::GiveUp => self.follow(follower, &origin, &mut report).map(|()| None),
             }
         });
         match pursued {
@@ -45,10 +45,10 @@ impl Move<'_> {
         }
     }
 
-    /// Replicates, or stands by while another command does, and returns the error that ends this.
-    fn follow(&self, follower: &mut Follower<'_>, origin: &Origin, report: &mut Report<'_>) -> Trouble {
+    /// Replicates, or stands by while another command does. Returns `Ok` only if standard output is closed, as by `head`.
+    fn follow(&self, follower: &mut Follower<'_>, origin: &Origin, report: &mut Report<'_>) -> Result<(), Trouble> {
         let mut looked = Instant::now();
-        loop {
+        while !base::output::is_stdout_closed() {
             let mut ticked = follower.tick();
             if let Err(Trouble::Refused(Objection::OtherTurn)) = ticked {
                 report.end();
@@ -69,9 +69,10 @@ impl Move<'_> {
             }
             match ticked {
                 Ok(()) | Err(Trouble::Passing(_)) => report.show(follower),
-                Err(trouble) => return trouble,
+                Err(trouble) => return Err(trouble),
             }
         }
+        Ok(())
     }
 
     /// Waits until the mirror has not changed for [`ABSENCE`].
