@@ -42,7 +42,7 @@ pub(super) struct Arguments {
     #[arg(long, hide = true)]
     json: bool,
     #[command(flatten)]
-    whom: Endpoints,
+    admin: Endpoints,
 }
 
 #[derive(Debug, Subcommand)]
@@ -69,7 +69,7 @@ struct About {
     #[arg(value_parser = name_of_node)]
     node: String,
     #[command(flatten)]
-    whom: Endpoints,
+    admin: Endpoints,
     #[command(flatten)]
     operator: Operator,
 }
@@ -93,7 +93,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn list(arguments: &Arguments) -> Result<String> {
-    let page = call(&arguments.whom, &Operator::default(), "GET", PATH, "")?;
+    let page = call(&arguments.admin, &Operator::default(), "GET", PATH, "")?;
     if arguments.json || arguments.output == Format::Json {
         return Ok(format!("{page:#}"));
     }
@@ -117,8 +117,8 @@ fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
         taken: false,
     };
     let json = serde_json::to_string(&asked)?;
-    let answer = call(&about.whom, &about.operator, "POST", PATH, &json)?;
-    let leave: OnLeave = serde_json::from_value(answer).context("invalid response")?;
+    let response = call(&about.admin, &about.operator, "POST", PATH, &json)?;
+    let leave: OnLeave = serde_json::from_value(response).context("invalid response")?;
     Ok(format!(
         "{} is in maintenance for {}",
         leave.node,
@@ -128,7 +128,7 @@ fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
 
 fn end(about: &About) -> Result<String> {
     call(
-        &about.whom,
+        &about.admin,
         &about.operator,
         "DELETE",
         &format!("{PATH}/{}", about.node),
@@ -139,27 +139,27 @@ fn end(about: &About) -> Result<String> {
 
 /// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
 /// because another node may reach more leaders.
-fn call(whom: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value> {
-    whom.trust.rule();
-    let patience = whom.timeout
+fn call(admin: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value> {
+    admin.trust.rule();
+    let patience = admin.timeout
         + if method == "GET" {
             Duration::ZERO
         } else {
             ANSWERED_WITHIN
         };
     let (mut refusal, mut silences) = (None, Vec::new());
-    for endpoint in whom.endpoints.iter().map(|endpoint| parted(endpoint).0) {
-        let (code, body) = match request(method, endpoint, path, json, operator, patience).map_err(String::from) {
-            Ok(answer) => answer,
+    for endpoint in admin.endpoints.iter().map(|endpoint| parted(endpoint).0) {
+        let (code, body) = match request(method, endpoint, path, json, operator, patience) {
+            Ok(response) => response,
             Err(reason) => {
                 silences.push(reason.to_string());
                 continue;
             }
         };
-        let answer: Value = serde_json::from_str(&body).unwrap_or_default();
-        match (code, answer["reason"].as_str()) {
-            (200, _) => return Ok(answer),
-            (_, Some(reason)) if answer["again"] == true => {
+        let response: Value = serde_json::from_str(&body).unwrap_or_default();
+        match (code, response["reason"].as_str()) {
+            (200, _) => return Ok(response),
+            (_, Some(reason)) if response["again"] == true => {
                 _ = refusal.get_or_insert(format!("try again later: {reason}"))
             }
             (_, Some(reason)) => bail!("{reason}"),

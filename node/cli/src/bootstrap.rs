@@ -32,14 +32,14 @@ impl Bootstrap {
         }
     }
 
-    /// Returns whether this start bootstraps the cluster. `begun` is true if the node has data or a join document.
+    /// Returns whether this start bootstraps the cluster. `has_data` is true if the node has data or a join document.
     ///
     /// Fails if the deadline is too far in the future.
-    pub(super) fn founds(self, begun: bool, now: OffsetDateTime) -> Result<bool> {
+    pub(super) fn founds(self, has_data: bool, now: OffsetDateTime) -> Result<bool> {
         match self {
             Self::No => Ok(false),
             Self::Now => Ok(true),
-            Self::Until(_) if begun => Ok(false),
+            Self::Until(_) if has_data => Ok(false),
             Self::Until(end) if end - now > LONGEST => Err(anyhow!(
                 "the --bootstrap deadline is more than {} hours ahead, and until then a node that loses its disk would vote \
                  without its promises: name an earlier one",

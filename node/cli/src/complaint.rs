@@ -31,8 +31,8 @@ fn worded(error: Error, command: &mut clap::Command) -> Error {
         None if error.source().is_some_and(|source| source.is::<ParseFloatError>()) => "a number",
         None => return error,
     };
-    let said = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-    let (value, argument) = (said(ContextKind::InvalidValue), said(ContextKind::InvalidArg));
+    let message = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (value, argument) = (message(ContextKind::InvalidValue), message(ContextKind::InvalidArg));
     command.error(
         ErrorKind::ValueValidation,
         format!("invalid value '{value}' for '{argument}': {expected} is expected"),
@@ -65,8 +65,8 @@ mod tests {
             ("--port", "0", "0 is not in 1.."),
         ] {
             let error = Line::try_parse_from(["synod", argument, value]).expect_err("no number");
-            let said = worded(error, &mut Line::command()).to_string();
-            assert!(said.contains(expected) && !said.contains("digit"), "{said}");
+            let message = worded(error, &mut Line::command()).to_string();
+            assert!(message.contains(expected) && !message.contains("digit"), "{message}");
         }
     }
 }

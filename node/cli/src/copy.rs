@@ -83,12 +83,12 @@ pub(crate) struct Sender<'s> {
 }
 
 impl<'s> Sender<'s> {
-    pub(crate) fn new(name: &'s str, whom: &'s Whom) -> Result<Sender<'s>> {
-        let endpoints = whom.nodes.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
+    pub(crate) fn new(name: &'s str, admin: &'s Whom) -> Result<Sender<'s>> {
+        let endpoints = admin.nodes.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
         Ok(Sender {
             name,
             endpoints: endpoints.collect::<Result<_, _>>()?,
-            operator: &whom.operator,
+            operator: &admin.operator,
         })
     }
 
@@ -108,18 +108,10 @@ impl<'s> Sender<'s> {
         let (name, mut reasons) = (self.name, Vec::new());
         for _ in 0..self.endpoints.len() {
             let endpoint = &self.endpoints[0];
-            reasons.push(
-                match post(endpoint, path, json, self.operator, timeout).map_err(String::from) {
-                    Ok((200, text)) => match serde_json::from_str(&text) {
-                        Ok(answer) => return Ok(answer),
-                        Err(error) => format!("{endpoint}: {error}"),
-                    },
-                    // A node may not have opened a new keyspace yet.
-                    Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
-                    Ok((_, text)) => {
-                        return Err(Trouble::Final(format!("{name}: {}", text.trim().replace("NAME", name))));
-                    }
-                    Err(reason) => reason,
+            reasons.push(match post(endpoint, path, json, self.operator, timeout) {
+                Ok((200, text)) => match serde_json::from_str(&text) {
+                    Ok(response) => return Ok(response),
+                    Err(error) => format!("{endpoint}: {error}"),
                 },
                 // A node may not have opened a new keyspace yet.
                 Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),

@@ -205,9 +205,9 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
 
 fn describe(findings: &Findings) -> String {
     let mut text = String::new();
-    let mut line = |name: &str, what: String| {
+    let mut line = |name: &str, value: String| {
         // Writing to a `String` cannot fail.
-        let _ = writeln!(text, "{name:9} {what}");
+        let _ = writeln!(text, "{name:9} {value}");
     };
     describe_own(&findings.own, &mut line);
     for checked in &findings.keyspaces {

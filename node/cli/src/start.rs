@@ -105,8 +105,8 @@ fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool> {
     if bootstrap == Bootstrap::Now && arguments.join.is_some() {
         bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
-    let begun = settings.introduced.is_some() || Store::found(&settings.data_dir) == Content::Something;
-    bootstrap.founds(begun, OffsetDateTime::now_utc())
+    let has_data = settings.introduced.is_some() || Store::found(&settings.data_dir) == Content::Something;
+    bootstrap.founds(has_data, OffsetDateTime::now_utc())
 }
 
 /// Exits immediately, without running destructors. A failing disk may block threads that still use the journal or the

@@ -35,28 +35,28 @@ pub(super) struct Arguments {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    whom: OneLog,
+    admin: OneLog,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let asked = arguments.whom.ask();
-    let answered = asked.iter().any(|(_, answer)| parse_status(answer).is_some());
+    let asked = arguments.admin.ask();
+    let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     match arguments.output {
         Format::Table => {
             let mut rows: Vec<Row> = asked
                 .iter()
-                .map(|(endpoint, answer)| Row::new(endpoint, answer))
+                .map(|(endpoint, response)| Row::new(endpoint, response))
                 .collect();
-            let (sentence, keyspaces) = overview(&asked, arguments.whom.timeout, &mut rows);
+            let (sentence, keyspaces) = overview(&asked, arguments.admin.timeout, &mut rows);
             println!("{sentence}");
             if !keyspaces.is_empty() {
                 println!("{}", table_of(keyspaces));
             }
             println!("{}", Table::new(rows).with(Style::sharp()));
-            for (endpoint, answer) in &asked {
-                match answer {
+            for (endpoint, response) in &asked {
+                match response {
                     Err(error) => eprintln!("synod status: {error}"),
-                    Ok(_) if parse_status(answer).is_none() => {
+                    Ok(_) if parse_status(response).is_none() => {
                         eprintln!("synod status: {endpoint}: the response is not the status of a Synod node")
                     }
                     Ok(_) => {}
@@ -66,7 +66,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Format::Json => {
             let nodes: Vec<_> = asked
                 .iter()
-                .map(|(endpoint, answer)| to_json(endpoint, answer))
+                .map(|(endpoint, response)| to_json(endpoint, response))
                 .collect();
             println!("{:#}", serde_json::Value::Array(nodes));
         }
@@ -88,7 +88,7 @@ fn overview(
 ) -> (String, Vec<Line>) {
     let nodes = asked
         .iter()
-        .filter_map(|(endpoint, answer)| Some(((*endpoint).to_owned(), parse_status(answer)?)));
+        .filter_map(|(endpoint, response)| Some(((*endpoint).to_owned(), parse_status(response)?)));
     let nodes: Vec<_> = nodes.collect();
     if nodes.is_empty() {
         let nothing = "no node responds, so the state of the cluster is unknown";
@@ -130,8 +130,8 @@ fn overview(
 /// Returns one extra line for each keyspace with local reads.
 fn reads(live: &Live, keyspaces: &[Line]) -> String {
     if keyspaces.is_empty() {
-        let told = live.leader().unwrap_or(&live.nodes[0].1).reads_everywhere();
-        return told.map_or(String::new(), |told| format!("\nreads: {told}"));
+        let text = live.leader().unwrap_or(&live.nodes[0].1).reads_everywhere();
+        return text.map_or(String::new(), |text| format!("\nreads: {text}"));
     }
     let line = |line: &Line| Some(format!("\nreads of {}: {}", line.name, line.reads.as_ref()?));
     keyspaces.iter().filter_map(line).collect()
@@ -149,13 +149,13 @@ fn worse_off(keyspaces: &[Line]) -> String {
     let worse = faults
         .into_iter()
         .filter(|(condition, _)| *condition > default.condition);
-    let told = worse.map(
+    let text = worse.map(
         |(condition, fault)| match others.iter().filter(|line| line.condition == condition).count() {
             0 => String::new(),
             count => format!("; {fault} in {count} of the keyspaces below"),
         },
     );
-    told.collect()
+    text.collect()
 }
 
 fn table_of(keyspaces: Vec<Line>) -> Table {
@@ -197,8 +197,8 @@ fn table_of(keyspaces: Vec<Line>) -> Table {
 }
 
 /// Returns a node's complete status as JSON, together with its endpoint.
-fn to_json(endpoint: &str, answer: &Result<String, RequestError>) -> serde_json::Value {
-    let error = match answer.as_deref().map(serde_json::from_str::<serde_json::Value>) {
+fn to_json(endpoint: &str, response: &Result<String, RequestError>) -> serde_json::Value {
+    let error = match response.as_deref().map(serde_json::from_str::<serde_json::Value>) {
         Ok(Ok(status)) => return serde_json::json!({ "endpoint": endpoint, "status": status }),
         Ok(Err(error)) => format!("the response is not JSON: {error}"),
         Err(error) => error.to_string(),
@@ -223,8 +223,8 @@ struct Row {
 }
 
 impl Row {
-    fn new(endpoint: &str, answer: &Result<String, RequestError>) -> Row {
-        match answer.as_deref().map(serde_json::from_str::<NodeStatus>) {
+    fn new(endpoint: &str, response: &Result<String, RequestError>) -> Row {
+        match response.as_deref().map(serde_json::from_str::<NodeStatus>) {
             Ok(Ok(status)) => Row::of(endpoint, &status),
             Ok(Err(_)) => Row::without(endpoint, "not a synod node"),
             Err(_) => Row::without(endpoint, "unreachable"),

@@ -119,11 +119,11 @@ impl Cluster {
         let mut leader = None;
         for process in &self.processes {
             let http = process.http.to_string();
-            let answer = tokio::task::spawn_blocking(move || get(&http, "/v1/status", STATUS_TIMEOUT))
+            let response = tokio::task::spawn_blocking(move || get(&http, "/v1/status", STATUS_TIMEOUT))
                 .await
                 .ok()?
                 .ok()?;
-            let status: NodeStatus = serde_json::from_str(&answer).ok()?;
+            let status: NodeStatus = serde_json::from_str(&response).ok()?;
             let named = status.leader.filter(|_| status.healthy && status.recovered)?;
             if *leader.get_or_insert(named) != named {
                 return None;

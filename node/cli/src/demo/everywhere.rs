@@ -42,21 +42,21 @@ pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<()>
     let endpoint = format!("127.0.0.1:{}", leader.http);
     let request = request("default", everywhere.then_some(Duration::ZERO), false);
     let json = serde_json::to_string(&request)?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = spawn_blocking(move || {
             let text = get(&endpoint, "/v1/status", PATIENCE)?;
             let status: NodeStatus = serde_json::from_str(&text)?;
             if status.reads.everywhere != everywhere {
-                let (_, answer) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), PATIENCE)?;
-                bail!(answer);
+                let (_, response) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), PATIENCE)?;
+                bail!(response);
             }
             let waiting = status.reads_everywhere().filter(|_| status.reads.lent_ms.is_none());
             waiting.map_or(Ok(()), |state| Err(anyhow!(state)))
         });
         match asked.await? {
-            Err(reason) if begun.elapsed() > PATIENCE => {
+            Err(reason) if started_at.elapsed() > PATIENCE => {
                 bail!("cannot change the read mode of default: {reason:#}");
             }
             Err(_) => sleep(POLL).await,
@@ -114,10 +114,10 @@ async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Resu
 /// Reads continuously for `length`, and writes at random times.
 async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Times> {
     let (client, key) = (connect(&node).await?, key_of(&node));
-    let (begun, random) = (Instant::now(), RandomState::new());
+    let (started_at, random) = (Instant::now(), RandomState::new());
     let mut writing = JoinSet::new();
     for number in 0..writes {
-        let moment = begun + length.mul_f64(random.hash_one(number) as f64 / u64::MAX as f64);
+        let moment = started_at + length.mul_f64(random.hash_one(number) as f64 / u64::MAX as f64);
         let (mut client, key) = (client.clone(), key.clone());
         writing.spawn(async move {
             sleep_until(moment).await;
@@ -125,8 +125,8 @@ async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Time
         });
     }
     let mut reading = JoinSet::new();
-    let mut moment = begun;
-    while moment < begun + length {
+    let mut moment = started_at;
+    while moment < started_at + length {
         let (mut client, key) = (client.clone(), key.clone());
         reading.spawn(async move { read(&mut client, &key).await });
         moment += READ_EVERY;

@@ -76,17 +76,17 @@ pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) ->
 /// Creates a keyspace, waits for a leader in `region`, and returns that node.
 async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -> Result<PlannedNode> {
     let json = serde_json::to_string(wish)?;
-    let begun = Instant::now();
+    let started_at = Instant::now();
     let mut reason = "it has no leader yet".to_owned();
     let mut there = false;
     let endpoint = format!("127.0.0.1:{}", plan.nodes[0].http);
-    while begun.elapsed() < PATIENCE {
+    while started_at.elapsed() < PATIENCE {
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = tokio::task::spawn_blocking(move || {
             if !there {
-                let (code, answer) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), ANSWER)?;
+                let (code, response) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), ANSWER)?;
                 if code != 200 {
-                    bail!(answer);
+                    bail!(response);
                 }
             }
             let shown = get(&endpoint, "/v1/keyspaces", ANSWER)?;

@@ -83,8 +83,8 @@ pub(super) fn requests_per_region(samples: usize) -> usize {
 /// Returns the median write and read latency at `node`.
 pub(super) async fn measure_node(node: &PlannedNode, samples: usize, done: impl Fn()) -> Result<(Duration, Duration)> {
     let (mut client, key) = (connect(node).await?, key_of(node));
-    let begun = Instant::now();
-    while begun.elapsed() < WARM_UP {
+    let started_at = Instant::now();
+    while started_at.elapsed() < WARM_UP {
         write(&mut client, &key).await?;
         read(&mut client, &key).await?;
     }
@@ -120,7 +120,7 @@ pub(super) fn key_of(node: &PlannedNode) -> String {
 struct Times {
     list: Vec<Duration>,
     wanted: usize,
-    begun: Instant,
+    started_at: Instant,
 }
 
 impl Times {
@@ -128,7 +128,7 @@ impl Times {
         Times {
             list: Vec::new(),
             wanted,
-            begun: Instant::now(),
+            started_at: Instant::now(),
         }
     }
 
@@ -139,7 +139,7 @@ impl Times {
     }
 
     fn are_few(&self) -> bool {
-        self.list.len() < self.wanted || self.begun.elapsed() < LEAST
+        self.list.len() < self.wanted || self.started_at.elapsed() < LEAST
     }
 }
 
@@ -150,9 +150,9 @@ pub(super) async fn write(client: &mut KvClient<Channel>, key: &str) -> Result<D
         ..PutRequest::default()
     };
     let start = Instant::now();
-    let answer = client.put(put).await;
+    let response = client.put(put).await;
     let took = start.elapsed();
-    answer.map_err(|status| anyhow!("a write failed: {}", status.message()))?;
+    response.map_err(|status| anyhow!("a write failed: {}", status.message()))?;
     Ok(took)
 }
 
@@ -162,10 +162,10 @@ pub(super) async fn read(client: &mut KvClient<Channel>, key: &str) -> Result<Du
         ..RangeRequest::default()
     };
     let start = Instant::now();
-    let answer = client.range(range).await;
+    let response = client.range(range).await;
     let took = start.elapsed();
-    let answer = answer.map_err(|status| anyhow!("a read failed: {}", status.message()))?;
-    match answer.get_ref().kvs.first() {
+    let response = response.map_err(|status| anyhow!("a read failed: {}", status.message()))?;
+    match response.get_ref().kvs.first() {
         Some(kv) if kv.value.len() == VALUE_BYTES => Ok(took),
         _ => Err(anyhow!("a read did not see the value written to {key}")),
     }

@@ -249,15 +249,15 @@ impl Plan {
     /// first. A vote travels from `node` to the leader, to the voter, and back to `node`.
     pub(super) fn write_cost(&self, system: &PlannedSystem, leader: &PlannedNode, node: &PlannedNode) -> Duration {
         let there = self.round_trip(node, leader);
-        let told = there + self.commit_cost(system, leader);
+        let via_commit = there + self.commit_cost(system, leader);
         if node.node == leader.node {
-            return told;
+            return via_commit;
         }
         let heard = self.costs(system, |to| {
             (there + self.round_trip(leader, to) + self.round_trip(to, node)) / 2
         });
         let heard = quorum_cost(&system.configuration, Phase::Two, &heard);
-        told.min(heard.map_or(told, Duration::from_micros))
+        via_commit.min(heard.map_or(via_commit, Duration::from_micros))
     }
 
     /// Evaluates `of` for each member of the quorum system, in microseconds.

@@ -26,7 +26,7 @@ const SILENCES: u32 = 3;
 pub(super) struct Departure<'a> {
     pub(super) endpoint: &'a str,
     pub(super) operator: &'a Operator,
-    pub(super) begun: Instant,
+    pub(super) started_at: Instant,
     /// How long to wait before the node stops without a permit.
     pub(super) longest: Duration,
     /// The latest expiry of any permit that the node has held during this drain. An administrator may have requested
@@ -44,11 +44,11 @@ impl Departure<'_> {
     /// Retries until the node holds a permit of this kind. Returns false, after printing why, if the node must stop
     /// without one.
     pub(super) fn wait_for(&self, kind: LeaveKind, watch: &mut ShutdownWatch) -> bool {
-        let (mut told, mut silences) = (String::new(), 0);
+        let (mut last_reason, mut silences) = (String::new(), 0);
         loop {
             match self.ask(kind) {
                 Ok(Verdict::Go) => return true,
-                Ok(Verdict::Wait(reason)) if self.begun.elapsed() >= self.longest => {
+                Ok(Verdict::Wait(reason)) if self.started_at.elapsed() >= self.longest => {
                     eprintln!(
                         "synod drain: WARNING: --wait has expired, stopping without a maintenance permit: {reason}"
                     );
@@ -61,10 +61,10 @@ impl Departure<'_> {
                         self.record_forced_leave();
                         return false;
                     }
-                    if reason != told {
+                    if reason != last_reason {
                         eprintln!("synod drain: waiting for a maintenance permit: {reason}");
                     }
-                    (told, silences) = (reason, 0);
+                    (last_reason, silences) = (reason, 0);
                 }
                 Err(reason) if silences + 1 == SILENCES => {
                     eprintln!("synod drain: continuing without a maintenance permit: {reason:#}");
@@ -101,8 +101,8 @@ impl Departure<'_> {
             self.operator,
             ANSWERED_WITHIN + GRACE,
         )?;
-        let answer: Value = serde_json::from_str(&body).unwrap_or_default();
-        match (code, answer["reason"].as_str()) {
+        let response: Value = serde_json::from_str(&body).unwrap_or_default();
+        match (code, response["reason"].as_str()) {
             // A node that is not a member needs no permit.
             (200, _) | (404, Some(_)) => Ok(Verdict::Go),
             (409, Some(reason)) => Ok(Verdict::Wait(reason.to_owned())),

@@ -104,7 +104,7 @@ fn depart(arguments: &Arguments) -> Result<&'static str> {
     let departure = Departure {
         endpoint: &endpoint,
         operator: &operator,
-        begun: Instant::now(),
+        started_at: Instant::now(),
         longest: arguments.wait.unwrap_or_default(),
         granted_until: Instant::now().into(),
     };

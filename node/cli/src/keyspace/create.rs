@@ -42,7 +42,7 @@ pub(super) struct Create {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<Accepted>,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 impl Create {
@@ -59,12 +59,12 @@ impl Create {
             output,
         };
         if !self.everywhere {
-            return wanted.create(&self.whom);
+            return wanted.create(&self.admin);
         }
-        let (nodes, write_within) = (self.whom.nodes(), Some(self.writes.write_within.unwrap_or_default()));
+        let (nodes, write_within) = (self.admin.nodes(), Some(self.writes.write_within.unwrap_or_default()));
         // Validate the read mode first, so that nothing is created if the cluster rejects it.
         nodes.ask(&reads::request(DEFAULT, write_within, true))?;
-        wanted.create(&self.whom)?;
+        wanted.create(&self.admin)?;
         if self.dry_run {
             return Ok(());
         }
@@ -95,8 +95,8 @@ pub(crate) struct Wanted<'a> {
 
 impl Wanted<'_> {
     /// Creates the keyspace unless it exists, waits until it has a leader, and prints the progress.
-    pub(crate) fn create(&self, whom: &Whom) -> Result<()> {
-        let (name, nodes) = (self.name, whom.nodes());
+    pub(crate) fn create(&self, admin: &Whom) -> Result<()> {
+        let (name, nodes) = (self.name, admin.nodes());
         let present = nodes.find(name);
         if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
             self.print(
@@ -107,7 +107,7 @@ impl Wanted<'_> {
                 ),
             );
         } else {
-            let live = Live::ask_all(&nodes.whom)?;
+            let live = Live::ask_all(&nodes.admin)?;
             let home = self.home.map_or_else(|| led_from(&live), Ok)?;
             let configuration = self.configuration(&live, home)?;
             // If the name is taken, the nodes reject the request and explain what to do.

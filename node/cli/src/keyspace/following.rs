@@ -197,12 +197,12 @@ mod tests {
     /// Returns the result after these polls. Each poll has a time in seconds, and the views of nodes 1 and 4. Node 5 is
     /// down.
     fn verdict(looks: &[(u64, [KeyspaceStatus; 2])]) -> Option<String> {
-        let (mut following, begun) = (Following::default(), Instant::now());
+        let (mut following, started_at) = (Following::default(), Instant::now());
         let mut last = None;
         for (second, [first, fourth]) in looks {
             let lists = Lists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
             let member = |node| Some((format!("n{node}"), (node == 5).then(|| DOWN.to_owned())));
-            let now = begun + Duration::from_secs(*second);
+            let now = started_at + Duration::from_secs(*second);
             last = following.judge(&lists, &member, now).ok();
         }
         last.map(|stuck| stuck.into_iter().map(|stuck| stuck.reason).collect())

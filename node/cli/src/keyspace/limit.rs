@@ -29,7 +29,7 @@ pub(super) struct Limit {
     #[arg(long, group = "limit")]
     none: bool,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
@@ -40,7 +40,7 @@ fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
 impl Limit {
     pub(super) fn run(&self, output: Format) -> Result<()> {
         let (name, writes) = (self.name.clone(), self.writes);
-        self.whom.nodes().ask(&KeyspaceRequest::Limit { name, writes })?;
+        self.admin.nodes().ask(&KeyspaceRequest::Limit { name, writes })?;
         let text = match writes {
             Some(writes) => format!("{} is limited to {writes} writes per second", self.name),
             None => format!("{} has no limit", self.name),

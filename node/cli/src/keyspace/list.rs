@@ -14,7 +14,7 @@ use crate::Format;
 #[derive(Debug, Args)]
 pub(super) struct List {
     #[command(flatten)]
-    whom: Endpoints,
+    admin: Endpoints,
 }
 
 impl List {
@@ -53,10 +53,10 @@ impl List {
 
     /// Returns all keyspaces, as reported by the first node that responds.
     fn first_answer(&self) -> Result<Vec<KeyspaceStatus>> {
-        self.whom.trust.rule();
+        self.admin.trust.rule();
         let mut reasons = Vec::new();
-        for endpoint in &self.whom.endpoints {
-            match seen_by(endpoint, self.whom.timeout) {
+        for endpoint in &self.admin.endpoints {
+            match seen_by(endpoint, self.admin.timeout) {
                 Ok(all) if all.is_empty() => reasons.push(older(endpoint)),
                 Ok(all) => return Ok(all),
                 Err(reason) => reasons.push(format!("{reason:#}")),
@@ -72,8 +72,8 @@ fn remark(shown: &KeyspaceStatus) -> String {
         return "deleted".to_owned();
     }
     let fault = shown.unserved.clone().or_else(|| {
-        let told = format!("no quorum: see synod status --keyspace {}", shown.name);
-        (!shown.is_led()).then_some(told)
+        let text = format!("no quorum: see synod status --keyspace {}", shown.name);
+        (!shown.is_led()).then_some(text)
     });
     let changes = shown.following.iter().map(|left| format!("membership change: {left}"));
     let restoring = shown.restoring.then(|| match &shown.take_over {

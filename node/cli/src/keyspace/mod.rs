@@ -83,7 +83,7 @@ struct Move {
     #[arg(long, value_name = "REGION")]
     home: String,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 #[derive(Debug, Args)]
@@ -100,7 +100,7 @@ struct Delete {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<Risk>,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 #[derive(Debug, Args)]
@@ -108,7 +108,7 @@ struct Named {
     /// The keyspace
     name: String,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 /// The nodes to send a change to, and the admin credentials.
@@ -158,7 +158,7 @@ impl Whom {
 
 impl Move {
     fn run(&self, output: Format) -> Result<()> {
-        let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.whom.nodes());
+        let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         nodes.ask(&KeyspaceRequest::Move { name, home })?;
         print_step(output, "done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
         Ok(())
@@ -168,7 +168,7 @@ impl Move {
 impl Delete {
     fn run(&self, output: Format) -> Result<()> {
         let name = &self.name;
-        let warning = self.whom.nodes().ask(&KeyspaceRequest::Delete {
+        let warning = self.admin.nodes().ask(&KeyspaceRequest::Delete {
             name: name.clone(),
             accept: self.accept.clone(),
         })?;
@@ -187,14 +187,14 @@ impl Delete {
 impl Named {
     fn undelete(&self, output: Format) -> Result<()> {
         let name = self.name.clone();
-        self.whom.nodes().ask(&KeyspaceRequest::Undelete { name })?;
+        self.admin.nodes().ask(&KeyspaceRequest::Undelete { name })?;
         print_step(output, "done", &format!("{} is restored", self.name));
         Ok(())
     }
 
     fn purge(&self, output: Format) -> Result<()> {
         let name = self.name.clone();
-        let remark = self.whom.nodes().ask(&KeyspaceRequest::Purge { name })?;
+        let remark = self.admin.nodes().ask(&KeyspaceRequest::Purge { name })?;
         let purged = || {
             format!(
                 "{} is purged: each node erases its data, and the name is free",

@@ -20,38 +20,38 @@ const FIRST_LEADER: Duration = Duration::from_secs(20);
 
 /// A client for the keyspace routes of the admin API.
 pub(super) struct Nodes<'a> {
-    pub(super) whom: Endpoints,
+    pub(super) admin: Endpoints,
     operator: &'a Operator,
 }
 
 impl<'a> Nodes<'a> {
     pub(super) fn new(named: &Endpoints, operator: &'a Operator) -> Nodes<'a> {
-        let mut whom = named.clone();
+        let mut admin = named.clone();
         // An endpoint may name a keyspace, but these routes belong to the node as a whole.
-        for endpoint in &mut whom.endpoints {
+        for endpoint in &mut admin.endpoints {
             *endpoint = parted(endpoint).0.to_owned();
         }
-        Nodes { whom, operator }
+        Nodes { admin, operator }
     }
 
     /// Tries each node until one accepts the request or rejects it permanently. Returns the node's remark, if it made
     /// one.
     pub(super) fn ask(&self, wish: &KeyspaceRequest) -> Result<Option<String>> {
-        self.whom.trust.rule();
+        self.admin.trust.rule();
         let json = serde_json::to_string(wish)?;
         let mut reasons = Vec::new();
-        for endpoint in &self.whom.endpoints {
+        for endpoint in &self.admin.endpoints {
             let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, ANSWER) {
                 Err(error) => error.to_string(),
                 Ok((404 | 422, _)) => older(endpoint),
                 Ok((code, body)) => {
-                    let answer: Value = serde_json::from_str(&body).unwrap_or_default();
-                    let text = |key: &str| answer[key].as_str().map(str::to_owned);
+                    let response: Value = serde_json::from_str(&body).unwrap_or_default();
+                    let text = |key: &str| response[key].as_str().map(str::to_owned);
                     if code == 200 {
                         return Ok(text("remark"));
                     }
                     let reason = text("reason").unwrap_or_else(|| format!("{endpoint}: {}", body.trim()));
-                    if answer["again"] != true {
+                    if response["again"] != true {
                         bail!(reason);
                     }
                     reason
@@ -66,19 +66,19 @@ impl<'a> Nodes<'a> {
 
     /// Returns the keyspace's status at every member that can be reached.
     pub(super) fn live(&self, name: &str) -> Result<Live> {
-        let mut whom = self.whom.clone();
-        for endpoint in &mut whom.endpoints {
+        let mut admin = self.admin.clone();
+        for endpoint in &mut admin.endpoints {
             *endpoint = in_keyspace(endpoint, name)?;
         }
-        Ok(Live::ask_all(&whom)?)
+        Ok(Live::ask_all(&admin)?)
     }
 
     /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the
     /// keyspace.
     fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
-        self.whom.trust.rule();
-        let endpoints = self.whom.endpoints.iter();
-        let lists = endpoints.filter_map(|endpoint| seen_by(endpoint, self.whom.timeout).ok());
+        self.admin.trust.rule();
+        let endpoints = self.admin.endpoints.iter();
+        let lists = endpoints.filter_map(|endpoint| seen_by(endpoint, self.admin.timeout).ok());
         lists.map(move |list| list.into_iter().find(|shown| shown.name == name))
     }
 
@@ -90,10 +90,10 @@ impl<'a> Nodes<'a> {
     /// Waits for a leader in `home` (by default the current home region), and returns a message that names the leader
     /// and its region. The leader is in another region if no node in the home region can lead.
     pub(super) fn wait_for_leader(&self, name: &str, home: Option<&str>) -> Result<String> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
         let led = loop {
-            if begun.elapsed() > FIRST_LEADER {
+            if started_at.elapsed() > FIRST_LEADER {
                 break self.views(name).flatten().find(KeyspaceStatus::is_led);
             }
             match self.find(name) {

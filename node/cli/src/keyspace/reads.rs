@@ -54,7 +54,7 @@ pub(super) struct Reads {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 /// The write options of a keyspace with local reads.
@@ -75,7 +75,7 @@ fn rate(text: &str) -> Result<f64> {
 
 impl Reads {
     pub(super) fn run(&self, output: Format) -> Result<()> {
-        let (name, nodes) = (self.name.as_str(), self.whom.nodes());
+        let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
         let changes = self.everywhere || self.at_leader;
         if changes {
@@ -84,7 +84,7 @@ impl Reads {
         }
         let live = nodes.live(name)?;
         let status = best_informed(&live);
-        let counted = || writes_per_second(&live, nodes.whom.timeout);
+        let counted = || writes_per_second(&live, nodes.admin.timeout);
         let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(ASSUMED_WRITES);
         let planned = status.reads.planned(rate, write_within);
         if let Some(trades) = trades(status, &planned, &live.round_trips()) {
@@ -113,14 +113,14 @@ pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration
     nodes.ask(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {
         let reads = &status.reads;
-        let told = reads.everywhere.then_some(u128::from(reads.write_within_ms));
-        told == write_within.map(|wait| wait.as_millis()) && reads.asking.values().all(|why| *why != Asking::NoLease)
+        let current = reads.everywhere.then_some(u128::from(reads.write_within_ms));
+        current == write_within.map(|wait| wait.as_millis()) && reads.asking.values().all(|why| *why != Asking::NoLease)
     };
-    let begun = Instant::now();
+    let started_at = Instant::now();
     loop {
         let live = nodes.live(name)?;
         let status = best_informed(&live);
-        if is_settled(status) || begun.elapsed() > SETTLING {
+        if is_settled(status) || started_at.elapsed() > SETTLING {
             print_step(output, "done", &sentence(name, status));
             return Ok(());
         }

@@ -32,12 +32,12 @@ pub(super) enum Activity {
 }
 
 /// Queries the nodes for a member's activity. Polls for a few seconds if the result may be about to change.
-pub(super) fn ask(whom: &Endpoints, member: &str) -> Result<(Live, Activity)> {
-    let begun = Instant::now();
+pub(super) fn ask(admin: &Endpoints, member: &str) -> Result<(Live, Activity)> {
+    let started_at = Instant::now();
     loop {
-        let live = Live::ask_all(whom)?;
+        let live = Live::ask_all(admin)?;
         let (activity, is_settled) = judge(&live, Goal::new(live.newest()).find(member)?);
-        if is_settled || begun.elapsed() > SETTLING {
+        if is_settled || started_at.elapsed() > SETTLING {
             return Ok((live, activity));
         }
         std::thread::sleep(POLL);
@@ -65,10 +65,10 @@ fn reports<'l>(live: &'l Live, member: &'l Member) -> impl Iterator<Item = (&'l 
 
 /// Returns the member's activity, and whether that result is final.
 fn judge(live: &Live, member: &Member) -> (Activity, bool) {
-    let mut told = reports(live, member)
+    let mut informed = reports(live, member)
         .filter(|(_, seen)| seen.started.is_some())
         .peekable();
-    if told.peek().is_none() {
+    if informed.peek().is_none() {
         // Older versions do not report whether a member has started.
         return (Activity::Away, true);
     }
@@ -77,7 +77,7 @@ fn judge(live: &Live, member: &Member) -> (Activity, bool) {
     if !has_run(live, member) {
         // A node without a leader may have missed the member's start. In a keyspace, a connected node starts by itself
         // unless it has lost its directory.
-        let is_certain = told.any(|(status, _)| status.is_current() && status.healthy)
+        let is_certain = informed.any(|(status, _)| status.is_current() && status.healthy)
             && !(is_connected && keyspace_of(&live.nodes[0].0).is_some());
         let activity = if is_certain {
             Activity::Unstarted
@@ -92,7 +92,7 @@ fn judge(live: &Live, member: &Member) -> (Activity, bool) {
     // A connection outlives its process by seconds, and a connection of an older version says nothing about a keyspace.
     if reports(live, member).any(|(status, _)| status.node == member.node.0) {
         (Activity::Running, true)
-    } else if told.any(|(_, seen)| seen.wire_version >= Some(ROLLS_SINCE)) {
+    } else if informed.any(|(_, seen)| seen.wire_version >= Some(ROLLS_SINCE)) {
         (Activity::Running, false)
     } else {
         (Activity::Away, true)

@@ -40,18 +40,18 @@ impl Goal<'_> {
     }
 
     /// Adds a learner.
-    pub(super) fn add(&self, told: &Newcomer<'_>) -> Result<Configuration> {
+    pub(super) fn add(&self, new: &Newcomer<'_>) -> Result<Configuration> {
         let used = |node: NodeId| self.now.member(node).is_some();
         let free = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
         let mut proposal = self.now.proposal().clone();
         let mut member = Member {
-            node: told.node.unwrap_or(free),
+            node: new.node.unwrap_or(free),
             incarnation: Incarnation(1),
-            name: told.name.to_owned(),
-            region: told.region.to_owned(),
-            zone: told.zone.to_owned(),
-            address: told.address.to_owned(),
-            client_url: told.client_url.to_owned(),
+            name: new.name.to_owned(),
+            region: new.region.to_owned(),
+            zone: new.zone.to_owned(),
+            address: new.address.to_owned(),
+            client_url: new.client_url.to_owned(),
             role: Role::Learner,
         };
         tidy(&mut member);
@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn a_newcomer_listens_in_a_life_that_is_new() {
         let now = now("majority");
-        let told = Newcomer {
+        let new = Newcomer {
             name: "n3",
             node: None,
             region: " r1",
@@ -128,7 +128,7 @@ mod tests {
             address: "http://h:3/",
             client_url: "",
         };
-        let after = Goal::new(&now).add(&told).expect("safe");
+        let after = Goal::new(&now).add(&new).expect("safe");
         let member = after.member(NodeId(3)).expect("the first number that is free");
         assert_eq!((member.role, member.incarnation), (Role::Learner, Incarnation(5)));
         assert_eq!([&member.region, &member.zone, &member.address], ["r1", "r1", "h:3"]);

@@ -18,9 +18,9 @@ use crate::output::print_step;
 use crate::quorum::apply::walk;
 
 pub(super) fn add(add: &Add) -> Result<()> {
-    let (how, name) = (&add.how, trimmed(&add.name));
-    let whom = &how.going.whom;
-    let live = Live::ask(whom)?;
+    let (options, name) = (&add.options, trimmed(&add.name));
+    let admin = &options.common.admin;
+    let live = Live::ask(admin)?;
     let mut has_run = false;
     if let Some(known) = live.newest().members().iter().find(|member| member.name == name) {
         // The command is being repeated, perhaps because the document was lost or the promotion has not finished.
@@ -32,16 +32,16 @@ pub(super) fn add(add: &Add) -> Result<()> {
                 address = add.address
             );
         }
-        has_run = activity::has_run(&Live::ask_all(whom)?, known);
-        if has_run && activity::ask(whom, name)?.1 != Activity::Running {
+        has_run = activity::has_run(&Live::ask_all(admin)?, known);
+        if has_run && activity::ask(admin, name)?.1 != Activity::Running {
             bail!(
                 "{name} is already a member, and has run. Start it with its data; if its disk is lost: {}",
-                replacing(whom, name)
+                replacing(admin, name)
             );
         }
     } else {
         check_vacant(live.newest(), add)?;
-        let told = Newcomer {
+        let new = Newcomer {
             name,
             node: add.node.map(NodeId),
             region: &add.region,
@@ -49,22 +49,28 @@ pub(super) fn add(add: &Add) -> Result<()> {
             address: &add.address,
             client_url: &add.client_url,
         };
-        go(how, |goal| goal.add(&told))?;
+        go(options, |goal| goal.add(&new))?;
     }
-    if how.dry_run {
+    if options.dry_run {
         return Ok(());
     }
     if has_run {
         let words = format!(
             "{name} runs already, and needs no join document. If it loses its disk: {}",
-            replacing(whom, name)
+            replacing(admin, name)
         );
-        print_step(how.output, "running", &words);
+        print_step(options.output, "running", &words);
     } else {
-        write(&Live::ask(whom)?, name, Disk::Empty, add.out.as_deref(), how.output)?;
+        write(
+            &Live::ask(admin)?,
+            name,
+            Disk::Empty,
+            add.out.as_deref(),
+            options.output,
+        )?;
     }
     if add.voter {
-        go(how, |goal| goal.give_role(name, Role::Voter))?;
+        go(options, |goal| goal.give_role(name, Role::Voter))?;
     }
     Ok(())
 }
@@ -79,14 +85,14 @@ fn check_vacant(newest: &Configuration, add: &Add) -> Result<()> {
             name, node, address, ..
         }) => Err(anyhow!(
             "{name} is node {node}, at {address}: a new member needs another number and address. If {name} has lost its disk: {}",
-            replacing(&add.how.going.whom, name)
+            replacing(&add.options.common.admin, name)
         )),
     }
 }
 
 pub(super) fn replace(replace: &Replace) -> Result<()> {
-    let (how, address) = (&replace.how, replace.address.as_deref());
-    let (live, activity) = activity::ask(&how.going.whom, &replace.member)?;
+    let (options, address) = (&replace.options, replace.address.as_deref());
+    let (live, activity) = activity::ask(&options.common.admin, &replace.member)?;
     let goal = Goal::new(live.newest());
     let member = goal.find(&replace.member)?;
     let (name, life) = (&member.name, member.incarnation);
@@ -96,12 +102,12 @@ pub(super) fn replace(replace: &Replace) -> Result<()> {
             let words = format!(
                 "{name} runs, as incarnation {life}, and is not replaced. To give it an empty disk, stop it first"
             );
-            if keyspace(&how.going.whom).is_none() {
+            if keyspace(&options.common.admin).is_none() {
                 // Fail, because the caller expects a join document.
                 bail!(words);
             }
-            print_step(how.output, "running", &words);
-            return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
+            print_step(options.output, "running", &words);
+            return walk(&live, live.newest(), &options.common, options.dry_run, options.output);
         }
         // The incarnation has never been used, so it can be kept.
         Activity::Unstarted => goal.update(name, |member| {
@@ -111,27 +117,27 @@ pub(super) fn replace(replace: &Replace) -> Result<()> {
         })?,
         Activity::Running | Activity::Away => goal.replace(name, address)?,
     };
-    walk(&live, &after, &how.going, how.dry_run, how.output)?;
-    if how.dry_run {
+    walk(&live, &after, &options.common, options.dry_run, options.output)?;
+    if options.dry_run {
         return Ok(());
     }
-    let live = Live::ask(&how.going.whom)?;
-    write(&live, name, Disk::Empty, replace.out.as_deref(), how.output)
+    let live = Live::ask(&options.common.admin)?;
+    write(&live, name, Disk::Empty, replace.out.as_deref(), options.output)
 }
 
 pub(super) fn again(join: &JoinAgain) -> Result<()> {
-    let live = Live::ask_all(&join.whom)?;
+    let live = Live::ask_all(&join.admin)?;
     let goal = Goal::new(live.newest());
     let member = goal.find(&join.member)?;
     let name = &member.name;
     if !join.has_data && activity::has_run(&live, member) {
-        let kept = match keyspace(&join.whom) {
+        let kept = match keyspace(&join.admin) {
             Some(_) => String::new(),
             None => format!(". If it has lost only join.toml of its data folder: synod member join {name} --has-data"),
         };
         bail!(
             "{name} has run, or is an initial member: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
-            replacing(&join.whom, name)
+            replacing(&join.admin, name)
         );
     }
     let disk = if join.has_data { Disk::Kept } else { Disk::Empty };
@@ -145,13 +151,13 @@ enum Disk {
     Kept,
 }
 
-fn keyspace(whom: &Endpoints) -> Option<&str> {
-    keyspace_of(whom.endpoints.first()?)
+fn keyspace(admin: &Endpoints) -> Option<&str> {
+    keyspace_of(admin.endpoints.first()?)
 }
 
 /// Returns the command line that gives a member a new incarnation.
-fn replacing(whom: &Endpoints, name: &str) -> String {
-    let keyspace = keyspace(whom).map(|keyspace| format!(" --keyspace {keyspace}"));
+fn replacing(admin: &Endpoints, name: &str) -> String {
+    let keyspace = keyspace(admin).map(|keyspace| format!(" --keyspace {keyspace}"));
     format!("synod member replace {name}{}", keyspace.unwrap_or_default())
 }
 

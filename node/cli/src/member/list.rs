@@ -16,11 +16,11 @@ pub(super) struct List {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    whom: OneLog,
+    admin: OneLog,
 }
 
 pub(super) fn run(list: &List) -> Result<()> {
-    let live = Live::ask_all(&list.whom)?;
+    let live = Live::ask_all(&list.admin)?;
     match list.output {
         Format::Table => {
             let mut table = Builder::default();
@@ -52,9 +52,9 @@ pub(super) fn run(list: &List) -> Result<()> {
         }
         Format::Json => {
             let members = live.newest().members().iter().map(|member| {
-                let mut told = json!(member);
-                told["chosen"] = json!(chosen(&live, member.node.0));
-                told
+                let mut json = json!(member);
+                json["chosen"] = json!(chosen(&live, member.node.0));
+                json
             });
             println!(
                 "{:#}",

@@ -85,7 +85,7 @@ struct Add {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    how: How,
+    options: How,
 }
 
 #[derive(Debug, Args)]
@@ -93,7 +93,7 @@ struct Change {
     /// The member, by name or number
     member: String,
     #[command(flatten)]
-    how: How,
+    options: How,
 }
 
 #[derive(Debug, Args)]
@@ -111,7 +111,7 @@ struct GiveRole {
     #[arg(value_enum)]
     role: RoleName,
     #[command(flatten)]
-    how: How,
+    options: How,
 }
 
 /// The command-line spelling of a [`Role`].
@@ -154,7 +154,7 @@ struct Replace {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    how: How,
+    options: How,
 }
 
 #[derive(Debug, Args)]
@@ -174,7 +174,7 @@ struct Update {
     #[arg(long, value_name = "URL")]
     client_url: Option<String>,
     #[command(flatten)]
-    how: How,
+    options: How,
 }
 
 #[derive(Debug, Args)]
@@ -189,7 +189,7 @@ struct JoinAgain {
     #[arg(long)]
     has_data: bool,
     #[command(flatten)]
-    whom: OneLog,
+    admin: OneLog,
 }
 
 /// The options that all member changes share.
@@ -202,48 +202,48 @@ struct How {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    going: Going,
+    common: Going,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let set_role = |how: &How, member: &str, role| go(how, |goal| goal.give_role(member, role));
-    let (how, result) = match &arguments.command {
+    let set_role = |options: &How, member: &str, role| go(options, |goal| goal.give_role(member, role));
+    let (options, result) = match &arguments.command {
         Command::List(args) => return exit_code("member", list::run(args)),
         Command::Join(args) => return exit_code("member", join::again(args)),
-        Command::Add(args) => (&args.how, join::add(args)),
-        Command::Promote(args) => (&args.how, set_role(&args.how, &args.member, Role::Voter)),
-        Command::Demote(args) => (&args.how, set_role(&args.how, &args.member, Role::Learner)),
-        Command::Role(args) => (&args.how, set_role(&args.how, &args.member, args.role.into())),
-        Command::Remove(args) => (&args.how, run_remove(args)),
-        Command::Replace(args) => (&args.how, join::replace(args)),
-        Command::Update(args) => (&args.how, run_update(args)),
+        Command::Add(args) => (&args.options, join::add(args)),
+        Command::Promote(args) => (&args.options, set_role(&args.options, &args.member, Role::Voter)),
+        Command::Demote(args) => (&args.options, set_role(&args.options, &args.member, Role::Learner)),
+        Command::Role(args) => (&args.options, set_role(&args.options, &args.member, args.role.into())),
+        Command::Remove(args) => (&args.options, run_remove(args)),
+        Command::Replace(args) => (&args.options, join::replace(args)),
+        Command::Update(args) => (&args.options, run_update(args)),
     };
-    change_exit_code("member", how.output, result)
+    change_exit_code("member", options.output, result)
 }
 
 /// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
-fn go(how: &How, edit: impl Fn(&Goal<'_>) -> Result<Configuration>) -> Result<()> {
-    let live = Live::ask_all(&how.going.whom)?;
+fn go(options: &How, edit: impl Fn(&Goal<'_>) -> Result<Configuration>) -> Result<()> {
+    let live = Live::ask_all(&options.common.admin)?;
     let after = edit(&Goal::new(live.newest()))?;
-    walk(&live, &after, &how.going, how.dry_run, how.output)
+    walk(&live, &after, &options.common, options.dry_run, options.output)
 }
 
 fn run_remove(change: &Change) -> Result<()> {
-    let how = &change.how;
-    let live = Live::ask_all(&how.going.whom)?;
+    let options = &change.options;
+    let live = Live::ask_all(&options.common.admin)?;
     let is_gone = Goal::new(live.newest()).find(&change.member).is_err();
     let was_there = live
         .older()
         .is_some_and(|older| Goal::new(&older).find(&change.member).is_ok());
     if is_gone && was_there {
         // The command is being repeated, and the earlier change has not finished.
-        return walk(&live, live.newest(), &how.going, how.dry_run, how.output);
+        return walk(&live, live.newest(), &options.common, options.dry_run, options.output);
     }
-    go(how, |goal| goal.remove(&change.member))
+    go(options, |goal| goal.remove(&change.member))
 }
 
 fn run_update(update: &Update) -> Result<()> {
-    go(&update.how, |goal| {
+    go(&update.options, |goal| {
         goal.update(&update.member, |member| {
             for (value, new, meant) in [
                 (&mut member.address, &update.address, host_and_port as fn(&str) -> &str),

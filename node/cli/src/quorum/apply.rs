@@ -57,7 +57,7 @@ pub(super) struct Apply {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    going: Going,
+    common: Going,
 }
 
 /// The options that all reconfigurations share, including those of `synod member`.
@@ -72,28 +72,28 @@ pub(crate) struct Going {
     #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     pub(crate) wait: Duration,
     #[command(flatten)]
-    pub(crate) whom: OneLog,
+    pub(crate) admin: OneLog,
 }
 
 pub(super) fn run(apply: &Apply) -> ExitCode {
     let (name, text) = match read(apply) {
-        Ok(read) => read,
+        Ok(input) => input,
         Err(error) => return invalid_usage("quorum apply", error),
     };
-    let done = Live::ask_all(&apply.going.whom)
+    let done = Live::ask_all(&apply.common.admin)
         .map_err(anyhow::Error::from)
         .and_then(|live| {
             let after = target(&name, &text, live.newest()).map_err(|faults| {
                 let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
                 anyhow!("{name} cannot be used:{}", faults.concat())
             })?;
-            walk(&live, &after, &apply.going, apply.dry_run, apply.output)
+            walk(&live, &after, &apply.common, apply.dry_run, apply.output)
         });
     change_exit_code("quorum apply", apply.output, done)
 }
 
 /// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
-pub(crate) fn walk(live: &Live, after: &Configuration, going: &Going, dry_run: bool, output: Format) -> Result<()> {
+pub(crate) fn walk(live: &Live, after: &Configuration, common: &Going, dry_run: bool, output: Format) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
         if output == Format::Table {
@@ -116,17 +116,17 @@ pub(crate) fn walk(live: &Live, after: &Configuration, going: &Going, dry_run: b
             Format::Json if dry_run => println!("{:#}", comparison.json()),
             Format::Json => println!("{}", comparison.json()),
         }
-        object(&comparison, &going.accept, dry_run)?;
+        object(&comparison, &common.accept, dry_run)?;
     }
     if dry_run {
         return Ok(());
     }
     let way = Way {
-        whom: &live.whom(&going.whom),
-        named: &going.whom,
-        operator: &going.operator,
-        accept: &going.accept,
-        patience: going.wait,
+        whom: &live.whom(&common.admin),
+        named: &common.admin,
+        operator: &common.operator,
+        accept: &common.accept,
+        patience: common.wait,
         output,
     };
     way.go(before, live.older().as_ref().unwrap_or(before), after)

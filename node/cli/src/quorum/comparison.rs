@@ -180,16 +180,16 @@ pub(crate) fn millis(micros: u64) -> String {
 
 /// Returns the predictions as JSON, with times in milliseconds.
 pub(super) fn predictions_json(predictions: &[Prediction]) -> Value {
-    let millis = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
-    let told = predictions.iter().map(|prediction| {
+    let to_ms = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
+    let entries = predictions.iter().map(|prediction| {
         json!({
             "region": prediction.region,
             "leader": prediction.leader,
-            "commit_ms": millis(prediction.commit),
-            "election_ms": millis(prediction.election),
+            "commit_ms": to_ms(prediction.commit),
+            "election_ms": to_ms(prediction.election),
         })
     });
-    Value::Array(told.collect())
+    Value::Array(entries.collect())
 }
 
 #[cfg(test)]

@@ -33,13 +33,13 @@ pub(crate) enum Accepted {
 impl Accepted {
     /// Returns the accepted risks that the nodes check too, for the reconfiguration request.
     pub(crate) fn to_nodes(accepted: &[Accepted]) -> Vec<Risk> {
-        let told = accepted.iter().filter_map(|accepted| match accepted {
+        let risks = accepted.iter().filter_map(|accepted| match accepted {
             Accepted::Behind => Some(Risk::Behind),
             Accepted::OneDisk => Some(Risk::OneDisk),
             Accepted::OneZone => Some(Risk::OneZone),
             _ => None,
         });
-        told.collect()
+        risks.collect()
     }
 
     /// Returns the name that is used on the command line.

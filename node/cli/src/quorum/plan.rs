@@ -89,7 +89,7 @@ pub(super) struct Plan {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    whom: OneLog,
+    admin: OneLog,
 }
 
 /// The nodes to plan for, and what is known about the running cluster.
@@ -170,7 +170,7 @@ impl Plan {
         if let Some(file) = &self.file {
             return Ok(Ground::planned(in_file(file)?));
         }
-        let live = Live::ask(&self.whom).map_err(|error| {
+        let live = Live::ask(&self.admin).map_err(|error| {
             anyhow!(
                 "{error}\nTo plan without a running cluster, list the nodes: \
                  --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1"
@@ -186,7 +186,7 @@ impl Plan {
             now: Some(live.newest().clone()),
             keyspace: keyspace_of(&live.nodes[0].0).map(str::to_owned),
             reads: live.nodes[0].1.reads.clone(),
-            writes_per_second: writes_per_second(&live, self.whom.timeout).unwrap_or(ASSUMED_WRITES),
+            writes_per_second: writes_per_second(&live, self.admin.timeout).unwrap_or(ASSUMED_WRITES),
         })
     }
 
@@ -420,10 +420,10 @@ mod tests {
         std::fs::write(&file, text).expect("written");
         let file = file.to_str().expect("a plain name");
         let (ground, wish, plan) = planned(&[file, "--survive", "node"]).expect("possible");
-        let told = table(&ground, &wish, &plan);
+        let text = table(&ground, &wish, &plan);
         assert!(
-            told.contains("warning: phase 2 quorum {n1, n2} lies within one region: losing us-east-1"),
-            "{told}"
+            text.contains("warning: phase 2 quorum {n1, n2} lies within one region: losing us-east-1"),
+            "{text}"
         );
         let lines = commands(&ground, &wish, &plan);
         assert!(lines[0].ends_with(" --accept-risk one-region"), "{lines:?}");
@@ -484,8 +484,8 @@ mod tests {
             ),
             (&["/no/such/file.toml"], "cannot read /no/such/file.toml"),
         ] {
-            let said = planned(line).err().unwrap_or_else(|| panic!("{line:?} is possible"));
-            assert!(format!("{said:#}").contains(reason), "{line:?}: {said:#}");
+            let message = planned(line).err().unwrap_or_else(|| panic!("{line:?} is possible"));
+            assert!(format!("{message:#}").contains(reason), "{line:?}: {message:#}");
         }
     }
 

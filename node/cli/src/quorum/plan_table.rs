@@ -99,13 +99,13 @@ fn places(wish: &Wish) -> String {
             .filter(|member| member.role.votes() && member.region == *region);
         voters.count()
     };
-    let places = wish
+    let counts = wish
         .regions
         .iter()
         .map(|region| (region, count(region)))
         .filter(|(_, count)| *count > 0);
-    let places = places.map(|(region, count)| format!("{count} in {region}"));
-    format!("nodes: {}", places.collect::<Vec<_>>().join(", "))
+    let counts = counts.map(|(region, count)| format!("{count} in {region}"));
+    format!("nodes: {}", counts.collect::<Vec<_>>().join(", "))
 }
 
 fn costs(plan: &Plan) -> String {

@@ -32,11 +32,11 @@ pub(super) struct Show {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    whom: OneLog,
+    admin: OneLog,
 }
 
 pub(super) fn run(show: &Show) -> ExitCode {
-    let live = match Live::ask_all(&show.whom) {
+    let live = match Live::ask_all(&show.admin) {
         Ok(live) => live,
         Err(reason) => {
             eprintln!("synod quorum show: {reason}");
@@ -131,12 +131,12 @@ pub(super) fn standing(live: &Live) -> String {
 
 fn to_json(live: &Live) -> Value {
     let newest = live.newest();
-    let mut told = describe::to_json(newest);
-    told["epoch"] = json!(newest.epoch());
-    told["from_slot"] = json!(live.newest_from());
-    told["in_force"] = json!(live.chosen() + 1 >= live.newest_from());
-    told["leader"] = json!(live.leader().map(|status| status.node));
-    told["now"] = Now::of(live).json();
-    told["predictions"] = predictions_json(&predict(newest, &live.round_trips()));
-    told
+    let mut json = describe::to_json(newest);
+    json["epoch"] = json!(newest.epoch());
+    json["from_slot"] = json!(live.newest_from());
+    json["in_force"] = json!(live.chosen() + 1 >= live.newest_from());
+    json["leader"] = json!(live.leader().map(|status| status.node));
+    json["now"] = Now::of(live).json();
+    json["predictions"] = predictions_json(&predict(newest, &live.round_trips()));
+    json
 }

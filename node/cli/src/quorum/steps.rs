@@ -116,13 +116,13 @@ impl Way<'_> {
     ///
     /// An error says which steps have finished and which have not.
     pub(crate) fn go(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         let (mut told, mut following) = (Reported::new(self.output), Following::default());
         let mut expected = before.clone();
         // The last requested configuration. It may be chosen long after its response was lost.
         let mut asked: Option<Configuration> = None;
         loop {
-            if begun.elapsed() > self.patience {
+            if started_at.elapsed() > self.patience {
                 bail!(
                     "not finished within {:?}; the change is not rolled back, and running the command again resumes it (waiting for: {})",
                     self.patience,
@@ -213,7 +213,7 @@ impl Way<'_> {
             accept: Accepted::to_nodes(self.accept),
         };
         let wish = serde_json::to_string(&wish)?;
-        let answer = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER) {
+        let response = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER) {
             Ok((_, body)) => serde_json::from_str::<Said>(&body)
                 .map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))?,
             Err(error) => Said::Unknown {
@@ -221,7 +221,7 @@ impl Way<'_> {
             },
         };
         let epoch = configuration.epoch();
-        match answer {
+        match response {
             Said::Chosen { epoch, slot, from_slot } => {
                 told.chosen = Some(epoch);
                 told.in_force = false;
@@ -259,8 +259,8 @@ impl Way<'_> {
     /// After a lost response, returns whether the nodes report the configuration as chosen in time. If they do not,
     /// requesting it again is safe, because it can be chosen only once (R2).
     fn settle(&self, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
-        let begun = Instant::now();
-        while begun.elapsed() < SETTLING {
+        let started_at = Instant::now();
+        while started_at.elapsed() < SETTLING {
             std::thread::sleep(POLL);
             if let Ok(live) = Live::ask(self.whom)
                 && live.newest() == configuration

@@ -34,18 +34,18 @@ pub(super) struct Target {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum, conflicts_with = "settings")]
     accept: Vec<Accepted>,
     #[command(flatten)]
-    whom: Whom,
+    admin: Whom,
 }
 
 impl Target {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<Facts> {
-        let nodes = &self.whom.nodes;
+        let nodes = &self.admin.nodes;
         nodes.trust.rule();
         if name != DEFAULT {
             check_name(name)?;
         }
-        let mut sender = Sender::new(name, &self.whom)?;
+        let mut sender = Sender::new(name, &self.admin)?;
         let endpoints = nodes.endpoints.iter().map(|endpoint| parted(endpoint).0.to_owned());
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
@@ -66,7 +66,7 @@ impl Target {
             output: Format::Table,
         };
         if name != DEFAULT {
-            wanted.create(&self.whom)?;
+            wanted.create(&self.admin)?;
         }
         send_all(&mut sender, &steps)?;
         Ok(steps.restored())

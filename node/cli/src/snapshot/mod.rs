@@ -120,9 +120,9 @@ fn newest(path: &Path) -> Result<PathBuf> {
     if !path.is_dir() {
         return Ok(path.to_owned());
     }
-    let newest = BackupFolder::open(path)?.newest()?;
-    eprintln!("{}", newest.display());
-    Ok(newest)
+    let file = BackupFolder::open(path)?.newest()?;
+    eprintln!("{}", file.display());
+    Ok(file)
 }
 
 /// Creates a progress bar, which is hidden unless standard error is a terminal.

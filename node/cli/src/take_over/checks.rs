@@ -137,7 +137,7 @@ impl Move<'_> {
                 nodes_check,
                 ..self.wanted()
             };
-            results.push(wanted.create(self.whom).map_err(Trouble::fatal));
+            results.push(wanted.create(self.admin).map_err(Trouble::fatal));
         }
         if nodes_check && self.keyspace().is_some() {
             results.push(self.rehearse_steps());
@@ -176,7 +176,7 @@ impl Move<'_> {
 
     /// Asks the keyspace whether it would accept copy steps.
     fn rehearse_steps(&self) -> Result<(), Trouble> {
-        let mut sender = Sender::new(self.name, self.whom).map_err(Trouble::fatal)?;
+        let mut sender = Sender::new(self.name, self.admin).map_err(Trouble::fatal)?;
         let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK, "", ANSWER))?;
         is_usable.then_some(()).ok_or(Trouble::Refused(Objection::NotEmpty))
     }

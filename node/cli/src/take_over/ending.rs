@@ -55,7 +55,7 @@ impl Move<'_> {
             println!("{}", line("next", &next));
             return Ok(());
         }
-        self.whom.erase(name)?;
+        self.admin.erase(name)?;
         println!("{}", line("next", &format!("nothing: {name} is deleted")));
         Ok(())
     }
@@ -66,7 +66,7 @@ impl Move<'_> {
         if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
             bail!("there is no keyspace {name}: see `synod keyspace list`");
         }
-        let mut sender = Sender::new(name, self.whom)?;
+        let mut sender = Sender::new(name, self.admin)?;
         let revision = match until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER)) {
             Ok(revision) => HumanCount(revision),
             Err(Trouble::Final(reason)) => bail!(reason),

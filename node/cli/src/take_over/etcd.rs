@@ -170,8 +170,8 @@ impl Etcd {
         call: impl AsyncFn(Caller) -> Result<A, Status>,
     ) -> Result<A, CallError> {
         let timed = async || {
-            let answer = tokio::time::timeout(timeout, call(self.caller(member))).await;
-            answer.map_err(|_| CallError::Timeout(timeout))
+            let response = tokio::time::timeout(timeout, call(self.caller(member))).await;
+            response.map_err(|_| CallError::Timeout(timeout))
         };
         match (timed().await?, &self.user) {
             (Err(status), Some(user)) if wants_login(&status) => {
@@ -180,7 +180,7 @@ impl Etcd {
                 *self.token.0.write().unwrap_or_else(PoisonError::into_inner) = token;
                 Ok(timed().await??)
             }
-            (answer, _) => Ok(answer?),
+            (response, _) => Ok(response?),
         }
     }
 
@@ -193,11 +193,11 @@ impl Etcd {
         let (first, mut errors) = (self.preferred(), Vec::new());
         for member in (first..self.members.len()).chain(0..first) {
             match self.runtime.block_on(self.at(member, timeout, &call)) {
-                Ok(answer) => {
+                Ok(response) => {
                     if member != first {
                         self.prefer(member);
                     }
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(error) => errors.push((self.url(member).to_owned(), error)),
             }
@@ -213,9 +213,9 @@ impl Etcd {
         call: impl AsyncFn(Caller) -> Result<A, Status>,
     ) -> Vec<(usize, A)> {
         let calls = members.iter().map(|member| self.at(*member, timeout, &call));
-        let answers = members.iter().zip(self.runtime.block_on(join_all(calls)));
-        answers
-            .filter_map(|(member, answer)| Some((*member, answer.ok()?)))
+        let responses = members.iter().zip(self.runtime.block_on(join_all(calls)));
+        responses
+            .filter_map(|(member, response)| Some((*member, response.ok()?)))
             .collect()
     }
 
@@ -229,8 +229,10 @@ impl Etcd {
         let call = async |caller| MaintenanceClient::new(caller).status(rpc::StatusRequest {}).await;
         // The first request also connects, for which etcdctl allows a separate timeout.
         let calls = (0..self.members.len()).map(|member| self.at(member, 2 * self.timeout(), call));
-        let answers = self.runtime.block_on(join_all(calls)).into_iter();
-        answers.map(|answer| answer.map(tonic::Response::into_inner)).collect()
+        let responses = self.runtime.block_on(join_all(calls)).into_iter();
+        responses
+            .map(|response| response.map(tonic::Response::into_inner))
+            .collect()
     }
 
     /// Returns the indices of the addresses at which a member of this cluster responds.
@@ -253,8 +255,8 @@ impl Etcd {
 
     async fn range(&self, caller: Caller, request: RangeRequest) -> Result<RangeResponse, Status> {
         let mut client = KvClient::new(caller).max_decoding_message_size(usize::MAX);
-        let answer = client.range(request).await?.into_inner();
-        self.revision_in(answer.header).map(|_| answer)
+        let response = client.range(request).await?.into_inner();
+        self.revision_in(response.header).map(|_| response)
     }
 
     /// Reads keys. Returns `None` if the member has compacted the requested revision, or has not reached it.
@@ -262,7 +264,7 @@ impl Etcd {
         self.any(self.long_timeout(), async |caller| {
             match self.range(caller, request.clone()).await {
                 Err(status) if status.code() == Code::OutOfRange => Ok(None),
-                answer => answer.map(Some),
+                response => response.map(Some),
             }
         })
     }
@@ -315,8 +317,8 @@ impl Etcd {
                 let calls = some.iter().map(|&id| {
                     let mut client = LeaseClient::new(caller.clone());
                     async move {
-                        let answer = client.lease_time_to_live(rpc::LeaseTimeToLiveRequest { id, keys: false });
-                        Ok::<_, Status>((id, answer.await?.into_inner().granted_ttl))
+                        let response = client.lease_time_to_live(rpc::LeaseTimeToLiveRequest { id, keys: false });
+                        Ok::<_, Status>((id, response.await?.into_inner().granted_ttl))
                     }
                 });
                 try_join_all(calls).await

@@ -88,8 +88,8 @@ impl Drop for Feed {
 pub(super) fn probe(etcd: &Etcd) -> Result<(), Trouble> {
     let begun = etcd.any(2 * etcd.timeout(), async |caller| {
         match begin(caller, 0).await?.message().await? {
-            Some(answer) if !answer.canceled => Ok(()),
-            answer => Err(Status::aborted(answer.unwrap_or_default().cancel_reason)),
+            Some(response) if !response.canceled => Ok(()),
+            response => Err(Status::aborted(response.unwrap_or_default().cancel_reason)),
         }
     });
     begun.map_err(|error| Trouble::Passing(format!("cannot start a watch at the old etcd: {error}")))
@@ -118,17 +118,17 @@ async fn watch(
     (start, mut known): (i64, u64),
     arrivals: &mpsc::Sender<Arrival>,
 ) -> Result<End, Status> {
-    let mut answers = begin(caller, start).await?;
+    let mut responses = begin(caller, start).await?;
     let (room, mut versions) = (Arc::new(Semaphore::new(WAITING_BYTES)), Vec::new());
-    while let Some(answer) = answers.message().await? {
-        revision_in(cluster, answer.header)?;
-        if answer.compact_revision > 0 {
+    while let Some(response) = responses.message().await? {
+        revision_in(cluster, response.header)?;
+        if response.compact_revision > 0 {
             return Ok(End::Compacted);
         }
-        if answer.canceled {
-            return Err(Status::aborted(answer.cancel_reason));
+        if response.canceled {
+            return Err(Status::aborted(response.cancel_reason));
         }
-        for event in answer.events {
+        for event in response.events {
             let event = Event::decode(event).map_err(|error| Status::internal(error.to_string()))?;
             let is_put = event.r#type() == EventType::Put;
             let version = version(event.kv.unwrap_or_default(), is_put);
@@ -141,7 +141,7 @@ async fn watch(
         // The last revision of a fragment may continue in the next fragment.
         let open = versions
             .last()
-            .filter(|_| answer.fragment)
+            .filter(|_| response.fragment)
             .map_or(i64::MAX, |last| last.revision);
         let whole: Vec<_> = versions
             .drain(..versions.partition_point(|version| version.revision < open))
@@ -186,13 +186,13 @@ pub(super) fn portion(
     most: usize,
     follows: impl Fn(&CopiedVersion, &CopiedVersion) -> bool,
 ) -> Vec<CopiedVersion> {
-    let (mut portion, mut bytes) = (Vec::new(), 0);
+    let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(next) = versions.front() {
         bytes += size(next);
-        if portion.last().is_some_and(|last| bytes > most || !follows(last, next)) {
+        if batch.last().is_some_and(|last| bytes > most || !follows(last, next)) {
             break;
         }
-        portion.extend(versions.pop_front());
+        batch.extend(versions.pop_front());
     }
-    portion
+    batch
 }

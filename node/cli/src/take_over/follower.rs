@@ -95,7 +95,7 @@ impl<'a> Follower<'a> {
 
     /// Proposes a step that ends the current turn, whichever command holds it.
     pub(super) fn end_turn(&mut self, step: &MirrorStep) -> Result<(), Trouble> {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         self.forget();
         loop {
             let terms = terms(&self.sender.endpoints, CHECK).map_err(Trouble::transient);
@@ -104,7 +104,8 @@ impl<'a> Follower<'a> {
                 self.send(step.clone())
             });
             match ended {
-                Err(Trouble::Passing(_) | Trouble::Refused(Objection::OtherTurn)) if begun.elapsed() < PATIENCE => {}
+                Err(Trouble::Passing(_) | Trouble::Refused(Objection::OtherTurn))
+                    if started_at.elapsed() < PATIENCE => {}
                 ended => return ended,
             }
             std::thread::sleep(PAUSE);

@@ -58,7 +58,7 @@ impl Move<'_> {
 
         let mut etcd = self.connect(std::slice::from_ref(&mirror.origin.address))?;
         etcd.cluster = copied.source;
-        let sender = Sender::new(name, self.whom).map_err(Trouble::fatal)?;
+        let sender = Sender::new(name, self.admin).map_err(Trouble::fatal)?;
         if !etcd.present().is_empty() || self.is_followed(&sender, mirror) {
             return Err(Trouble::Final(format!(
                 "the old etcd is not lost: it answers at {}, or to a command that follows it. Give that address, and switch without --accept-risk lost-writes",
@@ -137,9 +137,9 @@ impl Move<'_> {
 
     /// Returns whether another command still reaches the old etcd, perhaps by another route.
     fn is_followed(&self, sender: &Sender<'_>, before: &Mirror) -> bool {
-        let begun = Instant::now();
+        let started_at = Instant::now();
         // That command's last changes may arrive shortly after the old etcd has failed.
-        while begun.elapsed() < FOLLOWER_TIMEOUT {
+        while started_at.elapsed() < FOLLOWER_TIMEOUT {
             std::thread::sleep(CHECK / 6);
             let copied = terms(&sender.endpoints, self.arguments.timeout())
                 .ok()

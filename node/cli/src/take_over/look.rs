@@ -49,9 +49,9 @@ pub(super) enum GreetingError {
 /// Learns the cluster ID from the given addresses, and returns the status at one of them.
 pub(super) fn greet(etcd: &mut Etcd) -> Result<StatusResponse, GreetingError> {
     let (mut first, mut errors) = (None::<(usize, StatusResponse)>, Vec::new());
-    for (member, answer) in etcd.roll_call().into_iter().enumerate() {
+    for (member, response) in etcd.roll_call().into_iter().enumerate() {
         let url = |member| etcd.url(member).to_owned();
-        match (answer, &first) {
+        match (response, &first) {
             (Ok(status), None) => first = Some((member, status)),
             (Ok(status), Some((other, known))) if cluster_of(&status) != cluster_of(known) => {
                 return Err(GreetingError::TwoClusters(url(*other), url(member)));

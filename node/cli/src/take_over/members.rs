@@ -74,24 +74,27 @@ impl Etcd {
         verdict
     }
 
-    fn describe<A>(&self, answers: &[(usize, A)], show: impl Fn(&A) -> String) -> Comparison {
-        let each = answers
+    fn describe<A>(&self, responses: &[(usize, A)], show: impl Fn(&A) -> String) -> Comparison {
+        let each = responses
             .iter()
-            .map(|(member, answer)| format!("{} has {}", self.url(*member), show(answer)));
+            .map(|(member, response)| format!("{} has {}", self.url(*member), show(response)));
         Comparison::Different(each.collect::<Vec<_>>().join(", "))
     }
 
     /// Returns each member's hash up to `revision`; 0 means the member's current revision.
     fn hashes(&self, members: &[usize], revision: i64) -> Vec<(usize, StoreHash)> {
         self.each(members, self.timeout().max(HASH_TIMEOUT), async |caller| {
-            let answer = MaintenanceClient::new(caller)
+            let response = MaintenanceClient::new(caller)
                 .hash_kv(HashKvRequest { revision })
                 .await?;
-            let answer = answer.into_inner();
-            let present = self.revision_in(answer.header)?;
+            let response = response.into_inner();
+            let present = self.revision_in(response.header)?;
             Ok(StoreHash {
-                range: (if revision == 0 { present } else { revision }, answer.compact_revision),
-                hash: answer.hash,
+                range: (
+                    if revision == 0 { present } else { revision },
+                    response.compact_revision,
+                ),
+                hash: response.hash,
             })
         })
     }

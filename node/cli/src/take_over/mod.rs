@@ -66,7 +66,7 @@ enum Aim {
 struct Move<'a> {
     arguments: &'a Arguments,
     name: &'a str,
-    whom: &'a Whom,
+    admin: &'a Whom,
     /// The status of the nodes in the keyspace `default`.
     live: Live,
     keyspaces: Vec<KeyspaceStatus>,
@@ -79,14 +79,14 @@ struct Move<'a> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let whom = arguments.whom();
-    exit_code("migrate", Move::find(arguments, &whom).and_then(|found| found.run()))
+    let admin = arguments.whom();
+    exit_code("migrate", Move::find(arguments, &admin).and_then(|found| found.run()))
 }
 
 impl<'a> Move<'a> {
-    fn find(arguments: &'a Arguments, whom: &'a Whom) -> Result<Move<'a>> {
-        whom.nodes.trust.rule_alone();
-        let mut nodes = whom.nodes.clone();
+    fn find(arguments: &'a Arguments, admin: &'a Whom) -> Result<Move<'a>> {
+        admin.nodes.trust.rule_alone();
+        let mut nodes = admin.nodes.clone();
         (nodes.endpoints.iter_mut()).for_each(|endpoint| *endpoint = parted(endpoint).0.to_owned());
         let largest = terms(&nodes.endpoints, nodes.timeout)?.max_request_bytes;
         let mut live = Live::ask_all(&nodes)?;
@@ -104,7 +104,7 @@ impl<'a> Move<'a> {
             },
             name: &arguments.keyspace,
             arguments,
-            whom,
+            admin,
             live,
             largest,
         })
@@ -166,7 +166,7 @@ impl<'a> Move<'a> {
     fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.aim());
         let explain = |trouble| self.explain(trouble);
-        let mut follower = Follower::new(etcd, Sender::new(self.name, self.whom)?, self.largest, self.rounds());
+        let mut follower = Follower::new(etcd, Sender::new(self.name, self.admin)?, self.largest, self.rounds());
         follower.seen = look.revision;
         if aim == Aim::GiveUp {
             return self.give_up(follower, copied);
@@ -189,7 +189,7 @@ impl<'a> Move<'a> {
         }
         self.check(etcd, look, copied).conclude().map_err(explain)?;
         if copied.is_none() {
-            self.wanted().create(self.whom)?;
+            self.wanted().create(self.admin)?;
         }
         let opened = self.pursue(&mut follower).map_err(|trouble| self.explain(trouble))?;
         if aim == Aim::Follow && base::output::is_stdout_closed() {

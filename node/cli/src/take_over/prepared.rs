@@ -137,11 +137,11 @@ impl AccountSteps {
 /// Measures the latency of one request. It is the slower of a request through etcd's log, and the mean of the two
 /// requests that count keys and list leases.
 fn measure_latency(etcd: &Etcd) -> Result<Duration, EtcdError> {
-    let begun = Instant::now();
+    let started_at = Instant::now();
     etcd.alarms()?;
-    let through_log = begun.elapsed();
+    let through_log = started_at.elapsed();
     etcd.last()?;
-    Ok(through_log.max((begun.elapsed() - through_log) / 2))
+    Ok(through_log.max((started_at.elapsed() - through_log) / 2))
 }
 
 /// Finds a key whose lease does not exist, which some etcd bugs leave behind. The mirror would refuse to open with such
@@ -150,11 +150,11 @@ fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Re
     let leases: BTreeSet<&i64> = leases.iter().collect();
     for (lease, key) in leased.iter().filter(|(lease, _)| !leases.contains(lease)) {
         let is_attached = || {
-            let answer = etcd.read(&RangeRequest {
+            let response = etcd.read(&RangeRequest {
                 key: key.clone(),
                 ..RangeRequest::default()
             })?;
-            Ok::<_, EtcdError>(answer.is_some_and(|answer| answer.kvs.iter().any(|kv| kv.lease == *lease)))
+            Ok::<_, EtcdError>(response.is_some_and(|response| response.kvs.iter().any(|kv| kv.lease == *lease)))
         };
         // Check again, because usually the lease has just expired and its keys are gone too.
         if is_attached()? && !etcd.last()?.leases.contains(lease) && is_attached()? {

@@ -86,7 +86,7 @@ impl<'a> Report<'a> {
             (None, None) => BUSY,
             (None, Some(_)) => CALM,
         };
-        if matches!(&self.shown, Some((time, said)) if *said == gist && time.elapsed() < interval) {
+        if matches!(&self.shown, Some((time, message)) if *message == gist && time.elapsed() < interval) {
             return;
         }
         self.shown = Some((Instant::now(), gist));

@@ -83,7 +83,7 @@ impl Rounds {
     /// does not have that revision.
     pub(super) fn read(&mut self, etcd: &Etcd, first: &Bytes, revision: i64) -> Result<Option<Page>, Trouble> {
         std::thread::sleep(self.next.saturating_duration_since(Instant::now()));
-        let (begun, all, end) = (Instant::now(), all_keys(), self.bound.end(first));
+        let (started_at, all, end) = (Instant::now(), all_keys(), self.bound.end(first));
         let request = RangeRequest {
             key: first.max(&all.key).clone(),
             range_end: end.clone().unwrap_or(all.range_end),
@@ -94,8 +94,8 @@ impl Rounds {
         };
         // After an error, fall back to one key per page, because the page may have been too large.
         let read = etcd.read(&request).inspect_err(|_| self.limit = 1);
-        let Some(answer) = read? else { return Ok(None) };
-        let versions: VecDeque<_> = answer.kvs.into_iter().map(|kv| version(kv, true)).collect();
+        let Some(response) = read? else { return Ok(None) };
+        let versions: VecDeque<_> = response.kvs.into_iter().map(|kv| version(kv, true)).collect();
         if first.is_empty() {
             self.leased.clear();
         }
@@ -110,13 +110,13 @@ impl Rounds {
         if ends.is_some() {
             self.limit = (versions.len() * wanted / bytes).clamp(1, (2 * self.limit).min(PAGE_KEYS));
         }
-        let count = answer.count.cast_unsigned();
+        let count = response.count.cast_unsigned();
         self.bound
             .note(count, ends.map(|(first, last)| (&first.key[..], &last.key[..])));
         if let Some(rate) = self.rate {
-            self.next = begun + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            self.next = started_at + Duration::from_secs_f64(bytes as f64 / rate as f64);
         }
-        let last = versions.back().filter(|_| answer.more);
+        let last = versions.back().filter(|_| response.more);
         Ok(Some(Page {
             left: end.is_none().then_some(count),
             end: last.map(|last| [&last.key[..], &[0]].concat().into()).or(end),
@@ -139,10 +139,10 @@ impl Follower<'_> {
 
     /// Reads the next page of the scan at the mirror's revision, and copies or compares it.
     pub(super) fn page(&mut self) -> Result<(), Trouble> {
-        let (begun, at) = (Instant::now(), self.revision);
+        let (started_at, at) = (Instant::now(), self.revision);
         let Some(mut page) = self.rounds.read(self.etcd, &self.mirror.round.next, at)? else {
             // Wait for the watch to deliver a later revision.
-            self.rounds.next = begun + PAUSE;
+            self.rounds.next = started_at + PAUSE;
             return Ok(());
         };
         if let Some(left) = page.left {
@@ -161,7 +161,7 @@ impl Follower<'_> {
             }
         }
         if self.mirror.unfilled.is_none() && !self.rounds.hurry {
-            self.rounds.next = self.rounds.next.max(Instant::now() + REST * begun.elapsed());
+            self.rounds.next = self.rounds.next.max(Instant::now() + REST * started_at.elapsed());
         }
         Ok(())
     }

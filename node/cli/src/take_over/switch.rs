@@ -36,9 +36,9 @@ impl Follower<'_> {
         self.timeout = CHECK.max(prepared.call_timeout);
         let usual_timeout = self.etcd.timeout();
         self.etcd.set_timeout(prepared.call_timeout);
-        let (begun, turn) = (Instant::now(), self.mirror.turn);
-        let (deadline, mut open) = (begun + FENCE_TIMEOUTS * prepared.call_timeout, MirrorStep::Report);
-        let (mut next, mut failure, mut told) = (Switch::Fence, None, None);
+        let (started_at, turn) = (Instant::now(), self.mirror.turn);
+        let (deadline, mut open) = (started_at + FENCE_TIMEOUTS * prepared.call_timeout, MirrorStep::Report);
+        let (mut next, mut failure, mut reported) = (Switch::Fence, None, None);
         loop {
             if !matches!(next, Switch::Fence | Switch::Drain) {
                 self.etcd.set_timeout(usual_timeout);
@@ -51,7 +51,7 @@ impl Follower<'_> {
                 Switch::Lift => self.lift(turn),
                 Switch::Opened => {
                     return Ok(Opened {
-                        paused: begun.elapsed(),
+                        paused: started_at.elapsed(),
                         shortest_lease: prepared.times.values().min().copied(),
                     });
                 }
@@ -62,7 +62,7 @@ impl Follower<'_> {
             match result {
                 Err(Trouble::Final(reason)) if next == step => return Err(stuck(&reason)),
                 Err(trouble) if next == step => {
-                    if told.replace(step) != Some(step) {
+                    if reported.replace(step) != Some(step) {
                         eprintln!("the old etcd may be fenced, retrying until that is resolved: {trouble}");
                     }
                     std::thread::sleep(PAUSE);
