@@ -45,7 +45,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     };
     let mut code = ExitCode::SUCCESS;
     for (node, _) in nodes.endpoints.iter().map(|endpoint| parted(endpoint)) {
-        let failure = match request(method, node, PATH, &body, operator, nodes.timeout).map_err(String::from) {
+        let failure = match request(method, node, PATH, &body, operator, nodes.timeout) {
             Ok((200, text)) => match serde_json::from_str(&text) {
                 Ok(LogLevel { level, configured }) => {
                     println!("{node}: {level} (configured: {configured})");

@@ -95,7 +95,7 @@ fn overview(
         return (nothing.to_owned(), Vec::new());
     }
     let named = nodes.len();
-    match Live::of(nodes, Vec::new()).map_err(String::from) {
+    match Live::of(nodes, Vec::new()) {
         Ok(mut live) => {
             live.look_around(timeout);
             let found = live.nodes[named..].iter();

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::anyhow;
 use base::clock::since_1970;
 use quorum::NodeId;
 use rcgen::{
@@ -194,9 +195,9 @@ impl Authority {
             path: files.key.clone(),
             reason: error.to_string(),
         })?;
-        let (issuer, found) = certificate_of(&key, &certificates).map_err(|reason| CertsError::Content {
+        let (issuer, found) = certificate_of(&key, &certificates).map_err(|error| CertsError::Content {
             path: files.certificate.clone(),
-            reason,
+            reason: format!("{error:#}"),
         })?;
         if found != authority_name(cluster) {
             return Err(CertsError::OtherCluster {
@@ -303,19 +304,19 @@ fn check_host(host: &str) -> Result<(), CertsError> {
 }
 
 /// Returns the certificate in `file` that belongs to `key`, and its common name.
-fn certificate_of(key: &KeyPair, file: &str) -> Result<(CertificateDer<'static>, String), String> {
+fn certificate_of(key: &KeyPair, file: &str) -> anyhow::Result<(CertificateDer<'static>, String)> {
     for certificate in pem::certificates("certificate", file.as_bytes())? {
         if let Some(name) = name_with(key, &certificate)? {
             return Ok((certificate, name));
         }
     }
-    Err("ca.key beside it is the key of another CA".to_owned())
+    Err(anyhow!("ca.key next to it is the key of another CA"))
 }
 
 /// Returns the common name of `certificate`, or `None` if the certificate is for another key.
-fn name_with(key: &KeyPair, certificate: &CertificateDer<'_>) -> Result<Option<String>, String> {
+fn name_with(key: &KeyPair, certificate: &CertificateDer<'_>) -> anyhow::Result<Option<String>> {
     let (_, certificate) =
-        parse_x509_certificate(certificate).map_err(|error| format!("the certificate does not parse ({error})"))?;
+        parse_x509_certificate(certificate).map_err(|error| anyhow!("cannot parse the certificate: {error}"))?;
     if *certificate.public_key().subject_public_key.data != *key.public_key_raw() {
         return Ok(None);
     }

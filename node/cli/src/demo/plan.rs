@@ -104,7 +104,7 @@ impl Plan {
             for number in 1..=*count {
                 let node = NodeId(nodes.len() as u64 + 1);
                 let [peers, clients, http, home] = ports[nodes.len()];
-                Identity::new(CLUSTER, node, region).map_err(anyhow::Error::msg)?;
+                Identity::new(CLUSTER, node, region)?;
                 let name = if *count == 1 {
                     region.clone()
                 } else {
@@ -206,7 +206,7 @@ impl Plan {
         let authority = Authority::create(CLUSTER, 30)?;
         authority.write(dir, false)?;
         for node in &self.nodes {
-            let identity = Identity::new(CLUSTER, node.node, &node.region).map_err(anyhow::Error::msg)?;
+            let identity = Identity::new(CLUSTER, node.node, &node.region)?;
             authority.issue(&identity, &[], 30)?.write(dir, &identity, false)?;
         }
         Ok(())

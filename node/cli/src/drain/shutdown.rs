@@ -58,10 +58,7 @@ pub(super) enum AnnounceError {
 /// Sets the stop intent of the draining node.
 pub(super) fn announce(node: &Departure<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
     let json = serde_json::json!(intent).to_string();
-    match post(node.endpoint, INTENT_PATH, &json, node.operator, GRACE)
-        .map_err(String::from)
-        .map_err(AnnounceError::Unreachable)?
-    {
+    match post(node.endpoint, INTENT_PATH, &json, node.operator, GRACE).map_err(AnnounceError::Unreachable)? {
         (200, _) => Ok(()),
         (404, _) => Err(AnnounceError::Unsupported),
         (code, body) => Err(AnnounceError::Refused {

@@ -151,7 +151,7 @@ mod tests {
         let faults = target("f", "\nsystem = \"counts 1/1\"\ncolour = 1\n", &now()).expect_err("unsafe");
         let texts: Vec<String> = faults.iter().map(ToString::to_string).collect();
         assert!(
-            texts.iter().any(|text| text.starts_with("f line 2: system is wrong")),
+            texts.iter().any(|text| text.starts_with("f line 2: system is invalid")),
             "{texts:?}"
         );
         assert!(

@@ -103,9 +103,7 @@ impl Save {
                 bar.set_length(expected);
                 bar.set_position(there);
             };
-            let saved = runtime
-                .block_on(archive::save(endpoint, file, &mut progress))
-                .map_err(String::from);
+            let saved = runtime.block_on(archive::save(endpoint, file, &mut progress));
             bar.finish_and_clear();
             Ok(saved?)
         })
