@@ -29,7 +29,7 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Reads a stopped node's whole data folder and reports whether the node may start and vote
-    Check(Check),
+    Check(CheckArgs),
 }
 
 #[derive(Debug, Args)]
@@ -42,7 +42,7 @@ Examples:
   synod disk check /var/lib/synod/node -o json | jq .verdict
 
 Exit codes: 0 healthy; 1 damaged (the output says what to do); 2 the directory could not be checked.")]
-struct Check {
+struct CheckArgs {
     /// The node's data folder (data_dir)
     dir: PathBuf,
     /// Output format

@@ -62,13 +62,13 @@ enum Command {
     /// Lists all keyspaces
     List(List),
     /// Moves a keyspace's leader to another home region
-    Move(Move),
+    Move(MoveArgs),
     /// Shows the cost of local reads and of reads at the leader, and switches between the two
     Reads(Reads),
     /// Sets or removes a keyspace's write rate limit
     Limit(Limit),
     /// Deletes a keyspace; clients lose access immediately, and the data is erased after a day
-    Delete(Delete),
+    Delete(DeleteArgs),
     /// Restores a deleted keyspace
     Undelete(Named),
     /// Erases a deleted keyspace now, on all nodes, and frees its name. CANNOT BE UNDONE
@@ -76,7 +76,7 @@ enum Command {
 }
 
 #[derive(Debug, Args)]
-struct Move {
+struct MoveArgs {
     /// The keyspace; may be `default`
     name: String,
     /// The new home region
@@ -93,7 +93,7 @@ To recover a keyspace that has permanently lost its quorum, while `default` stil
   synod recover --unsafe --keyspace orders --settings synod.toml --from /var/lib/synod/node --to orders.snap
   synod keyspace purge orders
   synod snapshot restore orders.snap --keyspace orders --home us-east-1 --bump-revision 1000000000 --mark-compacted")]
-struct Delete {
+struct DeleteArgs {
     /// The keyspace
     name: String,
     /// Accepts a risk; may be repeated
@@ -156,7 +156,7 @@ impl Whom {
     }
 }
 
-impl Move {
+impl MoveArgs {
     fn run(&self, output: Format) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
         nodes.ask(&KeyspaceRequest::Move { name, home })?;
@@ -165,7 +165,7 @@ impl Move {
     }
 }
 
-impl Delete {
+impl DeleteArgs {
     fn run(&self, output: Format) -> Result<()> {
         let name = &self.name;
         let warning = self.admin.nodes().ask(&KeyspaceRequest::Delete {

@@ -12,12 +12,12 @@ use settings::spelling::{host_and_port, trimmed};
 
 use super::activity::{self, Activity};
 use super::goal::{Goal, Newcomer};
-use super::{Add, JoinAgain, Replace, go};
+use super::{AddArgs, JoinAgain, ReplaceArgs, go};
 use crate::Format;
 use crate::output::print_step;
 use crate::quorum::apply::walk;
 
-pub(super) fn add(add: &Add) -> Result<()> {
+pub(super) fn add(add: &AddArgs) -> Result<()> {
     let (options, name) = (&add.options, trimmed(&add.name));
     let admin = &options.common.admin;
     let live = Live::ask(admin)?;
@@ -77,7 +77,7 @@ pub(super) fn add(add: &Add) -> Result<()> {
 
 /// Rejects a number or address that is in use. A node that lost its disk must not rejoin as a second member next to its
 /// old entry.
-fn check_vacant(newest: &Configuration, add: &Add) -> Result<()> {
+fn check_vacant(newest: &Configuration, add: &AddArgs) -> Result<()> {
     let is_taken = |known: &&Member| Some(known.node.0) == add.node || known.address == host_and_port(&add.address);
     match newest.members().iter().find(is_taken) {
         None => Ok(()),
@@ -90,7 +90,7 @@ fn check_vacant(newest: &Configuration, add: &Add) -> Result<()> {
     }
 }
 
-pub(super) fn replace(replace: &Replace) -> Result<()> {
+pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
     let (options, address) = (&replace.options, replace.address.as_deref());
     let (live, activity) = activity::ask(&options.common.admin, &replace.member)?;
     let goal = Goal::new(live.newest());

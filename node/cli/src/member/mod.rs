@@ -34,7 +34,7 @@ enum Command {
     /// Lists the members and their progress
     List(list::List),
     /// Adds a node as a learner, and writes its join document
-    Add(Add),
+    Add(AddArgs),
     /// Promotes a learner to a voter, once it has caught up
     Promote(Change),
     /// Demotes a voter to a learner
@@ -44,9 +44,9 @@ enum Command {
     /// Removes a node
     Remove(Change),
     /// Replaces a node that has lost its disk, under the same number, and writes its new join document
-    Replace(Replace),
+    Replace(ReplaceArgs),
     /// Changes the address, region, zone or URL of a member
-    Update(Update),
+    Update(UpdateArgs),
     /// Writes the join document of a member that has not started yet
     Join(JoinAgain),
 }
@@ -60,7 +60,7 @@ Example:
   synod member promote eu-3
 
 Exit codes: 0 success; 1 the change was rejected, or no node responded.")]
-struct Add {
+struct AddArgs {
     /// The name of the new node; must be unique
     name: String,
     /// The node number [default: the first unused one]
@@ -144,7 +144,7 @@ Example, for a stopped node that has lost its disk:
 
 The command is safe to repeat. A member that has not started since the last run keeps its incarnation and gets the \
 same document, and a running member is not replaced.")]
-struct Replace {
+struct ReplaceArgs {
     /// The member, by name or number
     member: String,
     /// The new peer address [default: the old one]
@@ -158,7 +158,7 @@ struct Replace {
 }
 
 #[derive(Debug, Args)]
-struct Update {
+struct UpdateArgs {
     /// The member, by name or number
     member: String,
     /// The new peer address
@@ -242,7 +242,7 @@ fn run_remove(change: &Change) -> Result<()> {
     go(options, |goal| goal.remove(&change.member))
 }
 
-fn run_update(update: &Update) -> Result<()> {
+fn run_update(update: &UpdateArgs) -> Result<()> {
     go(&update.options, |goal| {
         goal.update(&update.member, |member| {
             for (value, new, meant) in [

@@ -55,15 +55,15 @@ enum Command {
     /// Saves one keyspace or all of them, from the first node that responds
     Save(Box<Save>),
     /// Verifies a backup file and prints a summary
-    Status(Status),
+    Status(StatusArgs),
     /// Restores a keyspace in a running cluster, or creates the data directory of one node of a new cluster
-    Restore(Box<Restore>),
+    Restore(Box<RestoreArgs>),
     /// Converts an etcd backup to a Synod snapshot, or the reverse
     Convert(Convert),
 }
 
 #[derive(Debug, Args)]
-struct Status {
+struct StatusArgs {
     /// The backup file, or a directory of backups, in which case the newest is used
     file: PathBuf,
     /// Output format
@@ -72,7 +72,7 @@ struct Status {
 }
 
 #[derive(Debug, Args)]
-struct Restore {
+struct RestoreArgs {
     /// A snapshot or an etcd backup. With --keyspace it may be a directory of backups, in which case the newest is used
     file: PathBuf,
     /// The keyspace of a running cluster to restore into; created if missing
@@ -135,7 +135,7 @@ pub(super) fn bar(template: &str) -> ProgressBar {
     bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
-fn restore(told: &Restore) -> Result<Facts> {
+fn restore(told: &RestoreArgs) -> Result<Facts> {
     // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
     // changes.
     if told.mark_compacted != (told.bump_revision > 0) {
@@ -150,7 +150,7 @@ fn restore(told: &Restore) -> Result<Facts> {
     }
 }
 
-fn restore_node(told: &Restore, settings: &Path) -> Result<Facts> {
+fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<Facts> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = Layers::new().with_file(settings)?.with_environment(environment());
     let folder = told.data_dir.as_deref().map(named).transpose()?;
