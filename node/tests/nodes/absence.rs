@@ -1,4 +1,5 @@
-//! Leave of absence with real nodes: five, of which `default` can spare two and the keyspace `orders` one.
+//! Maintenance permits on five real nodes. The `default` keyspace tolerates the loss of two of them, and `orders` of
+//! one.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
@@ -27,7 +28,7 @@ async fn nodes_stop_only_while_every_log_can_spare_them() {
     a_dead_node_counts(&mut cluster).await;
 }
 
-/// `synod drain --leave`, as before a stop.
+/// Returns a closure that runs `synod drain --leave`, as a service manager does before it stops a node.
 fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     command.args(["drain", "--linger=0s", "--leave", longest, "--settings"]);
@@ -57,7 +58,8 @@ async fn beside_an_older_build_the_command_judges(cluster: &mut Cluster) {
     cluster.members[3].start(false);
 }
 
-/// Asks until this is the reason of the refusal. A leader that is new, or whose peers are, may miss more nodes at first.
+/// Repeats a request until it is rejected for `reason`. Shortly after a leader or its peers have started, it may report
+/// more nodes as unavailable.
 async fn refused_only(ask: impl AsyncFn() -> String, reason: &str) {
     let begun = Instant::now();
     loop {
@@ -80,7 +82,7 @@ async fn an_operator_asks_and_ends(cluster: &Cluster) {
     .await;
     until(cluster, &["status"], "on leave: n1").await;
 
-    // V6: the node that would be the first choice is passed over.
+    // V6: a leadership transfer skips the node in maintenance, which would otherwise be the first choice.
     let leader = cluster.members[cluster.leader().await].node;
     move_leader(cluster, if leader == 2 { 3 } else { 2 }).await;
     let endpoint = format!("127.0.0.1:{}", cluster.members[1].clients);
@@ -93,9 +95,9 @@ async fn an_operator_asks_and_ends(cluster: &Cluster) {
     assert_eq!(
         kinds,
         [Some("granted"), Some("forced")],
-        "n1 is level, and has not stopped"
+        "n1 is caught up and has not stopped"
     );
-    // V5: a refusal takes a leave back.
+    // V5: a rejected request revokes the node's existing permit.
     let request = r#"{"node":"n1","seconds":600}"#;
     let ask = async || {
         cluster.members[0]
@@ -145,7 +147,7 @@ async fn all_are_told_at_once(cluster: &mut Cluster) {
 
 async fn a_dead_node_counts(cluster: &mut Cluster) {
     cluster.members[4].stop();
-    // V3: `default` could spare it.
+    // V3: `default` would tolerate the loss of n1, but `orders` would not.
     let needed = "orders has no quorum of phase 1 without it while n5 is away";
     until(cluster, &["absence", "ask", "n1"], needed).await;
     let said = complaints(&drain(&cluster.members[0], "1s")());

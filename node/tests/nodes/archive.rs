@@ -1,4 +1,4 @@
-//! Files of snapshots: decoded from chunks of any size, and refused with a single flipped bit.
+//! Backup files decode from chunks of any size, and a single flipped bit is detected.
 
 use archive::{Decoder, Encoder, Fault};
 use paxos::ClusterId;
@@ -8,7 +8,7 @@ use ring::digest::{SHA256, digest};
 use storage::snapshot::{Origin, Source, Summary};
 use storage::tables::{MemoryTables, TableBatch, Tables};
 
-/// A file with some rows in several pieces.
+/// Returns a backup file with 50 rows in several snapshot pieces.
 fn file() -> Vec<u8> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
@@ -45,14 +45,19 @@ fn decode(file: &[u8], at_once: usize) -> Result<Summary, Fault> {
 #[test]
 fn what_is_written_is_read_however_it_comes_in() {
     let file = file();
-    let summary = decode(&file, file.len()).expect("it is whole");
+    let summary = decode(&file, file.len()).expect("the file is intact");
     assert_eq!((summary.rows, summary.header.origin.cluster.as_str()), (50, "test"));
     for at_once in [1, 3, 100, 512] {
-        assert_eq!(decode(&file, at_once), Ok(summary.clone()), "{at_once} bytes at once");
+        assert_eq!(
+            decode(&file, at_once),
+            Ok(summary.clone()),
+            "chunks of {} bytes",
+            at_once
+        );
     }
 }
 
-/// The check of `etcdctl snapshot save`.
+/// Repeats the check that `etcdctl snapshot save` makes.
 #[test]
 fn the_end_is_as_etcds_tool_wants_it() {
     let file = file();
@@ -65,7 +70,7 @@ fn the_end_is_as_etcds_tool_wants_it() {
 fn a_file_that_is_cut_off_or_goes_on_is_refused() {
     let file = file();
     for len in 0..file.len() {
-        let fault = decode(&file[..len], 4096).expect_err("it is cut off");
+        let fault = decode(&file[..len], 4096).expect_err("the file is truncated");
         assert_eq!(fault, Fault::Truncated { bytes: len as u64 });
     }
     let longer = [&file[..], b"x"].concat();
@@ -92,7 +97,7 @@ fn strangers_and_newer_files_are_told_apart() {
 
 proptest! {
     #[test]
-    fn a_flipped_bit_is_noticed_wherever_it_is(at in any::<prop::sample::Index>(), bit in 0..8u32) {
+    fn any_flipped_bit_is_detected(at in any::<prop::sample::Index>(), bit in 0..8u32) {
         let mut file = file();
         let at = at.index(file.len());
         file[at] ^= 1 << bit;
@@ -100,8 +105,8 @@ proptest! {
     }
 
     #[test]
-    fn rubbish_is_no_panic(rubbish: Vec<u8>) {
-        let bytes = [&b"synod snapshot 1"[..], &rubbish].concat();
+    fn arbitrary_input_does_not_panic(garbage: Vec<u8>) {
+        let bytes = [&b"synod snapshot 1"[..], &garbage].concat();
         prop_assert!(decode(&bytes, 4096).is_err());
     }
 }

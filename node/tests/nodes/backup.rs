@@ -1,4 +1,4 @@
-//! Backup and restore with real processes: saved under load, restored into another cluster.
+//! Backup and restore with real processes: a backup is saved under load and restored into another cluster.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -28,7 +28,7 @@ pub(crate) fn facts(output: &Output) -> serde_json::Value {
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
-/// Every key with its value and its numbers, as they were at `revision`; 0: now.
+/// Returns every key with its value, revisions and version as of `revision` (0 means the latest).
 pub(crate) async fn keys(member: &Member, revision: i64) -> BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)> {
     let mut client = member.client().await.expect("it listens");
     let everything = RangeRequest {
@@ -39,13 +39,13 @@ pub(crate) async fn keys(member: &Member, revision: i64) -> BTreeMap<Vec<u8>, (V
     };
     let answer = client.range(everything).await.expect("a read").into_inner();
     let numbers = answer.kvs.into_iter().map(|kv| {
-        let facts = (kv.value.to_vec(), kv.create_revision, kv.mod_revision, kv.version);
-        (kv.key.to_vec(), facts)
+        let fields = (kv.value.to_vec(), kv.create_revision, kv.mod_revision, kv.version);
+        (kv.key.to_vec(), fields)
     });
     numbers.collect()
 }
 
-/// Writes until it is stopped.
+/// Spawns a task that writes until `stop` is set.
 fn load(member: &Member, stop: &Arc<AtomicBool>) -> tokio::task::JoinHandle<u64> {
     let (endpoint, stop) = (member.endpoint(), Arc::clone(stop));
     tokio::spawn(async move {
@@ -66,7 +66,7 @@ async fn saved_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = cluster.members.iter().map(|member| load(member, &stop)).collect();
     let follower = (cluster.leader().await + 1) % 3;
-    // So that there are keys to save, even if the test runs fast.
+    // Wait until there are keys to save.
     while keys(&cluster.members[follower], 0).await.len() < 500 {
         tokio::task::yield_now().await;
     }
@@ -94,7 +94,7 @@ async fn saved_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
     )
 }
 
-/// Invalid files, and folders with other content.
+/// Checks that `restore` rejects invalid files and the name of the original cluster.
 fn refusals(cluster: &Cluster, file: &Path, restored: &Member, folder: &Path) {
     let bytes = std::fs::read(file).expect("it was saved");
     let settings = restored.settings().to_str().expect("a plain path");
@@ -120,7 +120,7 @@ fn refusals(cluster: &Cluster, file: &Path, restored: &Member, folder: &Path) {
             );
         }
     }
-    assert!(!folder.exists(), "nothing was made of what is no snapshot");
+    assert!(!folder.exists(), "an invalid backup creates no directory");
     let path = file.to_str().expect("a plain path");
     let own = cluster.members[0].settings().to_str().expect("a plain path");
     let free = cluster.folder.path().join("free");
@@ -140,7 +140,7 @@ async fn what_is_saved_under_load_is_restored_into_another_cluster() {
     let mut other = Cluster::prepare_as("other", 3, "majority");
     let folder = |other: &Cluster, node: u64| other.folder.path().join(format!("data-{node}"));
     refusals(&cluster, &file, &other.members[0], &folder(&other, 1));
-    // A restore to the first folder was interrupted: no node starts on it, and the next restore replaces it.
+    // Simulate an interrupted restore: the node must not start on that directory, and the next restore replaces it.
     for left in ["making/incoming", "state"] {
         std::fs::create_dir_all(folder(&other, 1).join(left)).expect("a folder");
     }
@@ -175,11 +175,11 @@ async fn what_is_saved_under_load_is_restored_into_another_cluster() {
     assert_eq!(
         header.map(|header| header.revision),
         Some(revision + 1),
-        "it goes on where the file ends"
+        "revisions continue after the backup's revision"
     );
 }
 
-/// etcd's tool saves it as well: it checks only the checksum at the end.
+/// `etcdctl` can save a backup too, because it only verifies the trailing checksum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn etcds_tool_saves_a_snapshot() {
     if !Path::new(ETCDCTL).exists() {
@@ -198,6 +198,6 @@ async fn etcds_tool_saves_a_snapshot() {
         .output()
         .expect("etcdctl runs");
     assert!(saved.status.success(), "{}", told(&saved));
-    let facts = facts(&synod(&["snapshot", "status", path, "-o", "json"]));
-    assert_eq!((&facts["keys"], &facts["revision"]), (&1.into(), &2.into()));
+    let status = facts(&synod(&["snapshot", "status", path, "-o", "json"]));
+    assert_eq!((&status["keys"], &status["revision"]), (&1.into(), &2.into()));
 }

@@ -1,4 +1,4 @@
-//! The load generator against real nodes.
+//! Tests of `synod bench` against real nodes.
 
 use proto::etcdserverpb::RangeRequest;
 use tokio::io::copy_bidirectional;
@@ -34,9 +34,9 @@ async fn a_node_that_is_lost_before_the_start_ends_the_run() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let lost = listener.local_addr().expect("a port").to_string();
     let target = node.clone();
-    // It answers the first question, with the node's status, and then accepts no connection of a client.
+    // This proxy forwards the first request, which fetches the node's status, and refuses all later connections.
     tokio::spawn(async move {
-        let (mut asked, _) = listener.accept().await.expect("a question");
+        let (mut asked, _) = listener.accept().await.expect("a connection");
         drop(listener);
         let mut answering = TcpStream::connect(target).await.expect("the node listens");
         let _ = copy_bidirectional(&mut asked, &mut answering).await;

@@ -1,4 +1,5 @@
-//! Members that are behind every journal, or lost their state, fetch a peer's snapshot (C3) and continue.
+//! Members that have lost their state, or need slots that all journals have trimmed, fetch a snapshot from a peer (C3)
+//! and continue.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +8,7 @@ use status::{CatchingUp, NodeStatus};
 
 use crate::support::{Cluster, PATIENCE, put, read_prefix};
 
-/// Journals that keep hardly anything, and snapshots that take some seconds.
+/// Settings that trim journals aggressively and slow a snapshot transfer down to several seconds.
 pub(crate) const SETTINGS: &str =
     "[limits]\nmax_log_bytes = \"1MiB\"\nkeep_slots = 0\n\n[catch_up]\nmax_bytes_per_second = \"8MiB\"\n";
 
@@ -21,7 +22,7 @@ macro_rules! eventually {
             }
             assert!(
                 begin.elapsed() < PATIENCE,
-                "{} within {PATIENCE:?}: never; logs:\n{}",
+                "timed out after {PATIENCE:?}: {}; logs:\n{}",
                 $what,
                 $cluster.logs()
             );
@@ -57,7 +58,7 @@ pub(crate) async fn fill(cluster: &Cluster, through: usize, mebibytes: u64) {
     }
 }
 
-/// The status when all these members have trimmed the slots that a new member would need.
+/// Waits until all of `members` have trimmed slots that a new member would need.
 pub(crate) async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
     for member in members {
         eventually!(cluster, format!("member {member} trims its journal"), {
@@ -67,18 +68,18 @@ pub(crate) async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
     }
 }
 
-/// A member in the middle of fetching a copy.
+/// Waits until a member is in the middle of a snapshot transfer.
 async fn halfway(cluster: &Cluster, member: usize) -> CatchingUp {
-    eventually!(cluster, "a copy is on its way", {
+    eventually!(cluster, "a snapshot transfer is in progress", {
         let status = cluster.members[member].status().await;
         let copy = status.and_then(|status| status.catching_up);
         copy.filter(|copy| (5..80).contains(&copy.percent))
     })
 }
 
-/// All members have applied the same, and have the same digest.
+/// Waits until all members have applied the same slots, and asserts that their digests are equal.
 pub(crate) async fn alike(cluster: &Cluster) -> NodeStatus {
-    eventually!(cluster, "all members are alike", {
+    eventually!(cluster, "all members converge", {
         let mut found: Vec<NodeStatus> = Vec::new();
         for member in &cluster.members {
             found.extend(member.status().await);
@@ -99,7 +100,7 @@ pub(crate) async fn alike(cluster: &Cluster) -> NodeStatus {
     })
 }
 
-/// The number of keys in a member's own state.
+/// Returns the number of keys in a member's local state.
 async fn keys_at(cluster: &Cluster, member: usize) -> i64 {
     let mut client = cluster.members[member].client().await.expect("the node answers");
     let request = RangeRequest {
@@ -123,14 +124,14 @@ async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
     fill(&cluster, leader, 48).await;
     trimmed_everywhere(&cluster, &voters).await;
 
-    // The receiver is killed during the transfer: its staged pieces are useless, and the next process starts again.
+    // Kill the receiver during the transfer. The restarted process discards the staged pieces and starts over.
     cluster.members[learner].start(true);
     let copy = halfway(&cluster, learner).await;
     println!("the learner is killed: {copy:?}");
     cluster.members[learner].kill();
     cluster.members[learner].start(false);
 
-    // The sender is killed during the transfer: another node continues.
+    // Kill the sender during the transfer. Another node then serves a snapshot.
     let copy = halfway(&cluster, learner).await;
     println!("its source is killed: {copy:?}");
     let server = copy.from as usize - 1;
@@ -153,10 +154,10 @@ async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
     assert_eq!(keys_at(&cluster, learner).await, 8 * 96);
     assert!(
         cluster.members[learner].is_alive(),
-        "it started anew within its process"
+        "the snapshot was installed without a process restart"
     );
 
-    // From there on it follows the log like the others.
+    // After the installation, the learner follows the log like the other members.
     let mut client = cluster.members[learner].client().await.expect("the learner answers");
     client
         .put(put("after/1", "x"))
@@ -181,17 +182,17 @@ async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
         cluster.members[member].start(true);
     }
     let leader = cluster.leader().await;
-    // The journal is trimmed in large steps, so it takes some of them until it lacks slots of the lost state.
+    // The journal is trimmed in large steps, so much must be written before it can no longer rebuild the lost state.
     fill(&cluster, leader, 100).await;
     trimmed_everywhere(&cluster, &[0, 1, 2]).await;
     let victim = (leader + 1) % 3;
     cluster.members[victim].kill();
     std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the folder");
     cluster.members[victim].start(false);
-    // Its vote counts at once: with another member gone, writes need it.
+    // The victim votes immediately: once another member is down, writes depend on its vote.
     let third = (leader + 2) % 3;
     halfway(&cluster, victim).await;
-    // Until it has its state back, it refuses serializable reads instead of returning no keys.
+    // Until its state is restored, the victim rejects serializable reads instead of returning no keys.
     let mut client = cluster.members[victim].client().await.expect("the victim answers");
     let everything = RangeRequest {
         key: "\0".into(),
@@ -199,7 +200,7 @@ async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
         serializable: true,
         ..RangeRequest::default()
     };
-    let refused = client.range(everything).await.expect_err("there is nothing to show");
+    let refused = client.range(everything).await.expect_err("the node has no state yet");
     assert!(refused.message().contains("no state to show"), "{refused}");
     cluster.members[third].kill();
     let leader = cluster.leader().await;

@@ -1,4 +1,4 @@
-//! Compaction in a cluster of real processes: with etcd's own tool, and automatically by the leader.
+//! Compaction in a cluster of real processes, both requested through `etcdctl` and started automatically by the leader.
 
 use std::path::Path;
 use std::process::Command;
@@ -12,13 +12,13 @@ use crate::support::{Cluster, Member, PATIENCE, put, read_prefix};
 
 const ETCDCTL: &str = "/usr/bin/etcdctl";
 
-/// What etcd's tool prints; `None` if it is not installed.
+/// Runs `etcdctl` and returns its output, or `None` if it is not installed.
 fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> Option<String> {
     if !Path::new(ETCDCTL).exists() {
         eprintln!("etcdctl is not installed (Debian: etcd-client); its part of the test is left out");
         return None;
     }
-    // Without a scheme, because some versions send this text as the host of their requests.
+    // Omit the scheme, because some versions of `etcdctl` send the whole endpoint as the request's host.
     let endpoint = |member: &Member| format!("127.0.0.1:{}", member.clients);
     let endpoints: Vec<String> = cluster.members.iter().map(endpoint).collect();
     let output = Command::new(ETCDCTL)
@@ -31,7 +31,7 @@ fn etcdctl(cluster: &Cluster, arguments: &[&str]) -> Option<String> {
     Some(text(&output.stdout) + &text(&output.stderr))
 }
 
-/// Repeats the request until `accept` accepts the answer.
+/// Polls until the closure returns a value; panics with `what` and the logs after the timeout.
 async fn until<T>(cluster: &Cluster, what: &str, ask: impl AsyncFn() -> Option<T>) -> T {
     let begin = Instant::now();
     loop {
@@ -47,7 +47,7 @@ async fn until<T>(cluster: &Cluster, what: &str, ask: impl AsyncFn() -> Option<T
     }
 }
 
-/// The hash of a member's content, once it has applied this revision and this compaction.
+/// Returns the hash of a member's keys, once it has applied the given revision and compaction.
 async fn hash(cluster: &Cluster, member: &Member, revision: i64, compacted: i64) -> HashKvResponse {
     until(cluster, "the hash of a node that has caught up", async || {
         let channel = Channel::from_shared(member.endpoint())
@@ -102,7 +102,7 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
         assert!(told.starts_with("key 00\n2"), "{told}");
         let told = etcdctl(&cluster, &["defrag"]).expect("it is installed");
         assert_eq!(told.matches("Finished defragmenting etcd member").count(), 3, "{told}");
-        // Each node answers from its own state, so all must have applied the compaction.
+        // Each node responds from its local state, so all must have applied the compaction.
         for member in &cluster.members {
             hash(&cluster, member, last, 250).await;
         }
@@ -123,9 +123,12 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
     for member in &cluster.members {
         hashes.push(hash(&cluster, member, last, 250).await.hash);
     }
-    assert_eq!(hashes, [hashes[0]; 3], "wherever, and whatever is swept already");
+    assert_eq!(
+        hashes, [hashes[0]; 3],
+        "the hash is independent of the node and of garbage collection"
+    );
 
-    // After a kill, compacted revisions stay compacted, and the node gets the missing slots.
+    // After a kill, compacted revisions stay compacted, and the node catches up on the missing slots.
     let leader = cluster.leader().await;
     let killed = if leader == 2 { 1 } else { 2 };
     cluster.members[killed].kill();
@@ -134,7 +137,7 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
     cluster.leader().await;
     let there = hash(&cluster, &cluster.members[killed], last, 250).await.hash;
     assert_eq!(there, hash(&cluster, &cluster.members[0], last, 250).await.hash);
-    let swept = until(&cluster, "the killed node sweeps", async || {
+    let swept = until(&cluster, "the killed node collects garbage", async || {
         let status = cluster.members[killed].status().await?;
         (status.swept == 250).then_some(status)
     });
@@ -163,10 +166,14 @@ async fn the_leader_compacts_what_the_settings_do_not_keep() {
     cluster.leader().await;
     let last = write(&cluster, 100).await;
     for member in &cluster.members {
-        let status = until(&cluster, "the leader compacts, and the node sweeps", async || {
-            let status = member.status().await?;
-            (status.swept == last - 20).then_some(status)
-        });
+        let status = until(
+            &cluster,
+            "the leader compacts and the node collects garbage",
+            async || {
+                let status = member.status().await?;
+                (status.swept == last - 20).then_some(status)
+            },
+        );
         assert_eq!(status.await.compacted, last - 20);
         let page = member.get("/metrics").await.expect("the page");
         for line in [

@@ -1,5 +1,5 @@
-//! Crashing nodes and failing disks, while clients write: every acknowledged write is there at the end, and all nodes
-//! hold the same. `CRASH_CYCLES` is the number of kills (`./dev crash`).
+//! Node crashes and disk failures under write load. At the end, every acknowledged write must be present and all nodes
+//! must have the same content. `CRASH_CYCLES` sets the number of kills (`./dev crash`).
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn kills() -> u64 {
     std::env::var("CRASH_CYCLES").map_or(KILLS, |text| text.parse().expect("a number"))
 }
 
-/// splitmix64.
+/// Returns a pseudo-random number below `limit` (splitmix64).
 fn below(seed: &mut u64, limit: u64) -> u64 {
     *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -24,19 +24,19 @@ fn below(seed: &mut u64, limit: u64) -> u64 {
     (mixed ^ (mixed >> 31)) % limit
 }
 
-/// Puts a node's data on a disk.
+/// Moves a node's data directory onto a faulty disk.
 fn place(cluster: &mut Cluster, index: usize, disk: &FaultyDisk) {
     let folder = disk.folder().join("data").display().to_string();
     cluster.members[index].arguments = vec!["--data-dir".to_owned(), folder];
 }
 
-/// Kills random nodes under load, one, two or all three at once; with disks, unsynced data are lost.
+/// Kills one, two or all three nodes at random under load. With faulty disks, unsynced writes are lost too.
 async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
     for member in &mut cluster.members {
         member.start(true);
     }
     cluster.leader().await;
-    // The larger values are in files of values.
+    // The larger values are stored in the value log.
     let (writers, large) = (Writers::start(&cluster, 3, 20), Writers::start(&cluster, 1, 5_000));
     let (mut seed, mut dropped) = (1, 0);
     for round in 0..kills() {
@@ -72,7 +72,7 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
         acknowledged.len(),
         content.len()
     );
-    assert!(disks.is_empty() || dropped > 0, "the disks forgot something");
+    assert!(disks.is_empty() || dropped > 0, "the disks dropped no unsynced write");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,7 +94,8 @@ async fn what_a_cluster_acknowledged_survives_power_cuts_of_any_nodes() {
     kill_and_compare(disks, cluster).await;
 }
 
-/// A5: after any failure of the disk the node ends at once with the reason in its last line, and it starts again once the disk works.
+/// A5: after any disk error, the node exits immediately with the cause in its last line. It restarts once the disk
+/// works again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
@@ -113,12 +114,12 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
         ("fail write journal/0*.log 3 1 5", "the journal failed"),
         ("fail write journal/0*.log 3 1 28", "the journal failed"),
         ("fail sync journal/0*.values 3 1 5", "the journal failed"),
-        // The system reports a failure in the middle of a long write as a short one.
+        // The kernel reports a failure in the middle of a long write as a short write.
         ("fail write journal/0*.values 3 * 28", "the journal failed"),
         ("fail sync state/0*.sst 0 * 5", "the state"),
         ("fail write state/0*.sst 0 * 5", "the state"),
     ] {
-        // The others acknowledge writes while this node still opens its folder.
+        // Wait for this node to start, because the others acknowledge writes while it is still opening its directory.
         put_soon(&cluster, cluster.members[0].clients, put("started", "")).await;
         writers.wait_for(&cluster, 20).await;
         disk.order(fault);
@@ -140,7 +141,7 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
     println!("{} puts acknowledged and found on every node", acknowledged.len());
 }
 
-/// A put through one node; returns the code and the text of its answer.
+/// Sends a put through one node. On failure, returns the status code and message.
 async fn put_through(cluster: &Cluster, index: usize, key: &str) -> Result<(), (tonic::Code, String)> {
     let mut client = cluster.members[index].client().await.expect("the node answers");
     let answer = client.put(put(key, "x")).await;
@@ -149,7 +150,7 @@ async fn put_through(cluster: &Cluster, index: usize, key: &str) -> Result<(), (
         .map_err(|status| (status.code(), status.message().to_owned()))
 }
 
-/// Waits until a page of the node contains, or does not contain, a text.
+/// Waits until an HTTP page of the node contains `text`, or no longer contains it.
 async fn page_says(cluster: &Cluster, index: usize, page: &str, text: &str, says: bool) {
     let begin = std::time::Instant::now();
     loop {
@@ -215,7 +216,7 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
             "memberID:1 alarm:NOSPACE"
         );
     }
-    // The others have room: one of them takes over, and their clients go on.
+    // The other nodes have free space, so one of them becomes the leader and their clients continue.
     cluster.leader_among(&[1, 2]).await;
     assert_eq!(put_through(&cluster, 1, "others").await, Ok(()));
 
@@ -228,7 +229,7 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
     assert_eq!(keys, [&b"after"[..], b"before", b"others"]);
 }
 
-/// A hanging disk blocks only its own node; the blocked requests are done when it works again.
+/// A hung disk blocks only its own node, and the blocked requests complete when it recovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_go_on_while_the_leaders_disk_hangs() {
     let mut disks = Vec::new();

@@ -1,5 +1,5 @@
-//! A damaged block: the node ends when any thread reads it. After damage in the state, the next start fetches a peer's snapshot;
-//! after damage in the journal, the node does not start again.
+//! A node exits when any thread reads a corrupt block. After corruption in the state, the next start fetches a snapshot
+//! from a peer. After corruption in the journal, the node does not start again.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -13,14 +13,14 @@ use crate::support::{Cluster, Member, PATIENCE, put};
 
 const KEYS: u64 = 400;
 
-/// The scrub must not find it first.
+/// Disables the scrub, which must not find the corruption first.
 const SETTINGS: &str = "[scrub]\nbytes_per_second = 0";
 
 fn key(number: u64) -> String {
     format!("key {number:04}")
 }
 
-/// Text that does not compress to nothing.
+/// Returns a value that compresses poorly.
 fn value(number: u64, round: u64) -> String {
     let mut word = number << 8 | round;
     let mut text = String::new();
@@ -41,28 +41,28 @@ async fn write_all(cluster: &Cluster, through: usize, round: u64) {
     }
 }
 
-/// Damages every block of rows except the first of each file, but nothing that is read when the folder is opened.
+/// Corrupts the data blocks of each SST file except the first, but nothing that is read when the directory is opened.
 fn rot(folder: &Path) {
-    let mut spoilt = 0;
+    let mut corrupted = 0;
     for file in std::fs::read_dir(folder).expect("the folder") {
         let path = file.expect("a file").path();
         if path.extension().is_some_and(|extension| extension == "sst") {
             let file = std::fs::File::options().write(true).open(&path).expect("a file");
             let length = file.metadata().expect("a file").len();
             if length < 16 << 10 {
-                // The owner of the folder, which is read when it is opened.
+                // This file holds the directory's owner, which is read on opening.
                 continue;
             }
             for at in (length / 8..length * 3 / 4).step_by(2048) {
                 file.write_all_at(&[0x5a; 64], at).expect("writable");
-                spoilt += 1;
+                corrupted += 1;
             }
         }
     }
-    assert!(spoilt > 10, "{spoilt} blocks in {}", folder.display());
+    assert!(corrupted > 10, "{corrupted} blocks in {}", folder.display());
 }
 
-/// Three nodes with the same state, one of them stopped and damaged.
+/// Starts three nodes with the same state, and corrupts the state of one of them. Returns that node's index too.
 async fn spoilt() -> (Cluster, usize) {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
     for member in &mut cluster.members {
@@ -78,7 +78,7 @@ async fn spoilt() -> (Cluster, usize) {
     (cluster, victim)
 }
 
-/// It ends with the reason, and comes back with a peer's state.
+/// Asserts that the victim exits with the cause, and recovers with a peer's snapshot.
 async fn recovers(mut cluster: Cluster, victim: usize, met: &str) {
     let (code, line) = cluster.members[victim].ended().await;
     assert_eq!(code, Some(1), "{line}");
@@ -105,7 +105,7 @@ async fn a_client_that_reads_a_spoilt_block_gets_no_answer_and_the_node_gets_a_n
         serializable: true,
         ..RangeRequest::default()
     };
-    // Counting the keys after the start may end the node before a client reaches it.
+    // Counting the keys after the start may stop the node before a client reaches it.
     let begin = std::time::Instant::now();
     while cluster.members[victim].is_alive() {
         assert!(
@@ -118,8 +118,8 @@ async fn a_client_that_reads_a_spoilt_block_gets_no_answer_and_the_node_gets_a_n
             continue;
         };
         match client.range(everything.clone()).await {
-            Ok(answer) => panic!("{} keys were read from a spoilt disk", answer.into_inner().kvs.len()),
-            // It has not its old state yet, or this read has found the damage.
+            Ok(answer) => panic!("{} keys were read from a corrupt disk", answer.into_inner().kvs.len()),
+            // The node has not replayed its journal yet. Any other error means that this read found the corruption.
             Err(status) if status.message().contains("no state to show") => {}
             Err(status) => {
                 println!("{}", status.message());
@@ -137,7 +137,7 @@ async fn a_command_that_needs_a_spoilt_block_ends_the_node_and_it_gets_a_new_sta
     recovers(cluster, victim, "the state machine cannot go on").await;
 }
 
-/// A6: damage found by a peer's request has the same consequences as damage found by the scrub.
+/// A6: corruption found while serving a peer has the same consequences as corruption found by the scrub.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_journal_for_whole() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
@@ -148,7 +148,7 @@ async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_jo
     let behind = (leader + 1) % 3;
     cluster.members[behind].stop();
     write_all(&cluster, leader, 1).await;
-    // After a restart they have no applied entries in memory.
+    // Restart the other nodes, so that they have no applied entries in memory.
     let others = [leader, (leader + 2) % 3];
     for other in others {
         cluster.members[other].stop();
@@ -185,7 +185,7 @@ async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_jo
     assert!(line.contains("must not vote"), "{line}");
 }
 
-/// Every start reads the first key, to see whether the store is empty.
+/// Every start reads the first key to check whether the store is empty.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SETTINGS}\n{}", catch_up::SETTINGS));
@@ -228,7 +228,7 @@ async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
     assert!(data.join("state.damaged").exists());
 }
 
-/// The error of a start that must fail.
+/// Starts a node that must fail to start, and returns its error message.
 async fn refusal(member: &mut Member, arguments: &[&str]) -> String {
     member.arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
     member.start(false);
@@ -253,7 +253,7 @@ async fn a_start_that_fails_for_another_reason_than_damage_names_that_reason_and
         let message = refusal(member, &arguments).await;
         assert!(message.contains(remedy), "{message}");
     }
-    // RocksDB's error names its lock file, although no process holds the lock.
+    // In this case RocksDB's error mentions its lock file, although no process holds the lock.
     let lock = member.data().join("journal/LOCK");
     std::fs::remove_file(&lock).expect("it was made");
     std::fs::create_dir(&lock).expect("it is writable");

@@ -1,4 +1,4 @@
-//! The first steps of a new user: `synod demo`, a foreign client, a killed leader, Ctrl-C.
+//! The first steps of a new user: `synod demo`, `etcdctl`, a killed leader and Ctrl-C.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 /// Timeout for everything in this test.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The demo as a user runs it. Dropping it kills it; its nodes end with it.
+/// A running `synod demo`. Dropping it kills the process, and its nodes exit with it.
 struct Demo {
     process: Child,
     lines: BufReader<ChildStdout>,
@@ -26,7 +26,7 @@ impl Demo {
         Demo { process, lines }
     }
 
-    /// What the demo prints up to the line that begins with `last`.
+    /// Returns the demo's output up to and including the line that begins with `last`.
     fn read_to(&mut self, last: &str) -> Vec<String> {
         let mut read = Vec::new();
         loop {
@@ -48,7 +48,7 @@ impl Demo {
             if let Some(status) = self.process.try_wait().expect("it is a child") {
                 return status.success();
             }
-            assert!(begin.elapsed() < PATIENCE, "the demo does not end");
+            assert!(begin.elapsed() < PATIENCE, "the demo does not exit");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -56,7 +56,7 @@ impl Demo {
 
 impl Drop for Demo {
     fn drop(&mut self) {
-        // Fails only if it has ended.
+        // This fails only if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
@@ -70,7 +70,7 @@ fn signal(which: &str, process: u32) {
     );
 }
 
-/// The process that the demo has started for a node.
+/// Returns the id of the process that the demo started for a node.
 fn node_process(demo: &Demo, node: u64) -> u32 {
     let threads = format!("/proc/{}/task", demo.process.id());
     let threads = std::fs::read_dir(threads).expect("the demo runs").flatten();
@@ -87,7 +87,7 @@ fn node_process(demo: &Demo, node: u64) -> u32 {
         .unwrap_or_else(|| panic!("none of the demo's processes {children} is node {node}'s"))
 }
 
-/// What `etcdctl` prints, once it succeeds.
+/// Runs `etcdctl` until it succeeds, and returns its output.
 fn etcdctl(endpoint: &str, arguments: &[&str]) -> String {
     let begin = Instant::now();
     loop {
@@ -108,7 +108,7 @@ fn etcdctl(endpoint: &str, arguments: &[&str]) -> String {
     }
 }
 
-/// The status line and the body of a page.
+/// Returns the status line and the body of an HTTP page.
 fn page(address: &str, path: &str) -> (String, String) {
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(address).expect("the node listens");
@@ -131,7 +131,7 @@ fn leader(address: &str) -> Option<u64> {
     status(address)["leader"].as_u64()
 }
 
-/// The output of `synod status` with one endpoint.
+/// Returns the output of `synod status` for one endpoint.
 fn overview(address: &str) -> Vec<String> {
     let asked = Command::new(env!("CARGO_BIN_EXE_synod"))
         .args(["status", "--endpoint", address])
@@ -140,7 +140,7 @@ fn overview(address: &str) -> Vec<String> {
     said.lines().map(str::to_owned).collect()
 }
 
-/// Clients that know the address of only one node.
+/// Starts a write load from clients that are given only one node's address.
 fn load(client: &str) -> Child {
     let arguments = [
         "bench",
@@ -207,7 +207,7 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
         assert_eq!(etcdctl(client, &["get", "greeting"]), "greeting\nhello\n", "{client}");
     }
 
-    // The demo waits for a common leader, not for a connection between each two nodes.
+    // The demo waits for a common leader, but not until every pair of nodes is connected.
     until(|| {
         let said = overview(pages[4]);
         let rows = said
@@ -219,7 +219,7 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
         is_complete.then_some(()).ok_or(format!("{said:#?}"))
     });
 
-    // A node of another region that has won the first election hands the leadership back.
+    // If a node of another region wins the first election, it transfers the leadership to the first region.
     let first = until(|| {
         let leader = leader(pages[0]);
         leader.filter(|node| *node <= 2).ok_or(format!("{leader:?} leads"))
@@ -239,19 +239,19 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
     assert_eq!(etcdctl(&clients[1], &["get", "greeting"]), "greeting\nstill here\n");
     let second = leader(pages[pages.len() - 1]).expect("there is a leader again");
     assert_ne!(second, first);
-    // The others must first detect its failure.
+    // The other nodes must first detect the leader's failure.
     let begin = Instant::now();
     while !overview(pages[4])[0].contains("no further node may be lost; down: us-east-1-") {
         assert!(begin.elapsed() < PATIENCE, "{:#?}", overview(pages[4]));
         std::thread::sleep(Duration::from_millis(100));
     }
-    // The clients of the killed node continue at others.
+    // The clients of the killed node fail over to other nodes.
     let done = load.wait_with_output().expect("it ends");
     let report: serde_json::Value = serde_json::from_slice(&done.stdout).expect("JSON");
     let puts = report["latency_ms"]["writes"]["requests"].as_u64().unwrap_or_default();
     assert!(done.status.success() && puts > 3000, "{report:#}");
 
-    assert!(demo.interrupt(), "the demo ends well when it is interrupted");
+    assert!(demo.interrupt(), "the demo exits successfully when interrupted");
     for address in pages {
         assert!(
             std::net::TcpStream::connect(address).is_err(),

@@ -21,14 +21,14 @@ use crate::support::{Cluster, put};
 const ETCDUTL: &str = "/usr/bin/etcdutl";
 
 const KEYS: u64 = 3000;
-/// Changes of one transaction, and so of one revision.
+/// The number of changes per transaction, and therefore per revision.
 const TOGETHER: usize = 20;
-/// A lease that remains.
+/// A lease that stays alive.
 const KEPT: i64 = 7;
-/// One that ends and deletes its keys.
+/// A lease that is revoked, which deletes its keys.
 const REVOKED: i64 = 8;
 
-/// Each key with its value, and with its revisions of creation and last change, its version and its lease.
+/// Maps each key to its value, create revision, mod revision, version and lease.
 type Content = BTreeMap<Vec<u8>, (Vec<u8>, [i64; 4])>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -54,7 +54,11 @@ async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
 
     let written = KvClient::new(new.clone()).put(put("written here", "1")).await;
     let header = written.expect("a leader").into_inner().header.expect("a header");
-    assert_eq!(header.revision, revisions[2] + 1, "it goes on where etcd ended");
+    assert_eq!(
+        header.revision,
+        revisions[2] + 1,
+        "revisions continue after etcd's last one"
+    );
     revisions.push(header.revision);
     let file = folder.path().join("back.db");
     let endpoint = cluster.members[0].endpoint();
@@ -66,7 +70,8 @@ async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
     assert_same(&new, &channel(&etcd.endpoint).await, &revisions).await;
 }
 
-/// Writes keys in several rounds, with deletions and leases; the compacted revision, one between, and the last one.
+/// Writes keys in several rounds, with deletions and leases. Returns the compacted revision, an intermediate one and
+/// the last one.
 async fn fill(etcd: &Channel) -> Vec<i64> {
     let (mut kv, mut leases) = (KvClient::new(etcd.clone()), LeaseClient::new(etcd.clone()));
     for id in [KEPT, REVOKED] {
@@ -103,7 +108,7 @@ async fn fill(etcd: &Channel) -> Vec<i64> {
     vec![ends[1], ends[2], revision]
 }
 
-/// The change of a key in a round.
+/// Returns the request that changes a key in a round.
 fn change(round: u64, number: u64) -> Request {
     let key = format!("key/{number:05}").into_bytes();
     if (round + number).is_multiple_of(7) {
@@ -162,7 +167,7 @@ async fn content(store: &Channel, revision: i64) -> Result<Content, tonic::Statu
     Ok(keys.collect())
 }
 
-/// The leases, each with the seconds that it was granted for.
+/// Returns the granted TTL of each lease, in seconds.
 async fn leases(store: &Channel) -> BTreeMap<i64, i64> {
     let mut client = LeaseClient::new(store.clone());
     let known = client.lease_leases(LeaseLeasesRequest {}).await.expect("a list");

@@ -1,4 +1,5 @@
-//! Leadership moves on request, and before a leader stops; reads under leases see writes of another leader.
+//! Leadership transfers, on request and before a leader stops. Also checks that lease-based reads see the writes of a
+//! newer leader.
 
 use std::process::Command;
 use std::sync::Arc;
@@ -10,10 +11,10 @@ use tokio::task::JoinHandle;
 
 use crate::support::{Cluster, Member, progress, put};
 
-/// The error for a write of unknown outcome.
+/// The error for a write whose outcome is unknown.
 const IN_DOUBT: &str = "possibly due to previous leader failure";
 
-/// A client of each member, writing one key after another.
+/// One client per member, each writing keys sequentially.
 struct Clients {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
@@ -55,9 +56,10 @@ impl Clients {
         progress::wait_for(&self.written, more, cluster).await;
     }
 
-    /// The longest duration of any write. None may have been refused, and in each hand-over at most one may have an
-    /// unknown outcome: one that was still being sent to the old leader when the new one had caught up.
-    async fn stop(self, cluster: &Cluster, hand_overs: usize) -> Duration {
+    /// Stops the clients and returns the highest write latency. Asserts that no write was rejected, and that each
+    /// transfer left at most one with an unknown outcome: a write that was still being sent to the old leader when the
+    /// new one had caught up.
+    async fn stop(self, cluster: &Cluster, transfers: usize) -> Duration {
         self.stop.store(true, Ordering::Relaxed);
         let (mut longest, mut doubts) = (Duration::ZERO, 0);
         for task in self.tasks {
@@ -68,8 +70,8 @@ impl Clients {
             longest = longest.max(slowest);
         }
         assert!(
-            doubts <= hand_overs,
-            "{doubts} writes in doubt after {hand_overs} hand-overs\n{}",
+            doubts <= transfers,
+            "{doubts} writes with unknown outcome after {transfers} transfers\n{}",
             cluster.logs()
         );
         longest
@@ -92,7 +94,8 @@ fn signal(member: &Member, name: &str) {
     assert!(sent.expect("kill runs").success(), "{name} to node {}", member.node);
 }
 
-/// Three nodes whose election timeout outlasts the pauses of a busy machine, so that leadership moves only by hand-over.
+/// Starts three nodes whose election timeout outlasts the pauses of a busy machine, so that the leader changes only by
+/// a transfer.
 async fn start_stable_cluster() -> Cluster {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[timing]\nelection_timeout = \"3s\"");
     cluster.members.iter_mut().for_each(|member| member.start(true));
@@ -100,7 +103,8 @@ async fn start_stable_cluster() -> Cluster {
     cluster
 }
 
-/// How often these members have asked for pre-votes, and how often they have begun phase 1. A successor skips the pre-vote.
+/// Returns how often these members have started a pre-vote, and how often phase 1. The target of a transfer skips the
+/// pre-vote.
 async fn election_counts(members: &[&Member]) -> [f64; 2] {
     let mut counts = [0.0; 2];
     for member in members {
@@ -131,7 +135,7 @@ async fn no_write_is_refused_while_leadership_moves() {
         let to = (leader + 1) % 3;
         // Any member knows the leader.
         let endpoint = cluster.members[(leader + round) % 3].endpoint();
-        // By name or by number.
+        // Alternate between the node's name and its id.
         let number = cluster.members[to].node;
         let node = if round % 2 == 0 {
             format!("n{number}")
@@ -145,7 +149,7 @@ async fn no_write_is_refused_while_leadership_moves() {
     }
     clients.wait_for(20, &cluster).await;
     println!(
-        "six hand-overs; the slowest of all writes took {:?}",
+        "six transfers; the slowest of all writes took {:?}",
         clients.stop(&cluster, 6).await
     );
     assert_eq!(
@@ -192,7 +196,8 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() {
     assert_eq!(code, Some(0), "{}", cluster.logs());
 }
 
-/// Every write that reached the leader is answered as done; later ones are refused at the connection, and certainly not done.
+/// Every write that reached the leader is acknowledged. Later ones fail at the connection, so they are certainly not
+/// applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_stops_leaves_none_of_its_clients_in_doubt() {
     let mut cluster = start_stable_cluster().await;
@@ -217,8 +222,8 @@ async fn a_leader_that_stops_leaves_none_of_its_clients_in_doubt() {
     for writer in writers {
         let status = writer.await.expect("a client does not panic");
         let said = format!("{status:?}");
-        // With any other error the client could not know whether its last write is done. The last two of these errors mean that the
-        // request was never sent.
+        // With any other error, the client could not know whether its last write was applied. The last two errors in
+        // the list mean that the request was never sent.
         let shut = [
             "ConnectionRefused",
             "ConnectError",
@@ -243,7 +248,7 @@ async fn a_frozen_leader_reads_nothing_stale_when_it_wakes() {
         let old = lease_holder(&cluster).await;
         let mut reader = cluster.members[old].client().await.expect("the leader answers");
         signal(&cluster.members[old], "STOP");
-        // A read waits at its port meanwhile, and must see the next write.
+        // Meanwhile, a read waits in the frozen leader's socket. It must see the next write.
         let new = cluster.leader_among(&[(old + 1) % 3, (old + 2) % 3]).await;
         let mut writer = cluster.members[new].client().await.expect("the new leader answers");
         let value = format!("written in round {round}");

@@ -1,4 +1,5 @@
-//! Only a member that has never run gets a join document for an empty disk, and only one that has run a new identity.
+//! Only a member that has never run gets a join document for an empty disk, and only a member that has run gets a new
+//! incarnation.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use tonic::transport::Channel;
 use crate::support::operator::{certify, done, synod};
 use crate::support::{Cluster, PATIENCE};
 
-/// Runs a command that must fail with this advice, and must write no document.
+/// Asserts that a command fails with `advice` and writes no join document.
 async fn refused(cluster: &Cluster, arguments: &[&str], advice: &str) {
     let output = synod(cluster, &[arguments, &["--out", "refused.toml"]].concat()).await;
     let reason = String::from_utf8_lossy(&output.stderr);
@@ -26,7 +27,7 @@ async fn incarnation(cluster: &Cluster) -> u64 {
     status.member(2).expect("it is a member").incarnation
 }
 
-/// Starts n2 with its document, and waits until it follows.
+/// Starts n2 with its join document and waits until it has caught up.
 async fn start(cluster: &mut Cluster) {
     cluster.members[1].arguments.clear();
     cluster.members[1].join("n2.join.toml");

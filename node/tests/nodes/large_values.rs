@@ -1,4 +1,4 @@
-//! A value from a backup may be larger than any request, and than any message between nodes.
+//! A value restored from a backup may exceed the size limits of client requests and of peer messages.
 
 use std::path::Path;
 

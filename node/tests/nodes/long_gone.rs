@@ -1,10 +1,10 @@
-//! A node that was down while the members changed: it comes back, or learns that it was removed, although it and the present members do
-//! not know each other.
+//! A node that was down while the membership changed rejoins, or learns that it was removed, even if it and the current
+//! members do not know each other.
 
 use crate::support::operator::{certify, done, move_leader};
 use crate::support::{Cluster, put};
 
-/// One node joins as a voter, another leaves for good.
+/// Adds node `new` as a voter and removes node `old`.
 async fn replace(cluster: &mut Cluster, old: u64, new: u64) {
     let address = cluster.newcomer(new);
     let (number, name, region) = (new.to_string(), format!("new-{new}"), format!("region-{new}"));
@@ -34,7 +34,7 @@ async fn a_node_comes_back_although_all_members_that_it_knew_were_replaced() {
     away.stop();
     certify(&cluster, 4).await;
     replace(&mut cluster, 1, 4).await;
-    // There is a new node 1 at another address. It leads.
+    // Add a new node 1 at another address, and make it the leader.
     std::fs::remove_dir_all(cluster.folder.path().join("data-1")).expect("it was there");
     replace(&mut cluster, 2, 1).await;
     move_leader(&cluster, 1).await;
@@ -53,7 +53,7 @@ async fn a_node_that_was_removed_while_it_was_away_is_told_so() {
     let mut away = cluster.members.pop().expect("there are four");
     away.stop();
     done(&cluster, &["member", "remove", "n4", "--patience", "60s"]).await;
-    // The remaining members do not know it.
+    // After a restart, the remaining members no longer know the removed node.
     for member in &mut cluster.members {
         member.stop();
         member.start(false);

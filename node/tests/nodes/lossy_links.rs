@@ -1,4 +1,4 @@
-//! Nodes that are far apart, over links that lose packets, and more clients than such a link can serve at once.
+//! Distant nodes on lossy links, with more clients than such a link can serve at once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use crate::support::{Cluster, put};
 const ROUND_TRIP: Duration = Duration::from_millis(70);
 const LOSS: f64 = 0.01;
 const WRITERS: usize = 150;
-/// Writes of each, one after another.
+/// The number of sequential writes per writer.
 const WRITES: usize = 6;
 const VALUE: usize = 1000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_write_is_answered_and_kept_although_links_lose_packets() {
-    // Requests have the timeout of the test: each must be answered, even on a slow machine.
+    // Use the test's own timeout for requests, because each must get a response even on a slow machine.
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
     let relay = cluster.spread(&[], |_, _| ROUND_TRIP);
     let pairs = || (1..=3).flat_map(|from| (1..=3).map(move |to| (NodeId(from), NodeId(to))));
@@ -30,13 +30,13 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
     cluster.leader().await;
     let mut writers = Vec::new();
     for number in 0..WRITERS {
-        // Two thirds ask a node that passes their writes on to the leader.
+        // Two thirds of the writers use a follower, which forwards their writes to the leader.
         let member = &cluster.members[number % cluster.members.len()];
         let mut client = member.client().await.expect("it answers");
         writers.push(tokio::spawn(async move {
             let mut acknowledged = BTreeMap::new();
             for count in 0..WRITES {
-                let (key, value) = (format!("w/{number}/{count}"), format!("{count:0VALUE$}"));
+                let (key, value) = (format!("w/{number}/{count}"), format!("{count:0width$}", width = VALUE));
                 if let Err(status) = client.put(put(&key, &value)).await {
                     return Err(format!("{key}: {status}"));
                 }
@@ -62,7 +62,7 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn packets_that_overtake_each_other_do_not_count_as_lost() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
-    // A long way, so that a busy machine does not add much to it.
+    // Use a long round trip, so that a busy machine adds relatively little to it.
     let relay = cluster.spread(&[], |_, _| 2 * ROUND_TRIP);
     relay.set_jitter(NodeId(1), NodeId(2), ROUND_TRIP / 5);
     relay.set_jitter(NodeId(2), NodeId(1), ROUND_TRIP / 5);
@@ -95,6 +95,7 @@ async fn packets_that_overtake_each_other_do_not_count_as_lost() {
         cluster.logs()
     );
     println!("{lost} of {sent} packets counted as lost");
-    // With QUIC's own rule it is every second one, and the control yields at every eighth.
+    // With QUIC's default threshold, every second packet would count as lost. The congestion controller backs off at
+    // one in eight.
     assert!(sent > 500 && lost * 12 < sent, "{lost} of {sent}");
 }

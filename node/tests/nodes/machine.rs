@@ -1,4 +1,4 @@
-//! A node and its machine: open files, expiry of certificates, and the drain before a stop.
+//! A node and its host: the open file limit, certificate expiry and the drain before a stop.
 
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,7 +12,7 @@ use crate::support::{Cluster, Member, PATIENCE};
 
 const TLS: &str = "cert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
 
-/// The output of a command on the node's machine without any TLS options.
+/// Runs a command on the node's host without any TLS options, and returns its output.
 fn synod(arguments: &[&str]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     for variable in [
@@ -28,7 +28,7 @@ fn synod(arguments: &[&str]) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
-/// The value of a metric, if the node serves it.
+/// Returns the value of a metric, if the node serves it.
 async fn metric(member: &Member, name: &str) -> Option<f64> {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", member.http)).await.ok()?;
@@ -62,7 +62,7 @@ async fn a_node_may_open_as_many_files_as_its_system_allows() {
     cluster.leader().await;
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", cluster.members[0].pid())).expect("it runs");
     let files = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
-    let files: Vec<&str> = files.expect("Linux tells").split_whitespace().collect();
+    let files: Vec<&str> = files.expect("Linux reports the limit").split_whitespace().collect();
     assert!(files[0] == files[1] && files[0] != "600", "{files:?}");
 }
 
@@ -73,7 +73,7 @@ async fn a_node_that_speaks_tls_is_drained_on_its_machine_by_a_command_that_was_
     cluster.members[0].start(true);
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     let drain = ["drain", "--linger", "0s", "--endpoint", &endpoint];
-    // The only node continues to lead, which the command reports after the drain.
+    // The only node remains the leader, which the command reports after the drain.
     let drained = "no other node could take over";
     let begin = SystemTime::now();
     let mut said = synod(&drain);
@@ -84,7 +84,7 @@ async fn a_node_that_speaks_tls_is_drained_on_its_machine_by_a_command_that_was_
     let strict = synod(&["drain", "--linger", "0s", "--endpoint", &format!("https://{endpoint}")]);
     assert!(
         !strict.contains(drained),
-        "an endpoint that says https:// is held to it: {strict}"
+        "an explicit https:// endpoint is verified: {strict}"
     );
 
     // If the port requires a certificate, the command uses the node's own, from its settings.
@@ -120,7 +120,7 @@ async fn an_expired_authority_blocks_no_renewal_and_the_metrics_say_when_each_ce
     (old.not_before, old.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(2021, 1, 1));
     let old = old
         .self_signed(&KeyPair::generate().expect("a key"))
-        .expect("an authority");
+        .expect("a CA certificate");
     let files = CertificateFiles::of_authority(&certs);
     let both = std::fs::read_to_string(&files.certificate).expect("it was written") + &old.pem();
     std::fs::write(&files.certificate, both).expect("written");

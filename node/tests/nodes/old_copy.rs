@@ -1,5 +1,5 @@
-//! A disk that was restored to an earlier copy (A10): it is undamaged, but lacks later promises. The other nodes know its later
-//! extent, and report it.
+//! A disk that was rolled back to an earlier copy (A10) is intact, but lacks later promises. The other nodes remember
+//! how far it had advanced, and report that.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ use storage::Inspection;
 
 const NODES: usize = 3;
 
-/// As an operator would do it: the complete folder.
+/// Copies a whole directory, as an administrator would.
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status();
     assert!(copied.expect("cp is there").success());
@@ -22,7 +22,8 @@ fn look(folder: &Path) -> Inspection {
     Inspection::of(folder, &mut |_| {}).expect("a stopped node's data folder")
 }
 
-/// A copy of a node's present data folder, and the chosen prefix in its journal. The node continues.
+/// Copies a node's data directory and restarts the node. Returns the copy's path and the last chosen slot in its
+/// journal.
 fn keep(cluster: &mut Cluster, index: usize) -> (PathBuf, u64) {
     cluster.members[index].stop();
     let data = cluster.members[index].data();
@@ -39,7 +40,8 @@ fn put_back(cluster: &Cluster, index: usize, kept: &Path) {
     copy(kept, &data);
 }
 
-/// Clients write until a leader knows a larger extent of this node's disk than that slot, and then until the leader has passed that on.
+/// Lets clients write until a leader knows that the node's disk has advanced beyond slot `chosen`, and has passed that
+/// on to the other nodes.
 async fn outgrow(cluster: &Cluster, writers: &Writers, index: usize, chosen: u64) {
     let (node, begin) = (cluster.members[index].node, Instant::now());
     let mut heard: Option<Instant> = None;
@@ -63,7 +65,8 @@ async fn outgrow(cluster: &Cluster, writers: &Writers, index: usize, chosen: u64
     }
 }
 
-/// The node ends with the reason and the remedy, and does not start again; its operator brings it back under a new identity.
+/// Asserts that the node exits with the cause and the remedy, and refuses to restart. Then replaces it with a new
+/// incarnation.
 async fn is_told_and_comes_back(cluster: &mut Cluster, index: usize) {
     let node = cluster.members[index].node;
     let (code, _) = cluster.members[index].ended().await;
@@ -80,7 +83,7 @@ async fn is_told_and_comes_back(cluster: &mut Cluster, index: usize) {
     }
     cluster.members[index].start(false);
     let (code, line) = cluster.members[index].ended().await;
-    assert!(code == Some(1) && line.contains("condemned"), "{line}");
+    assert!(code == Some(1) && line.contains("was marked as unusable"), "{line}");
 
     std::fs::remove_dir_all(cluster.members[index].data()).expect("it is there");
     let name = format!("n{node}");
@@ -111,7 +114,7 @@ async fn a_node_on_an_old_copy_of_its_disk_is_told_so_by_its_peers() {
     all_is_there(&cluster, writers).await;
 }
 
-/// All nodes start again, so what they know of each other comes from their disks.
+/// All nodes restart, so what they know about each other must come from their disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_copy_is_noticed_although_the_whole_cluster_was_stopped() {
     let mut cluster = Cluster::start(NODES as u64, "majority").await;
@@ -128,7 +131,7 @@ async fn an_old_copy_is_noticed_although_the_whole_cluster_was_stopped() {
         if of_victim.all(|heard| heard.is_some_and(|(_, extent)| extent.chosen.0 > chosen)) {
             break;
         }
-        // One of them had no write since it got this information.
+        // One of the other nodes has not persisted the victim's extent yet. Try again.
         cluster.members.iter_mut().for_each(|member| member.start(false));
     }
     put_back(&cluster, 2, &kept);
@@ -137,7 +140,7 @@ async fn an_old_copy_is_noticed_although_the_whole_cluster_was_stopped() {
     all_is_there(&cluster, writers).await;
 }
 
-/// The documentation forbids this.
+/// The documentation forbids bootstrapping a node twice, but the mistake must still be detected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_founder_that_lost_its_disk_and_is_started_as_a_founder_again_is_told_so() {
     let mut cluster = Cluster::start(NODES as u64, "majority").await;

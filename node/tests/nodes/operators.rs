@@ -1,4 +1,4 @@
-//! Access control for changes of a running node: with a token, every client needs it, also on the node's own machine.
+//! Access control on the admin port: if a token is configured, every change needs it, even from the node's own host.
 
 use std::process::{Command, Output};
 
@@ -35,7 +35,7 @@ async fn a_node_with_a_token_is_changed_only_with_it_and_answers_reads_without_i
     std::fs::write(&wrong, "not-the-word-of-the-day").expect("written");
     let file = |path: &std::path::Path| path.to_str().expect("a plain path").to_owned();
     let (token, wrong) = (file(&token), file(&wrong));
-    // Reads are answered.
+    // Reads need no token.
     let shown = synod(&["quorum", "show", "--endpoint", &endpoint]);
     assert!(shown.status.success(), "{}", said(&shown));
     let drain = ["drain", "--endpoint", &endpoint, "--linger", "0s"];
@@ -68,7 +68,8 @@ async fn a_node_with_a_token_is_changed_only_with_it_and_answers_reads_without_i
     );
     let changed = synod(&[&demote[..], &["--token-file", &token]].concat());
     assert!(changed.status.success(), "{}", said(&changed));
-    // The only node continues to lead, so the drain reports that no other node could take over; but it is done.
+    // The only node remains the leader, so the command reports that no other node could take over. The node is drained
+    // nevertheless.
     let drained = synod(&[&drain[..], &["--token-file", &token]].concat());
     assert!(
         said(&drained).contains("no other node could take over"),

@@ -16,7 +16,7 @@ async fn maintenance(member: &Member) -> MaintenanceClient<Channel> {
     MaintenanceClient::new(endpoint.connect().await.expect("it listens"))
 }
 
-/// Half a mebibyte that compression hardly shortens.
+/// Returns 512 KiB of poorly compressible text.
 fn noise(seed: u64) -> String {
     let mut digits = 2 * seed + 1;
     let mut noise = String::new();
@@ -39,7 +39,7 @@ async fn a_store_beyond_its_quota_takes_puts_again_once_it_was_emptied_and_the_a
             Ok(_) => written += 1,
             Err(refusal) => break refusal,
         }
-        assert!(written < 200, "there is no end");
+        assert!(written < 200, "the quota is not enforced");
     };
     assert_eq!(refusal.message(), "etcdserver: mvcc: database space exceeded");
     assert!(written > 10, "only {written} fitted");
@@ -49,7 +49,7 @@ async fn a_store_beyond_its_quota_takes_puts_again_once_it_was_emptied_and_the_a
     cluster.leader().await;
     let member = &cluster.members[0];
     let mut kv = member.client().await.expect("it listens");
-    let refusal = kv.put(put("small", "")).await.expect_err("the alarm is up");
+    let refusal = kv.put(put("small", "")).await.expect_err("the alarm is active");
     assert_eq!(refusal.message(), "etcdserver: mvcc: database space exceeded");
 
     let everything = DeleteRangeRequest {
@@ -74,12 +74,12 @@ async fn a_store_beyond_its_quota_takes_puts_again_once_it_was_emptied_and_the_a
         assert!(begin.elapsed() < PATIENCE, "the store does not get smaller");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    kv.put(put("small", "")).await.expect_err("the alarm is still up");
+    kv.put(put("small", "")).await.expect_err("the alarm is still active");
     let lower = AlarmRequest {
         action: AlarmAction::Deactivate.into(),
         member_id: member.node,
         alarm: AlarmType::Nospace.into(),
     };
-    maintenance.alarm(lower).await.expect("lowered");
-    kv.put(put("small", "")).await.expect("there is room");
+    maintenance.alarm(lower).await.expect("the alarm is disarmed");
+    kv.put(put("small", "")).await.expect("the store is below its quota");
 }

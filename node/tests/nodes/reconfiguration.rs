@@ -1,6 +1,6 @@
-//! Quorum system and members are changed while clients write, with the operator's own commands: every acknowledged write is there
-//! at the end, all nodes have the same content, and one order explains all answers to clients. The test prints the durations of
-//! writes for each change, compared with the time before.
+//! Changes the quorum system and the membership with the CLI while clients write. At the end, every acknowledged write
+//! must be present, all nodes must have the same content, and the history must be linearizable. The test prints the
+//! write latency during each change, relative to the steady state.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -24,7 +24,7 @@ use crate::support::writer::{Writers, assert_all_there};
 use crate::support::{Cluster, Member, PATIENCE, put};
 use crate::watches::script::Watcher;
 
-/// The durations of writes in each part of a test.
+/// Records the phases of a test, to report the write latency in each.
 struct Stopwatch<'a> {
     witnesses: &'a Witnesses,
     parts: Vec<(String, Instant, Instant)>,
@@ -40,14 +40,15 @@ impl Stopwatch<'_> {
         }
     }
 
-    /// Wait until writes from the end of the previous part are done.
+    /// Ends the current phase, which began at the end of the previous one, and names it.
     fn part(&mut self, name: impl Into<String>) {
         let now = Instant::now();
         self.parts.push((name.into(), self.begun, now));
         self.begun = now;
     }
 
-    /// All parts, compared with the first one. The figures are only printed, because they depend on the load of the machine.
+    /// Prints the latency of each phase relative to the first. Nothing is asserted, because the figures depend on the
+    /// machine's load.
     fn tell(&self) {
         let millis = |span: Duration| span.as_secs_f64() * 1e3;
         let (name, from, to) = &self.parts[0];
@@ -71,7 +72,8 @@ impl Stopwatch<'_> {
     }
 }
 
-/// As far apart as two regions of North America, two of Europe and one of Asia, as in the demo; a sixth node is in Europe.
+/// Returns the round trip between two nodes, placed as in the demo: two in North America, two in Europe and one in
+/// Asia. A sixth node is in Europe.
 fn round_trip(from: u64, to: u64) -> Duration {
     let table = RttTable::aws();
     let region = |node: u64| match node {
@@ -122,7 +124,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     let promoted = done(&cluster, &["member", "promote", "n6", "--patience", "60s"]).await;
     assert!(promoted.contains("n6 (node 6) becomes a voter"), "{promoted}");
     watch.part("a sixth node added and promoted");
-    // It needs the document only once: from now on its disk identifies the cluster.
+    // The node needs its join document only once: afterwards, its disk identifies the cluster.
     std::fs::remove_file(cluster.folder.path().join("n6.join.toml")).expect("it was written");
     cluster.members[six].stop();
     cluster.members[six].arguments.clear();
@@ -156,11 +158,11 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     );
     cluster.members[two].join("n2.join.toml");
     writers.wait_for(&cluster, 100).await;
-    watch.part("a node killed, its disk wiped, taken back");
+    watch.part("a node killed, wiped and replaced");
 
     // The fourth node is removed while it leads.
     move_leader(&cluster, 4).await;
-    watch.part("leadership handed over");
+    watch.part("leadership transferred");
     let four = index(&cluster, 4);
     let streams = Streams::open(&cluster.members[four]).await;
     let removed = done(&cluster, &["member", "remove", "n4", "--patience", "60s"]).await;
@@ -198,14 +200,14 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     );
 }
 
-/// Streams of a client that does not ask anything new by itself.
+/// The open watch and keep-alive streams of an otherwise idle client.
 struct Streams {
     watcher: Watcher,
     leases: mpsc::Sender<LeaseKeepAliveRequest>,
     kept: Streaming<LeaseKeepAliveResponse>,
 }
 
-/// A lease that does not exist: the answer is that it has no time left.
+/// A keep-alive for a lease that does not exist. The response has a TTL of 0.
 const NO_LEASE: LeaseKeepAliveRequest = LeaseKeepAliveRequest { id: 1 };
 
 impl Streams {
@@ -225,7 +227,7 @@ impl Streams {
         Streams { watcher, leases, kept }
     }
 
-    /// The node was removed: it ends them, so that the client goes to another.
+    /// Asserts that the removed node closes both streams, so that the client fails over.
     async fn end(mut self) {
         let watched = self.watcher.next().await.expect_err("it is no member");
         // The stream may have ended.
@@ -235,7 +237,7 @@ impl Streams {
     }
 }
 
-/// A removed member fails its probes and closes its clients' connections, because its state becomes stale.
+/// Asserts that a removed member fails its readiness probe and rejects clients, because its state becomes stale.
 async fn turns_clients_away(member: &Member) {
     let begin = Instant::now();
     while member.status().await.is_none_or(|status| status.may_stop.is_none()) {
@@ -275,7 +277,7 @@ async fn what_puts_writes_at_risk_or_comes_too_late_is_refused_in_words_and_chan
     );
     let status = cluster.members[0].status().await.expect("it answers");
     assert_eq!((status.epoch, status.is_changing()), (1, false));
-    // The leader refuses it too, for any client.
+    // The leader rejects the change too, whichever client sends it.
     let mut wish = status.newest().expect("it has one").configuration.clone();
     wish.epoch.0 += 1;
     wish.system = "counts 3/1".parse().expect("good");
@@ -286,17 +288,18 @@ async fn what_puts_writes_at_risk_or_comes_too_late_is_refused_in_words_and_chan
         answer.contains("\"outcome\":\"refused\"") && answer.contains("its disk is lost"),
         "{answer}"
     );
-    // With the accepted risk it is done; repeating the command succeeds without a change.
+    // The change succeeds once the risk is accepted, and repeating the command is a no-op.
     let accepted = ["quorum", "apply", "--system", "counts 3/1", "--accept-risk", "one-disk"];
     done(&cluster, &accepted).await;
     let again = done(&cluster, &accepted).await;
     assert!(again.contains("is that configuration already"), "{again}");
-    // A request that follows an older configuration is refused.
+    // A request based on an older configuration is rejected.
     let late = member.post("/v1/reconfigure", &body).await.expect("it answers");
     assert!(late.contains("the newest configuration has epoch 2"), "{late}");
 }
 
-/// For every API and at every node: with this voter, the next failure of a node would stop the cluster.
+/// Every API on every node must reject the promotion, because with such a voter the next node failure would stop the
+/// cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
     let mut cluster = Cluster::start(3, "majority").await;
@@ -353,7 +356,7 @@ async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
     assert_eq!(newest(&cluster).await.members[3].role, Role::Voter);
 }
 
-/// The leader is killed during each change, at different moments; the operator's command continues.
+/// The leader is killed at a different moment of each change, and the CLI command must still complete.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it() {
     let mut cluster = Cluster::start(5, "majority").await;
@@ -369,7 +372,8 @@ async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it
         assert_eq!(newest.system.to_string(), system);
     }
 
-    // The same for members: one is added and promoted, one replaced after the loss of its disk, one made an acceptor, one removed.
+    // Repeat this for membership changes: add and promote a member, replace it after a disk loss, make it an acceptor
+    // and remove it.
     let role = |newest: &Proposal, node: u64| {
         let member = newest.members.iter().find(|member| member.node.0 == node);
         member.map(|member| member.role)
@@ -406,7 +410,8 @@ async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it
     writers.stop_and_compare(&cluster).await;
 }
 
-/// Makes a change while the leader is killed: in round 0 before the request, later while the window is filled, or a little after.
+/// Runs a change and kills the leader: in round 0 before the request, in later rounds while the window is being filled
+/// or shortly afterwards.
 async fn strike(cluster: &mut Cluster, change: &[&str], round: usize) {
     let leader = cluster.leader().await;
     let next = newest(cluster).await.epoch.0 + 1;
@@ -432,7 +437,7 @@ async fn strike(cluster: &mut Cluster, change: &[&str], round: usize) {
     cluster.leader().await;
 }
 
-/// The newest configuration, as the leader knows it.
+/// Returns the newest configuration that the leader knows.
 async fn newest(cluster: &Cluster) -> Proposal {
     let begin = Instant::now();
     loop {
@@ -451,7 +456,7 @@ async fn newest(cluster: &Cluster) -> Proposal {
     }
 }
 
-/// The command that adds the sixth node, which peers reach there.
+/// Returns the command that adds the sixth node with the given peer address.
 fn addition(address: &str) -> [&str; 9] {
     [
         "member",

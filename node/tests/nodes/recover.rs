@@ -1,4 +1,5 @@
-//! A cluster that lost a phase-1 quorum for good, with real processes: its remaining disks become another cluster.
+//! `synod recover` with real processes: the remaining disks of a cluster that permanently lost its quorum become a new
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,7 +26,7 @@ async fn keys(member: &Member) -> BTreeMap<String, String> {
     answer.kvs.iter().map(|kv| (text(&kv.key), text(&kv.value))).collect()
 }
 
-/// Every file of a folder with its content, except RocksDB's logs.
+/// Returns the content of every file under a directory.
 fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
     for entry in std::fs::read_dir(dir).expect("a folder") {
@@ -39,7 +40,8 @@ fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// Starts another cluster from the file; returns it with its keys, which are the same on all its nodes.
+/// Starts a new cluster from a backup file. Returns it with its keys, after checking that all its nodes have the same
+/// ones.
 async fn restored(file: &Path) -> (Cluster, BTreeMap<String, String>) {
     let mut other = Cluster::prepare_as("other", 3, "majority");
     for member in &mut other.members {
@@ -56,7 +58,7 @@ async fn restored(file: &Path) -> (Cluster, BTreeMap<String, String>) {
     (other, found)
 }
 
-/// The last of three nodes: it is behind, and has votes whose values may or may not be chosen.
+/// The only survivor of three nodes is behind, and has accepted values that may or may not be chosen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written_down() {
     let mut cluster = Cluster::start(3, "majority").await;
@@ -70,7 +72,7 @@ async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written
             .expect("a leader");
     }
     cluster.agreement().await;
-    // Acknowledged without the survivor, so these are lost with the other disks.
+    // These writes are acknowledged without the survivor, so they are lost with the other disks.
     cluster.members[survivor].kill();
     for number in 0..20 {
         client
@@ -126,7 +128,7 @@ async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written
     client.put(put("new", "1")).await.expect("the new cluster takes writes");
 }
 
-/// Two hundred acknowledged keys, and then every node is killed.
+/// Writes 200 keys and kills every node. Returns the acknowledged keys.
 async fn write_and_die(cluster: &mut Cluster) -> BTreeMap<String, String> {
     let leader = cluster.leader().await;
     let mut client = cluster.members[leader].client().await.expect("it listens");
@@ -145,7 +147,7 @@ async fn write_and_die(cluster: &mut Cluster) -> BTreeMap<String, String> {
 /// With a phase-1 quorum of disks no acknowledged write is lost, even if some of them are old.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_phase_1_quorum_of_disks_loses_nothing_and_a_cluster_that_can_go_on_is_sent_away() {
-    // Two of four elect, three of four choose.
+    // Phase 1 needs two of four nodes, and phase 2 three.
     let mut cluster = Cluster::start(4, "counts 2/3").await;
     let expected = write_and_die(&mut cluster).await;
     let folders: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
@@ -177,12 +179,12 @@ async fn a_phase_1_quorum_of_disks_loses_nothing_and_a_cluster_that_can_go_on_is
     }
 }
 
-/// The settings have the founding configuration. The present quorums are on the disks.
+/// The settings hold only the initial configuration, so the current quorums must be read from the disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn after_a_change_of_quorums_the_disks_are_judged_by_the_new_ones() {
     let mut cluster = Cluster::start(3, "majority").await;
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
-    // One of three elects, all three choose.
+    // Phase 1 needs one of three nodes, and phase 2 all three.
     let changed = Command::new(env!("CARGO_BIN_EXE_synod"))
         .args(["quorum", "apply", "--system", "counts 1/3", "--patience", "60s"])
         .args(["--accept-risk", "one-node-stops"])
@@ -194,7 +196,7 @@ async fn after_a_change_of_quorums_the_disks_are_judged_by_the_new_ones() {
     let expected = write_and_die(&mut cluster).await;
     let folders: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
     let settings = cluster.members[0].settings().to_owned();
-    // Two of three are enough according to the settings, but not in the present configuration.
+    // The settings would call for a majority, but the current configuration decides.
     for from in [&[1][..], &[0, 2]] {
         let file = cluster.folder.path().join(format!("rescued-{}.snap", from[0]));
         let mut arguments = vec![

@@ -1,4 +1,4 @@
-//! The relay on loopback: correct delays, order, cuts, and two real transports across it.
+//! Tests of the relay on loopback: delays, ordering and link cuts.
 
 use std::{
     net::UdpSocket,
@@ -12,7 +12,7 @@ const A: NodeId = NodeId(1);
 const B: NodeId = NodeId(2);
 const DELAY: Duration = Duration::from_millis(20);
 
-/// Node a's socket, node b's socket, and the relay between them.
+/// Returns a relay and the sockets of the two nodes that it links.
 fn pair() -> (Relay, UdpSocket, UdpSocket) {
     let socket = || {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("binds");
@@ -73,7 +73,7 @@ fn a_cut_stops_one_direction_until_it_is_healed() {
     relay.heal(A, B);
     a.send(b"again").expect("sends");
     let length = b.recv(&mut buffer).expect("arrives");
-    assert_eq!(&buffer[..length], b"again", "what met the cut is gone for good");
+    assert_eq!(&buffer[..length], b"again", "datagrams sent during the cut are dropped");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_dropped_relay_closes_its_sockets() {
     let (relay, a, _b) = pair();
     let address = a.peer_addr().expect("connected");
     drop(relay);
-    // A process that another test is just starting has copies of all sockets for a moment.
+    // A process that another test is spawning briefly holds duplicates of all sockets.
     let begin = Instant::now();
     while let Err(error) = UdpSocket::bind(address) {
         assert!(
@@ -92,7 +92,7 @@ fn a_dropped_relay_closes_its_sockets() {
     }
 }
 
-/// Not a test: prints the errors of delays, for single datagrams and for bursts like those of QUIC.
+/// A measurement, not a test: prints the delay error for single datagrams and for QUIC-like bursts.
 #[test]
 #[ignore = "a measurement"]
 fn accuracy() {

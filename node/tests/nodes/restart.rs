@@ -1,10 +1,11 @@
-//! Time until a node with many keys answers again after `kill -9`: run by `./dev restart`, and not part of the gate.
+//! Measures how soon a node with many keys serves reads again after `kill -9`. Run by `./dev restart`, not by CI.
 //!
-//! Three nodes hold `RESTART_KEYS` keys (a million). A follower is killed as soon as the last one is written, with all that it has
-//! not flushed; then the leader; then all three at once. It measures the time from the start of the process to the first correct
-//! answer of this node: to a serializable read, whose state must not be older than before the kill, and to a linearizable one, which
-//! also needs a leader. `RESTART_SECONDS` is the limit for the follower's reads and for every serializable one (2). Processor time
-//! is printed, too, because the wall clock depends on the load of the machine.
+//! Three nodes hold `RESTART_KEYS` keys (default: a million). The test kills a follower right after the last write, so
+//! that it loses all unflushed state; then the leader; then all three nodes at once. It measures the time from the
+//! process start to the node's first correct response to a serializable read, whose state must not be older than before
+//! the kill, and to a linearizable read, which also needs a leader. `RESTART_SECONDS` (default: 2) is the limit for the
+//! follower's reads and for every serializable read. CPU time is printed too, because wall-clock time depends on the
+//! machine's load.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +17,7 @@ use tonic::transport::Channel;
 
 use crate::support::{Cluster, Member, put};
 
-/// Keys in one transaction, and transactions in flight.
+/// The number of keys per transaction.
 const TOGETHER: u64 = 100;
 const CLIENTS: u64 = 16;
 
@@ -28,7 +29,7 @@ fn key(number: u64) -> String {
     format!("restart/{number:012}")
 }
 
-/// A hundred bytes that do not compress to nothing.
+/// Returns about 100 poorly compressible bytes.
 fn value(number: u64) -> String {
     let mut word = number;
     let mut text = String::new();
@@ -39,7 +40,7 @@ fn value(number: u64) -> String {
     text
 }
 
-/// Puts the keys from `from` on, many at once.
+/// Puts `count` keys, starting at number `from`, in one transaction.
 async fn put_many(client: &mut KvClient<Channel>, from: u64, count: u64) {
     let puts = (from..from + count).map(|number| RequestOp {
         request: Some(request_op::Request::RequestPut(put(&key(number), &value(number)))),
@@ -97,7 +98,7 @@ async fn first_read(member: &Member, number: u64, serializable: bool, begin: Ins
     }
 }
 
-/// CPU time of a process so far, in the system's hundredths of a second.
+/// Returns the CPU time that a node's process has used, with a resolution of 10 ms.
 fn processor_time(member: &Member) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", member.pid())).unwrap_or_default();
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
@@ -109,7 +110,8 @@ fn processor_time(member: &Member) -> Duration {
     Duration::from_millis(ticks * 10)
 }
 
-/// Kills these nodes, starts them at once, and returns the time of the slower one for each kind of read.
+/// Kills and immediately restarts `victims`. Returns the slowest node's time to the first serializable and linearizable
+/// read.
 async fn restart(cluster: &mut Cluster, what: &str, victims: &[usize], number: u64) -> [Duration; 2] {
     for victim in victims {
         cluster.members[*victim].kill();
@@ -130,7 +132,7 @@ async fn restart(cluster: &mut Cluster, what: &str, victims: &[usize], number: u
     }
     let used = victims.iter().map(|victim| processor_time(&cluster.members[*victim]));
     println!(
-        "{what}: serializable after {:?}, linearizable after {:?}; processor time {:?}",
+        "{what}: serializable after {:?}, linearizable after {:?}; CPU time {:?}",
         slowest[0],
         slowest[1],
         used.collect::<Vec<_>>()

@@ -1,4 +1,4 @@
-//! Nodes that are killed and come back, or lose their quorum: what clients of `default` and of another keyspace see meanwhile.
+//! What clients of `default` and of another keyspace observe while nodes restart or lose their quorum.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,8 @@ use crate::watches::script::Watcher;
 
 const NO_LEADER: &str = "etcdserver: no leader";
 
-/// Starts nodes of which the first leads `default` and `orders`; returns its ports for the two.
+/// Starts a cluster whose first node leads `default` and `orders`. Returns that node's client ports for the two
+/// keyspaces too.
 async fn start(count: u64) -> (Cluster, [u16; 2]) {
     let mut cluster = Cluster::prepare(count, "majority");
     let ports = [cluster.members[0].clients, free_port()];
@@ -40,7 +41,7 @@ fn channel(port: u16) -> Channel {
     endpoint.expect("a URL").connect_lazy()
 }
 
-/// The first result after which etcd's clients do not try again: an answer, or one of etcd's errors.
+/// Retries like an etcd client, and returns the first final result: a response or one of etcd's errors.
 async fn first<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
     let begin = Instant::now();
     loop {
@@ -76,7 +77,7 @@ async fn write(port: u16, value: &str) -> i64 {
     header.expect("a header").revision
 }
 
-/// Fails unless the first answers of a node that starts have this value and revision.
+/// Asserts that the first responses of a starting node have this value and revision.
 async fn comes_back_with(port: u16, value: &str, revision: i64) {
     let read = first(async || KvClient::new(channel(port)).range(stale_read()).await);
     let status = first(async || MaintenanceClient::new(channel(port)).status(StatusRequest {}).await);
@@ -87,7 +88,7 @@ async fn comes_back_with(port: u16, value: &str, revision: i64) {
         watcher.next().await
     });
     let (read, status, watch) = tokio::join!(read, status, watch);
-    let (read, status) = (read.expect("read").into_inner(), status.expect("told").into_inner());
+    let (read, status) = (read.expect("read").into_inner(), status.expect("a status").into_inner());
     let headers = [read.header, status.header, watch.expect("begun").header];
     assert_eq!(headers.map(|header| header.expect("a header").revision), [revision; 3]);
     assert_eq!(read.kvs[0].value, value);
@@ -117,7 +118,7 @@ async fn a_leader_that_is_cut_off_sends_away_clients_that_need_one_and_forgets_n
         kv.range(stale_read()).await.expect("it needs none");
     }
 
-    // Twice, because the second process has written nothing to its journal.
+    // Restart twice, because the second process has written nothing to its journal.
     for _ in 0..2 {
         cluster.members[0].kill();
         cluster.members[0].start(false);
@@ -134,7 +135,7 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
     let revisions = [write(ports[0], "last").await, write(ports[1], "last").await];
     let node = &mut cluster.members[0];
     node.kill();
-    // Nothing else of a journal is written without a sync and matters here.
+    // Simulate a power failure. `APPLIED` is the only relevant journal file that is written without a sync.
     for journal in ["journal", "keyspaces/1/journal"] {
         std::fs::write(node.data().join(journal).join("APPLIED"), "").expect("it is there");
     }
@@ -161,7 +162,7 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
         password: "secret".to_owned(),
     };
     let comes_back = async |port| {
-        // More than the queue of logins has places.
+        // Send more logins than the login queue can hold.
         let crowd = first(async || {
             let auth = AuthClient::new(channel(port));
             try_join_all((0..100).map(async |_| auth.clone().authenticate(led(login())).await)).await
@@ -169,7 +170,10 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
         let stranger = first(async || KvClient::new(channel(port)).range(stale_read()).await);
         let (crowd, stranger) = tokio::join!(crowd, stranger);
         crowd.expect("they wait for the leader");
-        assert_eq!(stranger.expect_err("users are on").code(), Code::InvalidArgument);
+        assert_eq!(
+            stranger.expect_err("authentication is enabled").code(),
+            Code::InvalidArgument
+        );
     };
     tokio::join!(comes_back(ports[0]), comes_back(ports[1]));
 }

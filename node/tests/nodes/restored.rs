@@ -16,7 +16,7 @@ use crate::etcd_semantics::switched_on::switch_on;
 use crate::support::{Cluster, Member, put};
 use crate::watches::script::Watcher;
 
-/// Puts a key; returns the revision of that.
+/// Puts a key and returns the revision of the write.
 async fn write(member: &Member, value: &str) -> i64 {
     let mut client = member.client().await.expect("it listens");
     let answer = client.put(put("a", value)).await.expect("a leader").into_inner();
@@ -63,7 +63,10 @@ async fn a_client_that_saw_later_revisions_is_told_to_read_anew() {
     ] {
         let refused = synod(&[&restore[..], flags].concat());
         assert!(!refused.status.success(), "{flags:?}");
-        assert!(!new.members[0].data().exists(), "a refusal makes nothing");
+        assert!(
+            !new.members[0].data().exists(),
+            "a rejected restore creates no directory"
+        );
     }
     let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
     let restored = facts(&restored);
@@ -140,7 +143,7 @@ async fn log_in(member: &Member) -> String {
     auth.authenticate(login).await.expect("logged in").into_inner().token
 }
 
-/// The answer to a put with this token.
+/// Sends a put with the given token.
 async fn put_as(member: &Member, token: &str) -> Result<(), Code> {
     let mut request = Request::new(put("a", "2"));
     request
@@ -150,7 +153,7 @@ async fn put_as(member: &Member, token: &str) -> Result<(), Code> {
     client.put(request).await.map(|_| ()).map_err(|status| status.code())
 }
 
-/// The row of a backup that says whether users are switched on, and ends with what could be a secret.
+/// Returns the backup's row of authentication settings, whose suffix could be a signing secret.
 fn secret_in(file: &Path) -> Vec<u8> {
     let mut found = Vec::new();
     let bytes = std::fs::read(file).expect("it was saved");
@@ -165,7 +168,7 @@ fn secret_in(file: &Path) -> Vec<u8> {
     found
 }
 
-/// The token `EXPIRES.SINCE.NAME.TAG`, signed with this secret.
+/// Returns the token `EXPIRES.SINCE.NAME.TAG`, signed again with `secret`.
 fn forged(token: &str, secret: &[u8]) -> String {
     let (claim, _) = token.rsplit_once('.').expect("a tag");
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), claim.as_bytes());
@@ -179,7 +182,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let token = switch_on(channel(&old.members[0]).await).await;
     assert_eq!(put_as(&old.members[0], &token).await, Ok(()));
     let file = old.folder.path().join("backup.snap");
-    // While users are switched on, only root saves.
+    // While authentication is enabled, only root may save a backup.
     let mut client = MaintenanceClient::new(channel(&old.members[0]).await);
     let mut request = Request::new(SnapshotRequest {});
     request
@@ -201,7 +204,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
     assert!(restored.status.success(), "{}", told(&restored));
     let mode = std::fs::metadata(new.members[0].data()).expect("it was made").mode();
-    assert_eq!(mode & 0o777, 0o700, "a data folder is its owner's alone");
+    assert_eq!(mode & 0o777, 0o700, "a data folder is accessible only to its owner");
     new.members[0].start(false);
     new.leader().await;
     for token in forgeries.iter().chain([&token]) {

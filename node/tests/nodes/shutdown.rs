@@ -1,4 +1,5 @@
-//! Stopping a whole cluster with `synod drain --leave`, as the systemd unit runs it. A script plays `systemctl list-jobs`.
+//! Stopping a whole cluster with `synod drain --leave`, as the systemd unit does. A script stands in for
+//! `systemctl list-jobs`.
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
@@ -8,7 +9,8 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use crate::support::Cluster;
 use crate::support::operator::{done, until};
 
-/// Drains a node while systemd has a job of this type for its unit; resolves to whether the command has waited for all of `leave`.
+/// Drains a node while systemd has a job of type `job` for its unit. Resolves to whether the command timed out waiting
+/// for a maintenance permit.
 fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHandle<bool> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     command.args(["drain", "--linger=0s", "--cluster-stop-after=1s", "--leave", leave]);
@@ -21,7 +23,7 @@ fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHan
     })
 }
 
-/// Three nodes, of which the first has stopped: neither of the others gets leave.
+/// Starts three nodes and stops the first, so that neither of the others gets a maintenance permit.
 async fn cluster_without_a_spare_node() -> Cluster {
     let mut cluster = Cluster::prepare(3, "majority");
     let systemctl = cluster.folder.path().join("systemctl");
@@ -49,7 +51,7 @@ async fn a_node_waits_while_another_only_restarts_unless_it_is_forced() {
     cluster.members[1].stop();
     assert!(!restart.is_finished());
 
-    // There is no quorum now, so no leave can be recorded.
+    // There is no quorum now, so no permit can be recorded.
     let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[2].http);
     let force = ["drain", "--force", "--linger=0s", &endpoint];
     done(&cluster, &force).await;

@@ -1,4 +1,4 @@
-//! A node installs a peer's snapshot while clients are connected, almost without an effect on them.
+//! A node installs a peer's snapshot while clients are connected, with almost no effect on them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,7 +18,7 @@ use crate::catch_up::{SETTINGS, alike, fill};
 use crate::support::{Cluster, Member, PATIENCE, put, read_prefix};
 use crate::watches::script::Watcher;
 
-/// The only connection of a client: if it fails, a second one is refused.
+/// Returns a channel that cannot reconnect, so that a test notices if the node closes the connection.
 async fn only_connection(member: &Member) -> Channel {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
     let address = listener.local_addr().expect("it is bound");
@@ -33,7 +33,8 @@ async fn only_connection(member: &Member) -> Channel {
     endpoint.connect().await.expect("the node answers")
 }
 
-/// Reads and writes until it is stopped, with the port open all the time; returns the number of refused requests.
+/// Writes until `stop` is set, and asserts that the client port stays open. Returns the numbers of successful and
+/// failed writes.
 async fn ask(channel: Channel, clients: u16, stop: Arc<AtomicBool>) -> (usize, usize) {
     let mut client = KvClient::new(channel);
     let (mut done, mut refused) = (0, 0);
@@ -49,7 +50,10 @@ async fn ask(channel: Channel, clients: u16, stop: Arc<AtomicBool>) -> (usize, u
             Ok(_) => done += 1,
             Err(status) => {
                 let known = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled];
-                assert!(known.contains(&status.code()), "no client would try again: {status}");
+                assert!(
+                    known.contains(&status.code()),
+                    "clients would not retry this error: {status}"
+                );
                 refused += 1;
             }
         }
@@ -57,18 +61,18 @@ async fn ask(channel: Channel, clients: u16, stop: Arc<AtomicBool>) -> (usize, u
     (done, refused)
 }
 
-/// Key, value and revision of every event up to a revision.
+/// Returns the key, value and revision of every event up to revision `last`.
 async fn told(watcher: &mut Watcher, last: i64) -> Vec<(Vec<u8>, Vec<u8>, i64)> {
-    let mut told: Vec<(Vec<u8>, Vec<u8>, i64)> = Vec::new();
-    while told.last().is_none_or(|(.., revision)| *revision < last) {
+    let mut events: Vec<(Vec<u8>, Vec<u8>, i64)> = Vec::new();
+    while events.last().is_none_or(|(.., revision)| *revision < last) {
         let response = watcher.next().await.expect("the watch goes on");
         assert!(!response.canceled, "{response:?}");
-        told.extend(response.events.into_iter().map(|event| {
+        events.extend(response.events.into_iter().map(|event| {
             let kv = Event::decode(event).expect("it is one").kv.expect("it is about a key");
             (kv.key.into(), kv.value.into(), kv.mod_revision)
         }));
     }
-    told
+    events
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,7 +85,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     let channel = only_connection(&cluster.members[late]).await;
     let mut client = KvClient::new(channel.clone());
     let started = Instant::now();
-    // One reads its events at once, the other at the end.
+    // One watcher reads its events immediately, the other at the end.
     let mut eager = Watcher::over(channel.clone(), false).await.expect("it may watch");
     let mut lazy = Watcher::over(channel.clone(), false).await.expect("it may watch");
     for watcher in [&mut eager, &mut lazy] {
@@ -95,14 +99,14 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
             .expect("a write");
     }
 
-    // It misses more than its peers' journals keep, and its clients wait.
+    // The paused node misses more slots than its peers' journals keep. Its clients wait.
     cluster.members[late].signal(Signal::STOP);
     let begin = Instant::now();
     let seen = loop {
         let status = cluster.members[leader].status().await.expect("it answers");
         let node = cluster.members[late].node;
         if status.member(node).is_some_and(|member| !member.connected) {
-            // Later messages to it are not queued anywhere.
+            // From now on, messages to the paused node are not queued.
             break status.chosen;
         }
         assert!(
@@ -135,7 +139,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
 
     let stop = Arc::new(AtomicBool::new(false));
     let asking = tokio::spawn(ask(channel, clients, stop.clone()));
-    // No journal has the slots after `seen`, so only a snapshot takes the node to the end of its peers' logs.
+    // No journal has the slots after `seen` any more, so the node can only catch up with a snapshot.
     let end = cluster.members[leader].status().await.expect("it answers").applied;
     let is_installed = |status: &NodeStatus| status.catching_up.is_none() && status.applied >= end;
     cluster.await_status(late, "the node catches up", is_installed).await;
@@ -150,7 +154,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     client
         .put(put("w/after", "x"))
         .await
-        .expect("it is written where it was");
+        .expect("the original connection still works");
     assert_eq!(read_prefix(&mut client, "w/after").await.kvs.len(), 1);
     stop.store(true, Ordering::Relaxed);
     let (done, refused) = asking.await.expect("no panic");
@@ -162,13 +166,10 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     happened.sort_by_key(|(.., revision)| *revision);
     let last = happened.last().expect("there is something").2;
     for watcher in [&mut eager, &mut lazy] {
-        let told = told(watcher, last).await;
-        assert!(told == happened, "{} of {} events", told.len(), happened.len());
+        let events = told(watcher, last).await;
+        assert!(events == happened, "{} of {} events", events.len(), happened.len());
     }
     assert!(cluster.members[late].is_alive() && cluster.members[late].pid() == pid);
     let status = cluster.members[late].status().await.expect("it answers");
-    assert!(
-        status.uptime_seconds >= uptime,
-        "it has started again within its process"
-    );
+    assert!(status.uptime_seconds >= uptime, "the node restarted within its process");
 }

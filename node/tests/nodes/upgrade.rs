@@ -1,6 +1,7 @@
-//! A rolling upgrade with real processes: two builds with different wire versions in one cluster, under load, one node after the other.
+//! A rolling upgrade under load with real processes: two builds with different wire versions run in one cluster.
 //!
-//! The older build is simulated by this one with only the older version; `UPGRADE_FROM` names a real one to use instead.
+//! The current build simulates the older one by offering only the older wire versions. Set `UPGRADE_FROM` to use a real
+//! older binary instead.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +14,7 @@ use crate::support::{Cluster, Member, PATIENCE};
 
 const NODES: usize = 3;
 
-/// The argument that sets a node's wire versions.
+/// Returns the arguments that set a node's wire versions.
 fn speaking(oldest: u16, newest: u16) -> Vec<String> {
     vec!["--wire-versions".to_owned(), format!("{oldest}-{newest}")]
 }
@@ -50,7 +51,7 @@ async fn settled(cluster: &Cluster, index: usize, versions: &dyn Fn(usize) -> u1
     }
 }
 
-/// The node's count of peers without a common wire version.
+/// Returns how often the node has rejected a peer without a common wire version.
 async fn refusals(member: &Member) -> f64 {
     let metrics = member.get("/metrics").await.unwrap_or_default();
     let line = metrics
@@ -87,7 +88,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
         settled(&cluster, index, &|other| if other < index { new } else { old }).await;
         writers.wait_for(&cluster, 30).await;
     }
-    // Then to the next build, without the older version.
+    // Upgrade each node again, to a build without the older version.
     for index in 0..NODES {
         cluster.members[index].stop();
         cluster.members[index].arguments = speaking(new, new);
@@ -95,7 +96,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
         settled(&cluster, index, &|_| new).await;
         writers.wait_for(&cluster, 30).await;
     }
-    // A node that goes back two versions gets the reason for its refusal, and the others continue.
+    // A node that is downgraded by two versions is rejected and logs why. The other nodes continue.
     cluster.members[2].stop();
     cluster.members[2].arguments = speaking(VERSIONS.oldest, old);
     cluster.members[2].start(false);
@@ -114,7 +115,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
     writers.stop_and_compare(&cluster).await;
 }
 
-/// A cluster whose second node speaks this wire version at most, which the others know.
+/// Starts a cluster whose second node supports wire versions up to `newest`, and waits until the other nodes know that.
 async fn with_an_older_node(newest: u16) -> Cluster {
     let versions = |index| if index == 1 { newest } else { VERSIONS.newest };
     let mut cluster = Cluster::prepare(NODES as u64, "majority");
@@ -129,7 +130,7 @@ async fn with_an_older_node(newest: u16) -> Cluster {
     cluster
 }
 
-/// The last wire version whose builds know no leases.
+/// The last wire version without support for leases.
 const WITHOUT_LEASES: u16 = 5;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -138,7 +139,7 @@ async fn leases_are_granted_once_every_node_knows_them() {
     let refused = |answer: Result<Holder, tonic::Status>| answer.err().map(|status| status.message().to_owned());
     let reason = refused(Holder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
     assert!(reason.contains("upgrade node 2"), "{reason}\n{}", cluster.logs());
-    // It is refused even while that member is down.
+    // The lease is rejected even while the older member is down.
     cluster.members[1].stop();
     cluster.leader().await;
     let reason = refused(Holder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
@@ -153,7 +154,7 @@ async fn leases_are_granted_once_every_node_knows_them() {
     assert!(holder.keep().await.expect("there is a leader"));
 }
 
-/// The last wire version whose builds know no keyspaces.
+/// The last wire version without support for keyspaces.
 const WITHOUT_KEYSPACES: u16 = 8;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

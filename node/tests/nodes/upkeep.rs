@@ -1,4 +1,4 @@
-//! Maintenance of running nodes: drains, and renewal of certificates.
+//! Draining running nodes, and renewing their certificates.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -32,7 +32,7 @@ async fn until(what: &str, cluster: &Cluster, mut good: impl AsyncFnMut() -> boo
     }
 }
 
-/// The value of a series at a node's `/metrics`.
+/// Returns the value of a series on a node's `/metrics`.
 async fn metric(member: &Member, series: &str) -> Option<f64> {
     let page = member.get("/metrics").await?;
     let line = page.lines().find_map(|line| line.strip_prefix(&format!("{series} ")))?;
@@ -54,8 +54,11 @@ async fn a_drained_leader_leads_no_more_serves_no_client_and_still_votes() {
     let ready = drained.get("/readyz").await.expect("an answer");
     assert!(ready.contains("[-]staying failed"), "{ready}");
     assert_eq!(drained.get("/livez").await.as_deref(), Some("ok\n"));
-    assert!(drained.client().await.is_none(), "clients are still let in");
-    client.put(put("late", "x")).await.expect_err("the door is shut");
+    assert!(drained.client().await.is_none(), "the node still accepts clients");
+    client
+        .put(put("late", "x"))
+        .await
+        .expect_err("the client listener is closed");
 
     let second = cluster.leader().await;
     assert_ne!(second, first);
@@ -90,7 +93,7 @@ async fn a_drain_says_that_no_other_node_can_lead() {
     assert!(!done && said.contains("no other node could take over"), "{said}");
 }
 
-/// Every node reaches every other.
+/// Waits until every node is connected to every other.
 async fn all_meet(cluster: &Cluster) {
     for member in &cluster.members {
         until("all nodes reach each other", cluster, async || {
@@ -101,10 +104,10 @@ async fn all_meet(cluster: &Cluster) {
     }
 }
 
-/// Waits until every node reports that it uses the files changed since `before`.
+/// Waits until every node's count of successful renewals exceeds its count in `before`.
 async fn all_renew(cluster: &Cluster, before: &[f64]) {
     for (member, before) in cluster.members.iter().zip(before) {
-        until("the new files are taken up", cluster, async || {
+        until("the new files are loaded", cluster, async || {
             renewals(member, "ok").await > *before
         })
         .await;
@@ -113,7 +116,7 @@ async fn all_renew(cluster: &Cluster, before: &[f64]) {
 
 async fn renewals(member: &Member, result: &str) -> f64 {
     let series = format!("synod_tls_renewals_total{{result=\"{result}\"}}");
-    metric(member, &series).await.expect("the node tells it")
+    metric(member, &series).await.expect("the node exports the metric")
 }
 
 async fn all_renewals(cluster: &Cluster) -> Vec<f64> {
@@ -125,7 +128,7 @@ async fn all_renewals(cluster: &Cluster) -> Vec<f64> {
 }
 
 fn write_all(path: &std::path::Path, text: &str) {
-    // Atomically, like tools that renew certificates.
+    // Replace the file atomically, as certificate renewal tools do.
     let fresh = path.with_extension("fresh");
     std::fs::write(&fresh, text).expect("written");
     std::fs::rename(&fresh, path).expect("in place");
@@ -137,14 +140,14 @@ async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_no
     all_meet(&cluster).await;
     let certs = cluster.folder.path().join("certs");
     let bundle = certs.join("ca.pem");
-    let old = std::fs::read_to_string(&bundle).expect("the authority");
-    let authority = Authority::create("test", 30).expect("another authority");
+    let old = std::fs::read_to_string(&bundle).expect("the CA certificate");
+    let authority = Authority::create("test", 30).expect("another CA");
     let files = authority
         .write(&cluster.folder.path().join("new"), false)
         .expect("written");
-    let new = std::fs::read_to_string(&files.certificate).expect("the authority");
+    let new = std::fs::read_to_string(&files.certificate).expect("the CA certificate");
 
-    // First both are trusted, then all nodes change their certificates, then only the new one is trusted.
+    // First trust both CAs, then replace all node certificates, then trust only the new CA.
     let before = all_renewals(&cluster).await;
     assert_eq!(before, [0.0; 3], "nothing has changed yet");
     write_all(&bundle, &format!("{old}{new}"));
@@ -160,7 +163,7 @@ async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_no
     write_all(&bundle, &new);
     all_renew(&cluster, &before).await;
 
-    // A node that starts now trusts only the new authority, so its peers must have new certificates.
+    // A node that starts now trusts only the new CA, so its peers must be using their new certificates.
     cluster.members[1].kill();
     cluster.members[1].start(false);
     all_meet(&cluster).await;

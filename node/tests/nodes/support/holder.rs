@@ -9,19 +9,19 @@ use tonic::transport::Channel;
 
 use super::Member;
 
-/// A lease, its key, and the time of the last acknowledged keep-alive.
+/// A client that keeps a lease with one attached key alive.
 pub(crate) struct Holder {
     client: LeaseClient<Channel>,
-    /// The lease.
+    /// The lease's id.
     pub(crate) id: i64,
-    /// How long it lasts.
+    /// The lease's TTL.
     pub(crate) lasts: Duration,
-    /// When the last request was sent that was acknowledged.
+    /// When the last acknowledged request was sent.
     pub(crate) kept: Instant,
 }
 
 impl Holder {
-    /// Gets a lease of `seconds`, and attaches `key` to it.
+    /// Requests a lease with a TTL of `seconds` and attaches `key` to it.
     pub(crate) async fn start(member: &Member, seconds: i64, key: &str) -> Result<Holder, Status> {
         let channel = Channel::from_shared(member.endpoint()).expect("a URL").connect_lazy();
         let mut client = LeaseClient::new(channel.clone());
@@ -43,7 +43,7 @@ impl Holder {
         })
     }
 
-    /// Keeps the lease alive; whether it still exists.
+    /// Sends a keep-alive and returns whether the lease still exists.
     pub(crate) async fn keep(&mut self) -> Result<bool, Status> {
         let sent = Instant::now();
         let question = tokio_stream::iter([LeaseKeepAliveRequest { id: self.id }]);

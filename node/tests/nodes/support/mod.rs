@@ -1,4 +1,4 @@
-//! A cluster of real processes on loopback: the built binary, its own certificates, its own folders.
+//! A test cluster of real `synod` processes on loopback, with its own certificates and data directories.
 #![allow(dead_code, reason = "each test uses its part")]
 
 pub(crate) mod holder;
@@ -27,7 +27,7 @@ pub(crate) use ports::free_port;
 /// Timeout for everything in these tests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// One process and where it listens.
+/// A node's process and its ports.
 pub(crate) struct Member {
     pub(crate) node: u64,
     pub(crate) clients: u16,
@@ -35,7 +35,7 @@ pub(crate) struct Member {
     pub(crate) peers: u16,
     /// Arguments of `synod start`.
     pub(crate) arguments: Vec<String>,
-    /// The program: the new build of `synod`, unless a test sets another one.
+    /// The binary to run: the current build of `synod`, unless a test sets another one.
     pub(crate) binary: PathBuf,
     /// Arguments of the shell's `ulimit` for the process.
     pub(crate) ulimit: Option<String>,
@@ -60,17 +60,17 @@ impl Cluster {
         cluster
     }
 
-    /// Writes certificates and settings, and starts nothing.
+    /// Writes certificates and settings without starting any node.
     pub(crate) fn prepare(count: u64, system: &str) -> Cluster {
         Cluster::prepare_with(count, system, &[], "")
     }
 
-    /// Prepares a cluster of this name.
+    /// Prepares a cluster with the given name.
     pub(crate) fn prepare_as(name: &str, count: u64, system: &str) -> Cluster {
         Cluster::prepare_all(name, count, system, &[], "")
     }
 
-    /// Prepares a cluster with members that do not vote, and more settings.
+    /// Prepares a cluster with the given learners and additional settings.
     pub(crate) fn prepare_with(count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
         Cluster::prepare_all("test", count, system, learners, settings)
     }
@@ -78,7 +78,7 @@ impl Cluster {
     fn prepare_all(name: &str, count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
         let more = settings;
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let authority = Authority::create(name, 30).expect("an authority");
+        let authority = Authority::create(name, 30).expect("a CA");
         let certificates = folder.path().join("certs");
         let files = authority.write(&certificates, false).expect("written");
         let mut members = Vec::new();
@@ -130,7 +130,8 @@ impl Cluster {
         Cluster { folder, members }
     }
 
-    /// Adds a node that is no founder, without members in its settings; returns its address for peers. It is not started.
+    /// Adds a node that is not an initial member and has no member list in its settings, without starting it. Returns
+    /// its peer address.
     pub(crate) fn newcomer(&mut self, node: u64) -> String {
         let (clients, http, peers) = (free_port(), free_port(), free_port());
         let settings = self.folder.path().join(format!("n{node}.toml"));
@@ -154,7 +155,8 @@ impl Cluster {
         format!("127.0.0.1:{peers}")
     }
 
-    /// Adds delay between these nodes and those of the cluster, before any is started, until the returned value is dropped.
+    /// Routes the traffic between the cluster's nodes and `more` through a relay that adds latency. Must be called
+    /// before any node starts. The links work until the returned relay is dropped.
     pub(crate) fn spread(&self, more: &[&Member], round_trip: impl Fn(u64, u64) -> Duration) -> Relay {
         let relay = Relay::start().expect("a relay");
         let all = || self.members.iter().chain(more.iter().copied());
@@ -200,7 +202,7 @@ impl Cluster {
                     return first;
                 }
             }
-            // The last write may arrive between these reads, so they are repeated; a real difference would remain.
+            // The last write may arrive between these reads, so retry. A real difference would persist.
             assert!(
                 begin.elapsed() < PATIENCE,
                 "no agreement within {PATIENCE:?}: applied and lag {applied:?}, differences {differences:?}; logs:\n{}",
@@ -210,7 +212,7 @@ impl Cluster {
         }
     }
 
-    /// The nodes' logs, for the message of a failing test.
+    /// Returns the end of each node's log, for the message of a failing test.
     pub(crate) fn logs(&self) -> String {
         let mut text = String::new();
         for member in &self.members {
@@ -227,7 +229,7 @@ impl Cluster {
 }
 
 impl Member {
-    /// All that it has logged.
+    /// Returns the node's whole log.
     pub(crate) fn logged(&self) -> String {
         std::fs::read_to_string(self.log()).unwrap_or_default()
     }
@@ -236,12 +238,12 @@ impl Member {
         self.settings.with_extension("log")
     }
 
-    /// The node's data folder.
+    /// Returns the node's data directory.
     pub(crate) fn data(&self) -> PathBuf {
         self.settings.with_file_name(format!("data-{}", self.node))
     }
 
-    /// The process, if it runs; it has not ended by itself.
+    /// Returns whether the process was started and has not exited.
     pub(crate) fn is_alive(&mut self) -> bool {
         self.child
             .as_mut()
@@ -252,18 +254,18 @@ impl Member {
         format!("http://127.0.0.1:{}", self.clients)
     }
 
-    /// The file with its settings.
+    /// Returns the path of the node's settings file.
     pub(crate) fn settings(&self) -> &std::path::Path {
         &self.settings
     }
 
-    /// Adds to the settings of a process that is not started yet.
+    /// Appends to the node's settings. Must be called before the process starts.
     pub(crate) fn configure(&self, text: &str) {
         let settings = std::fs::read_to_string(&self.settings).expect("they were written");
         std::fs::write(&self.settings, settings + text).expect("written");
     }
 
-    /// Starts the process; `bootstrap` on an empty disk.
+    /// Starts the process. Set `bootstrap` for the first start of an initial member.
     pub(crate) fn start(&mut self, bootstrap: bool) {
         let log = std::fs::OpenOptions::new()
             .create(true)
@@ -296,14 +298,14 @@ impl Member {
         self.child = Some(child);
     }
 
-    /// Starts the process with a document of `synod member`, which lies beside its settings.
+    /// Starts the process with a join document from `synod member`, which is in the directory of its settings.
     pub(crate) fn join(&mut self, document: &str) {
         let document = self.settings.with_file_name(document).display().to_string();
         self.arguments.extend(["--join".to_owned(), document]);
         self.start(false);
     }
 
-    /// The process that runs.
+    /// Returns the id of the running process.
     pub(crate) fn pid(&self) -> u32 {
         self.child.as_ref().expect("it was started").id()
     }
@@ -315,7 +317,7 @@ impl Member {
         rustix::process::kill_process(process, signal).expect("it runs");
     }
 
-    /// `kill -9`.
+    /// Kills the process with SIGKILL.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().expect("it was running");
@@ -328,14 +330,14 @@ impl Member {
         let mut child = self.child.take().expect("it was started");
         drop(child.stdin.take());
         let status = child.wait().expect("it ends");
-        assert!(status.success(), "node {} did not stop in order: {status}", self.node);
+        assert!(status.success(), "node {} did not stop cleanly: {status}", self.node);
     }
 
     pub(crate) fn is_running(&self) -> bool {
         self.child.is_some()
     }
 
-    /// Waits until the process ends by itself; returns its exit code and the last line of its error message.
+    /// Waits until the process exits. Returns its exit code and the last line of its error message.
     pub(crate) async fn ended(&mut self) -> (Option<i32>, String) {
         let begin = Instant::now();
         loop {
@@ -355,7 +357,7 @@ impl Member {
             }
             assert!(
                 begin.elapsed() < PATIENCE,
-                "node {} runs after {PATIENCE:?}\n{}",
+                "node {} is still running after {PATIENCE:?}\n{}",
                 self.node,
                 self.logged()
             );
@@ -363,7 +365,7 @@ impl Member {
         }
     }
 
-    /// All keys in this node's own state, each with its value and the revision of its last change.
+    /// Returns all keys in the node's local state, each with its value and mod revision.
     pub(crate) async fn content(&self) -> Option<Vec<(Vec<u8>, Vec<u8>, i64)>> {
         let mut client = self.client().await?.max_decoding_message_size(1 << 30);
         let everything = RangeRequest {
@@ -380,13 +382,13 @@ impl Member {
         )
     }
 
-    /// The content of `/v1/status`, if the node answers.
+    /// Returns the node's `/v1/status`, if it responds.
     pub(crate) async fn status(&self) -> Option<NodeStatus> {
         let text = self.get("/v1/status").await?;
         serde_json::from_str(&text).ok()
     }
 
-    /// The body of an HTTP page of the node.
+    /// Returns the body of the response to a GET request.
     pub(crate) async fn get(&self, path: &str) -> Option<String> {
         self.ask(&format!(
             "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
@@ -394,7 +396,7 @@ impl Member {
         .await
     }
 
-    /// The node's answer to a JSON request.
+    /// Returns the body of the response to a POST request with a JSON body.
     pub(crate) async fn post(&self, path: &str, json: &str) -> Option<String> {
         let length = json.len();
         self.ask(&format!(
@@ -429,7 +431,7 @@ impl Drop for Cluster {
     }
 }
 
-/// A put of text.
+/// Returns a put request for a text key and value.
 pub(crate) fn put(key: &str, value: &str) -> PutRequest {
     PutRequest {
         key: key.to_owned().into(),

@@ -32,7 +32,7 @@ impl Cluster {
         self.leader_among(&running.collect::<Vec<_>>()).await
     }
 
-    /// [`Cluster::leader`] for a cluster whose other members are frozen, cut off or refused.
+    /// Like [`Cluster::leader`], for a cluster whose other members are paused, partitioned away or rejected.
     pub(crate) async fn leader_among(&self, indexes: &[usize]) -> usize {
         let what = format!("the members at {indexes:?} follow one leader");
         self.until(&what, async || {
@@ -75,7 +75,8 @@ impl Cluster {
             .await
     }
 
-    /// Waits for a message to the administrator. Only for tests of that message: the state of a node is in its status and metrics.
+    /// Waits until a node logs a message that contains `part`. Use this only to test the message itself: read a node's
+    /// state from its status and metrics.
     pub(crate) async fn await_message(&self, index: usize, part: &str) {
         let what = format!("node {} logs {part:?}", self.members[index].node);
         self.until(&what, async || {
@@ -86,7 +87,7 @@ impl Cluster {
 }
 
 impl Member {
-    /// The sum of the series on `/metrics` that begin with `prefix`.
+    /// Returns the sum of the series on `/metrics` that begin with `prefix`.
     pub(crate) async fn metric_sum(&self, prefix: &str) -> f64 {
         sum_of_series(
             &self.get("/metrics").await.expect("the node serves its metrics"),
@@ -95,7 +96,7 @@ impl Member {
     }
 }
 
-/// The sum of the series in a page of metrics that begin with `prefix`; 0 for a counter that has not counted yet.
+/// Returns the sum of the series in `page` that begin with `prefix`, or 0 for a counter that was never incremented.
 pub(crate) fn sum_of_series(page: &str, prefix: &str) -> f64 {
     let series = page.lines().filter(|line| line.starts_with(prefix));
     let values = series.map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());

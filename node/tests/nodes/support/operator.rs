@@ -1,4 +1,4 @@
-//! An operator's commands.
+//! Runs the `synod` CLI against a test cluster.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ pub(crate) async fn synod(cluster: &Cluster, arguments: &[&str]) -> Output {
         .expect("no panic")
 }
 
-/// Runs `synod`, which must succeed; returns what it printed.
+/// Runs `synod`, asserts that it succeeds, and returns its standard output.
 pub(crate) async fn done(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = synod(cluster, arguments).await;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
@@ -38,7 +38,7 @@ pub(crate) async fn done(cluster: &Cluster, arguments: &[&str]) -> String {
     text
 }
 
-/// Runs `synod`, which must exit with 1; returns all that it printed.
+/// Runs `synod`, asserts that it exits with code 1, and returns its standard output and error.
 pub(crate) async fn refused(cluster: &Cluster, arguments: &[&str]) -> String {
     let output = synod(cluster, arguments).await;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
@@ -47,7 +47,7 @@ pub(crate) async fn refused(cluster: &Cluster, arguments: &[&str]) -> String {
     text
 }
 
-/// Makes a certificate for one more node.
+/// Issues a certificate for an additional node.
 pub(crate) async fn certify(cluster: &Cluster, node: u64) {
     let (number, region) = (node.to_string(), format!("region-{node}"));
     let certificate = [
@@ -65,7 +65,7 @@ pub(crate) async fn certify(cluster: &Cluster, node: u64) {
     done(cluster, &certificate).await;
 }
 
-/// Moves leadership to this node, which must succeed.
+/// Transfers the leadership to node `to`, and asserts that this succeeds.
 pub(crate) async fn move_leader(cluster: &Cluster, to: u64) {
     let members = cluster.members.iter();
     let endpoints: Vec<String> = members.map(|member| format!("127.0.0.1:{}", member.clients)).collect();
@@ -79,7 +79,7 @@ pub(crate) async fn move_leader(cluster: &Cluster, to: u64) {
     done(cluster, &order).await;
 }
 
-/// Repeats a command until what it prints has these words; returns that.
+/// Repeats a command until its output contains `words`, and returns that output.
 pub(crate) async fn until(cluster: &Cluster, arguments: &[&str], words: &str) -> String {
     let begun = Instant::now();
     loop {

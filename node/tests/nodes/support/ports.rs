@@ -4,14 +4,14 @@ use std::net::{TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Below the ports of the demo, of `synod-chaos`, and the kernel's range for outgoing connections and for port 0: otherwise any socket
-/// could take the port of a node that is down.
+/// This range is below the ports of the demo and of `synod-chaos`, and below the kernel's ephemeral range. Otherwise,
+/// any socket could take the port of a node that is down.
 const PORTS: Range<u32> = 10_000..15_000;
 
-/// A port that is free for TCP and UDP. It is not given again before all others were.
+/// Returns a port that is free for TCP and UDP. A port is reused only after all others have been handed out.
 pub(crate) fn free_port() -> u16 {
     static GIVEN: AtomicU32 = AtomicU32::new(0);
-    // Each process begins elsewhere.
+    // Each process starts at a different offset.
     let first = std::process::id().wrapping_mul(97);
     PORTS
         .map(|_| first.wrapping_add(GIVEN.fetch_add(1, Ordering::Relaxed)))

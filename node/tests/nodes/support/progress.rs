@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::{Cluster, PATIENCE};
 
-/// Waits until the number of acknowledged writes has grown by this amount.
+/// Waits until the number of acknowledged writes has grown by `more`.
 pub(crate) async fn wait_for(written: &AtomicU64, more: u64, cluster: &Cluster) {
     let target = written.load(Ordering::Relaxed) + more;
     let begin = Instant::now();

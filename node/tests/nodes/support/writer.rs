@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::{Cluster, progress, put};
 
-/// Clients that run.
+/// A set of running write clients.
 pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     written: Arc<AtomicU64>,
@@ -36,7 +36,7 @@ impl Writers {
         progress::wait_for(&self.written, count, cluster).await;
     }
 
-    /// Ends them; returns everything that was acknowledged.
+    /// Stops the clients and returns all acknowledged writes.
     pub(crate) async fn stop(self) -> BTreeMap<String, String> {
         self.stop.store(true, Ordering::Relaxed);
         let mut acknowledged = BTreeMap::new();
@@ -77,7 +77,7 @@ async fn write(
                 acknowledged.insert(key, value);
                 written.fetch_add(1, Ordering::Relaxed);
             }
-            // Refused or unknown: the key may or may not exist. Try another node.
+            // The write was rejected or its outcome is unknown, so the key may or may not exist. Try another node.
             Err(_) => {
                 at = (at + 1) % clients.len();
                 tokio::time::sleep(Duration::from_millis(5)).await;
@@ -88,7 +88,7 @@ async fn write(
 }
 
 impl Writers {
-    /// Stops them, and checks that all nodes have the same content, with every acknowledged write.
+    /// Stops the clients, and asserts that all nodes have the same content, including every acknowledged write.
     pub(crate) async fn stop_and_compare(self, cluster: &Cluster) {
         let acknowledged = self.stop().await;
         let content = cluster.agreement().await;
@@ -101,7 +101,7 @@ impl Writers {
     }
 }
 
-/// Every acknowledged write is in the content.
+/// Asserts that every acknowledged write is in `content`.
 pub(crate) fn assert_all_there(
     acknowledged: &BTreeMap<String, String>,
     content: &[(Vec<u8>, Vec<u8>, i64)],
@@ -112,7 +112,7 @@ pub(crate) fn assert_all_there(
         assert_eq!(
             found.get(key.as_bytes()),
             Some(&value.as_bytes()),
-            "acknowledged, and not there: {key}\n{logs}"
+            "acknowledged write is missing: {key}\n{logs}"
         );
     }
 }
