@@ -14,7 +14,7 @@
 
 use core::time::Duration;
 
-use quorum::everywhere::{FARTHEST, HEARTBEAT, JOINING, MARGIN, lease_span};
+use quorum::everywhere::{DEFAULT_MAX_ROUND_TRIP, HEARTBEAT_INTERVAL, COALESCE_HEARTBEATS, MIN_LEASE_MARGIN, read_lease_duration};
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
@@ -53,9 +53,9 @@ impl Default for LendingOptions {
                 duration: Duration::from_millis(900),
                 drift_ppm: 1_000,
             },
-            heartbeat_interval: HEARTBEAT,
-            margin: MARGIN,
-            farthest: FARTHEST,
+            heartbeat_interval: HEARTBEAT_INTERVAL,
+            margin: MIN_LEASE_MARGIN,
+            farthest: DEFAULT_MAX_ROUND_TRIP,
             has_lent: false,
         }
     }
@@ -190,7 +190,7 @@ impl Leading {
             .followers
             .iter()
             .filter_map(|(_, follower)| follower.as_reader(cx).ok());
-        let span = lease_span(readers.max()?, cx.options.lending.margin, cx.beat_interval());
+        let span = read_lease_duration(readers.max()?, cx.options.lending.margin, cx.beat_interval());
         wrong!(ReadLeaseOutlasts if span > longest => return Some(span));
         Some(span.min(longest))
     }
@@ -214,11 +214,11 @@ impl Reign<'_> {
         let mut proposed = shown.max(Slot(self.leading.next().0 - 1));
         wrong!(ReadLeaseOfChosen => proposed = shown);
         let (rest, interval) = (write_within.saturating_sub(span), self.cx.beat_interval());
-        let gather = if rest > interval * JOINING {
+        let gather = if rest > interval * COALESCE_HEARTBEATS {
             Gather::Rest(rest)
         } else {
             // Add half an interval, because heartbeats can be slightly late.
-            Gather::Join(interval * JOINING + interval / 2)
+            Gather::Join(interval * COALESCE_HEARTBEATS + interval / 2)
         };
         let (prefix, below) = self.lending.level.next(shown, proposed, gather, now);
         if let (Some(prefix), Some(left)) = (below, self.lending.lent_for(self.cx)) {

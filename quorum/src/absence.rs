@@ -12,7 +12,7 @@ use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 
 /// Why a member cannot stop for maintenance now.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub struct Shortage {
+pub struct QuorumShortfall {
     /// The phase that needs the member.
     pub phase: Phase,
     /// Whether a quorum would remain, but would not survive one more failure.
@@ -28,7 +28,7 @@ impl Configuration {
     /// Only one maintenance permit may use up the last slack, so that a failed member does not block upgrades. While
     /// all other voters are available the result is `None`, because waiting would not help.
     #[must_use]
-    pub fn shortage(&self, going: u8, heard: NodeSet, on_leave: NodeSet) -> Option<Shortage> {
+    pub fn shortfall_without(&self, going: u8, heard: NodeSet, on_leave: NodeSet) -> Option<QuorumShortfall> {
         let others = self.universe().minus(NodeSet::single(going));
         // Stopping a member that is down changes nothing. But the member may return soon, and other maintenance permits
         // may have relied on it.
@@ -37,24 +37,24 @@ impl Configuration {
         if !self.is_voter(going) || staying == others {
             return None;
         }
-        let shortage = |of_reserve, phase| Shortage {
+        let shortfall_without = |of_reserve, phase| QuorumShortfall {
             phase,
             of_reserve,
             away: others.minus(staying),
         };
-        if let Some(phase) = self.lacking(staying) {
-            return Some(shortage(false, phase));
+        if let Some(phase) = self.missing_quorum(staying) {
+            return Some(shortfall_without(false, phase));
         }
         if !is_up || others.is_disjoint(on_leave) {
             return None;
         }
         let mut next_failures = staying.iter().map(|index| staying.minus(NodeSet::single(index)));
-        let phase = next_failures.find_map(|left| self.lacking(left))?;
-        Some(shortage(true, phase))
+        let phase = next_failures.find_map(|left| self.missing_quorum(left))?;
+        Some(shortfall_without(true, phase))
     }
 
     /// Returns a phase for which `members` have no quorum. An election also needs a member that may lead.
-    pub(crate) fn lacking(&self, members: NodeSet) -> Option<Phase> {
+    pub(crate) fn missing_quorum(&self, members: NodeSet) -> Option<Phase> {
         if !self.is_phase2_quorum(members) {
             return Some(Phase::Two);
         }
@@ -105,7 +105,7 @@ mod tests {
                 let marked = (0..).zip(members.chars()).filter(|(_, sign)| signs.contains(*sign));
                 marked.map(|(index, _)| index).collect()
             };
-            let found = configuration(system, roles).shortage(0, those("+L"), those("L"));
+            let found = configuration(system, roles).shortfall_without(0, those("+L"), those("L"));
             let found = found.map(|found| (found.phase, found.of_reserve));
             assert_eq!(found, objection, "{system} of {roles}: {members}");
         }

@@ -5,7 +5,7 @@
 //! that the new quorums cannot lose acknowledged writes. Only the running cluster knows whether a learner has caught
 //! up; this module lists the members that must have.
 
-use crate::resilience::{Domain, Hazard};
+use crate::resilience::{FailureDomain, DurabilityHazard};
 use crate::{Configuration, Epoch, Incarnation, Member, QuorumSystem, Role};
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -14,7 +14,7 @@ use core::fmt;
 
 /// The effect of a change on a member.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub enum Fate {
+pub enum MemberChange {
     /// The member is new.
     Joins(Role),
     /// The member is removed.
@@ -38,17 +38,17 @@ pub enum Fate {
     Described(Vec<&'static str>),
 }
 
-impl fmt::Display for Fate {
+impl fmt::Display for MemberChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Fate::Joins(role) => write!(f, "joins as {role}"),
-            Fate::Leaves => f.write_str("leaves"),
-            Fate::Replaced { from, to } => write!(f, "comes back with a new disk (incarnation {from} becomes {to})"),
-            Fate::Promoted => f.write_str("becomes a voter"),
-            Fate::Demoted => f.write_str("becomes a learner"),
-            Fate::MayLead => f.write_str("becomes a voter, and so may lead"),
-            Fate::OnlyVotes => f.write_str("becomes an acceptor: it votes and does not lead"),
-            Fate::Described(keys) => write!(f, "changes its {}", keys.join(", ")),
+            MemberChange::Joins(role) => write!(f, "joins as {role}"),
+            MemberChange::Leaves => f.write_str("leaves"),
+            MemberChange::Replaced { from, to } => write!(f, "comes back with a new disk (incarnation {from} becomes {to})"),
+            MemberChange::Promoted => f.write_str("becomes a voter"),
+            MemberChange::Demoted => f.write_str("becomes a learner"),
+            MemberChange::MayLead => f.write_str("becomes a voter, and so may lead"),
+            MemberChange::OnlyVotes => f.write_str("becomes an acceptor: it votes and does not lead"),
+            MemberChange::Described(keys) => write!(f, "changes its {}", keys.join(", ")),
         }
     }
 }
@@ -56,7 +56,7 @@ impl fmt::Display for Fate {
 /// Why a change is rejected, or needs an administrator to accept a risk.
 #[derive(Clone, Eq, PartialEq, Debug)]
 #[non_exhaustive]
-pub enum Obstacle {
+pub enum ChangeObstacle {
     /// The epoch is not the next one (R2): another change came first, or this change is already in force.
     NotNext {
         /// The newest epoch.
@@ -88,30 +88,30 @@ pub enum Obstacle {
     /// The change could lose acknowledged writes (R7). An administrator may accept that risk.
     Risk {
         /// The kind of failure domain that could lose writes: a node, which is one disk, or a zone.
-        domain: Domain,
+        domain: FailureDomain,
         /// Each node or zone whose loss could lose writes.
-        hazards: Vec<Hazard>,
+        hazards: Vec<DurabilityHazard>,
     },
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for ChangeObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Obstacle::NotNext { newest, proposed } => write!(
+            ChangeObstacle::NotNext { newest, proposed } => write!(
                 f,
                 "epoch {proposed} does not follow the newest epoch, {newest}: the configuration has changed in the meantime"
             ),
-            Obstacle::OtherWindow { fixed, proposed } => write!(
+            ChangeObstacle::OtherWindow { fixed, proposed } => write!(
                 f,
                 "alpha is fixed at {fixed} for the lifetime of the cluster and cannot be changed to {proposed}"
             ),
-            Obstacle::Unready { newcomers } => write!(
+            ChangeObstacle::Unready { newcomers } => write!(
                 f,
                 "{} would be needed to commit but cannot have caught up: add new members as learners first, and promote them \
                  once they have caught up",
                 newcomers.join(", ")
             ),
-            Obstacle::EarlierLife {
+            ChangeObstacle::EarlierLife {
                 name,
                 present,
                 proposed,
@@ -119,14 +119,14 @@ impl fmt::Display for Obstacle {
                 f,
                 "{name} is in incarnation {present}; it cannot return to incarnation {proposed}"
             ),
-            Obstacle::Risk { domain, hazards } => {
+            ChangeObstacle::Risk { domain, hazards } => {
                 for (position, hazard) in hazards.iter().enumerate() {
                     let gap = if position == 0 { "" } else { "; " };
                     write!(f, "{gap}{hazard}")?;
                 }
                 let what = match domain {
-                    Domain::Node => "one disk",
-                    Domain::Zone | Domain::Region => "one zone",
+                    FailureDomain::Node => "one disk",
+                    FailureDomain::Zone | FailureDomain::Region => "one zone",
                 };
                 write!(f, ". So {what} could lose acknowledged writes")
             }
@@ -137,23 +137,23 @@ impl fmt::Display for Obstacle {
 impl Configuration {
     /// Returns the effect on every affected member, in the order of node numbers.
     #[must_use]
-    pub fn fates(&self, before: &Configuration) -> Vec<(Member, Vec<Fate>)> {
-        let mut fates: Vec<(Member, Vec<Fate>)> = Vec::new();
+    pub fn member_changes(&self, before: &Configuration) -> Vec<(Member, Vec<MemberChange>)> {
+        let mut member_changes: Vec<(Member, Vec<MemberChange>)> = Vec::new();
         for member in self.members() {
             let fate = match before.member(member.node) {
-                None => vec![Fate::Joins(member.role)],
-                Some(known) => fates_of(known, member),
+                None => vec![MemberChange::Joins(member.role)],
+                Some(known) => changes_of_member(known, member),
             };
-            fates.push((member.clone(), fate));
+            member_changes.push((member.clone(), fate));
         }
         for member in before.members() {
             if self.member(member.node).is_none() {
-                fates.push((member.clone(), vec![Fate::Leaves]));
+                member_changes.push((member.clone(), vec![MemberChange::Leaves]));
             }
         }
-        fates.retain(|(_, fates)| !fates.is_empty());
-        fates.sort_by_key(|(member, _)| member.node);
-        fates
+        member_changes.retain(|(_, member_changes)| !member_changes.is_empty());
+        member_changes.sort_by_key(|(member, _)| member.node);
+        member_changes
     }
 
     /// Returns the voters that did not vote in `before`. Each of them must have caught up, unless the new configuration
@@ -173,23 +173,23 @@ impl Configuration {
     /// Returns the smallest domain whose loss could lose acknowledged writes of this configuration (R7): a node, with
     /// its disk, or a zone.
     #[must_use]
-    pub fn risk(&self) -> Option<Domain> {
+    pub fn risk(&self) -> Option<FailureDomain> {
         self.hazards().first().map(|hazard| hazard.domain)
     }
 
     /// Returns all obstacles to replacing `before` with this configuration that can be found by comparing the two. A
     /// risk that `before` already has is not an obstacle.
     #[must_use]
-    pub fn obstacles(&self, before: &Configuration) -> Vec<Obstacle> {
+    pub fn obstacles(&self, before: &Configuration) -> Vec<ChangeObstacle> {
         let mut obstacles = vec![];
         if self.epoch().0 != before.epoch().0 + 1 {
-            obstacles.push(Obstacle::NotNext {
+            obstacles.push(ChangeObstacle::NotNext {
                 newest: before.epoch(),
                 proposed: self.epoch(),
             });
         }
         if self.alpha() != before.alpha() {
-            obstacles.push(Obstacle::OtherWindow {
+            obstacles.push(ChangeObstacle::OtherWindow {
                 fixed: before.alpha(),
                 proposed: self.alpha(),
             });
@@ -199,7 +199,7 @@ impl Configuration {
             if let Some(present) = present
                 && member.incarnation < present.incarnation
             {
-                obstacles.push(Obstacle::EarlierLife {
+                obstacles.push(ChangeObstacle::EarlierLife {
                     name: member.name.to_string(),
                     present: present.incarnation,
                     proposed: member.incarnation,
@@ -210,7 +210,7 @@ impl Configuration {
         let ready = (0u8..).zip(self.members()).filter(|(_, member)| known(member));
         if !self.is_phase2_quorum(ready.map(|(index, _)| index).collect()) {
             let newcomers = self.new_voters(before).into_iter().filter(|member| !known(member));
-            obstacles.push(Obstacle::Unready {
+            obstacles.push(ChangeObstacle::Unready {
                 newcomers: newcomers.map(|member| member.name.to_string()).collect(),
             });
         }
@@ -221,25 +221,25 @@ impl Configuration {
         if let Some(domain) = hazards.first().map(|hazard| hazard.domain)
             && accepted.is_none_or(|accepted| domain < accepted)
         {
-            obstacles.push(Obstacle::Risk { domain, hazards });
+            obstacles.push(ChangeObstacle::Risk { domain, hazards });
         }
         obstacles
     }
 }
 
-fn fates_of(before: &Member, after: &Member) -> Vec<Fate> {
+fn changes_of_member(before: &Member, after: &Member) -> Vec<MemberChange> {
     let mut fates = vec![];
     if before.incarnation != after.incarnation {
-        fates.push(Fate::Replaced {
+        fates.push(MemberChange::Replaced {
             from: before.incarnation,
             to: after.incarnation,
         });
     }
     match (before.role, after.role) {
-        (Role::Learner, Role::Voter) => fates.push(Fate::Promoted),
-        (Role::Acceptor, Role::Voter) => fates.push(Fate::MayLead),
-        (Role::Voter | Role::Learner, Role::Acceptor) => fates.push(Fate::OnlyVotes),
-        (Role::Voter | Role::Acceptor, Role::Learner) => fates.push(Fate::Demoted),
+        (Role::Learner, Role::Voter) => fates.push(MemberChange::Promoted),
+        (Role::Acceptor, Role::Voter) => fates.push(MemberChange::MayLead),
+        (Role::Voter | Role::Learner, Role::Acceptor) => fates.push(MemberChange::OnlyVotes),
+        (Role::Voter | Role::Acceptor, Role::Learner) => fates.push(MemberChange::Demoted),
         _ => {}
     }
     let keys: Vec<&'static str> = [
@@ -253,7 +253,7 @@ fn fates_of(before: &Member, after: &Member) -> Vec<Fate> {
     .filter_map(|(key, differs)| differs.then_some(key))
     .collect();
     if !keys.is_empty() {
-        fates.push(Fate::Described(keys));
+        fates.push(MemberChange::Described(keys));
     }
     fates
 }

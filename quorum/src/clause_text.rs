@@ -29,17 +29,17 @@ const MAX_LEVELS: usize = 16;
 /// The maximum number of nodes, areas and lists in a quorum system.
 const MAX_CLAUSES: usize = 1024;
 /// The number of characters of a long text that are shown around an error.
-const SHOWN: usize = 96;
+const MAX_EXCERPT_CHARS: usize = 96;
 
 /// A parsed quorum system, with the span of each clause in the text. The spans are in post-order.
-pub(crate) struct Read {
+pub(crate) struct ParsedClauses {
     pub(crate) spec: SystemSpec,
     pub(crate) spans: Vec<Range<usize>>,
 }
 
 /// Parses a system of clauses. `known` resolves the name of a member.
-pub(crate) fn read(text: &str, known: &dyn Fn(&str) -> Option<NodeId>) -> Result<Read, SpecError> {
-    let mut reader = Reader {
+pub(crate) fn read(text: &str, known: &dyn Fn(&str) -> Option<NodeId>) -> Result<ParsedClauses, SpecError> {
+    let mut reader = Parser {
         text,
         at: 0,
         known,
@@ -47,38 +47,38 @@ pub(crate) fn read(text: &str, known: &dyn Fn(&str) -> Option<NodeId>) -> Result
         spans: Vec::new(),
     };
     let spec = reader.system()?;
-    Ok(Read {
+    Ok(ParsedClauses {
         spec,
         spans: reader.spans,
     })
 }
 
 /// Formats an error with the text and a marker under `span`. A long text is shortened to an excerpt.
-pub(crate) fn pointed(text: &str, span: &Range<usize>, reason: &str) -> String {
+pub(crate) fn annotate(text: &str, span: &Range<usize>, reason: &str) -> String {
     let before = text[..span.start].chars().count();
     let length = text[span.start..span.end].chars().count().max(1);
-    let first = if before + length > SHOWN {
-        before.saturating_sub(SHOWN / 3)
+    let first = if before + length > MAX_EXCERPT_CHARS {
+        before.saturating_sub(MAX_EXCERPT_CHARS / 3)
     } else {
         0
     };
     // Replace each control character with one space, so that the marker stays aligned.
     let plain = |c: char| if c.is_control() { ' ' } else { c };
-    let shown: String = text.chars().skip(first).take(SHOWN).map(plain).collect();
+    let shown: String = text.chars().skip(first).take(MAX_EXCERPT_CHARS).map(plain).collect();
     let (head, tail) = (
         if first > 0 { "…" } else { "" },
-        if text.chars().count() > first + SHOWN {
+        if text.chars().count() > first + MAX_EXCERPT_CHARS {
             "…"
         } else {
             ""
         },
     );
     let indent = " ".repeat(before - first + head.chars().count());
-    let marks = "^".repeat(length.min(SHOWN - (before - first).min(SHOWN - 1)));
+    let marks = "^".repeat(length.min(MAX_EXCERPT_CHARS - (before - first).min(MAX_EXCERPT_CHARS - 1)));
     format!("{reason}\n    {head}{shown}{tail}\n    {indent}{marks}")
 }
 
-struct Reader<'a> {
+struct Parser<'a> {
     text: &'a str,
     at: usize,
     known: &'a dyn Fn(&str) -> Option<NodeId>,
@@ -90,7 +90,7 @@ struct Reader<'a> {
 enum Token {
     Word,
     Quoted(String),
-    Sign(char),
+    Symbol(char),
     End,
 }
 
@@ -98,9 +98,9 @@ fn is_plain(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '-' | '_' | '.')
 }
 
-impl Reader<'_> {
-    fn fault(&self, span: &Range<usize>, reason: &str) -> SpecError {
-        SpecError::new(pointed(self.text, span, reason))
+impl Parser<'_> {
+    fn error_at(&self, span: &Range<usize>, reason: &str) -> SpecError {
+        SpecError::new(annotate(self.text, span, reason))
     }
 
     /// Returns the next token and its span without consuming it.
@@ -117,7 +117,7 @@ impl Reader<'_> {
             return Ok((Token::Word, start..start + length));
         }
         if first != '"' {
-            return Ok((Token::Sign(first), start..start + first.len_utf8()));
+            return Ok((Token::Symbol(first), start..start + first.len_utf8()));
         }
         let (mut name, mut escaped) = (String::new(), false);
         for (at, c) in rest.char_indices().skip(1) {
@@ -131,13 +131,13 @@ impl Reader<'_> {
                 _ => name.push(c),
             }
         }
-        Err(self.fault(&(start..start + 1), "the closing quote is missing"))
+        Err(self.error_at(&(start..start + 1), "the closing quote is missing"))
     }
 
     /// Consumes the next token if it is the given word or symbol.
     fn eat(&mut self, wanted: &str) -> Result<bool, SpecError> {
         let (token, span) = self.peek()?;
-        let there = matches!(token, Token::Word | Token::Sign(_)) && self.text[span.clone()] == *wanted;
+        let there = matches!(token, Token::Word | Token::Symbol(_)) && self.text[span.clone()] == *wanted;
         if there {
             self.at = span.end;
         }
@@ -149,7 +149,7 @@ impl Reader<'_> {
             return Ok(());
         }
         let (_, span) = self.peek()?;
-        Err(self.fault(&span, reason))
+        Err(self.error_at(&span, reason))
     }
 
     fn system(&mut self) -> Result<SystemSpec, SpecError> {
@@ -165,7 +165,7 @@ impl Reader<'_> {
             } else {
                 "expected \"and\", \"or\", or \"/\" and the rule for phase 2"
             };
-            return Err(self.fault(&span, reason));
+            return Err(self.error_at(&span, reason));
         }
         Ok(match second {
             Some(phase2) => SystemSpec::Rules {
@@ -181,9 +181,9 @@ impl Reader<'_> {
 
     fn weighted(&mut self) -> Result<SystemSpec, SpecError> {
         let (_, start) = self.peek()?;
-        let first = self.weight_wanted()?;
+        let first = self.required_weight()?;
         let second = if self.eat("/")? {
-            Some(self.weight_wanted()?)
+            Some(self.required_weight()?)
         } else {
             None
         };
@@ -194,7 +194,7 @@ impl Reader<'_> {
         let of = self.list()?;
         let (token, span) = self.peek()?;
         if !matches!(token, Token::End) {
-            return Err(self.fault(&span, "expected the end of the weighted system"));
+            return Err(self.error_at(&span, "expected the end of the weighted system"));
         }
         self.spans.push(start.start..self.at);
         Ok(match second {
@@ -211,13 +211,13 @@ impl Reader<'_> {
         })
     }
 
-    fn weight_wanted(&mut self) -> Result<Count, SpecError> {
+    fn required_weight(&mut self) -> Result<Count, SpecError> {
         let (token, span) = self.peek()?;
         let word = self.text[span.clone()].to_owned();
         let (Token::Word, Some(count)) = (token, count(&word)) else {
             let reason = "expected the required weight, as in \"weighted 4/3 of (a=2, b, c, d=2)\" \
                           (phase 1 / phase 2)";
-            return Err(self.fault(&span, reason));
+            return Err(self.error_at(&span, reason));
         };
         self.at = span.end;
         Ok(count)
@@ -225,7 +225,7 @@ impl Reader<'_> {
 
     fn next_is(&self, wanted: &str) -> Result<bool, SpecError> {
         let (token, span) = self.peek()?;
-        Ok(matches!(token, Token::Word | Token::Sign(_)) && self.text[span] == *wanted)
+        Ok(matches!(token, Token::Word | Token::Symbol(_)) && self.text[span] == *wanted)
     }
 
     fn rule(&mut self) -> Result<Clause, SpecError> {
@@ -233,10 +233,10 @@ impl Reader<'_> {
         if self.brackets > MAX_BRACKETS {
             let (_, span) = self.peek()?;
             let reason = format!("brackets are nested more than {MAX_BRACKETS} deep");
-            return Err(self.fault(&span, &reason));
+            return Err(self.error_at(&span, &reason));
         }
         let rule = self.joined("or", Count::AtLeast(1), |reader| {
-            reader.joined("and", Count::All, Reader::term)
+            reader.joined("and", Count::All, Parser::term)
         });
         self.brackets -= 1;
         rule
@@ -267,11 +267,11 @@ impl Reader<'_> {
         let span = start..self.at;
         if self.spans.len() == MAX_CLAUSES {
             let reason = format!("the rule is too long: it has more than {MAX_CLAUSES} nodes, regions and lists");
-            return Err(self.fault(&span, &reason));
+            return Err(self.error_at(&span, &reason));
         }
         if levels(&clause) > MAX_LEVELS {
             let reason = format!("lists are nested more than {MAX_LEVELS} deep");
-            return Err(self.fault(&span, &reason));
+            return Err(self.error_at(&span, &reason));
         }
         self.spans.push(span);
         Ok(clause)
@@ -279,7 +279,7 @@ impl Reader<'_> {
 
     fn term(&mut self) -> Result<Clause, SpecError> {
         let (token, span) = self.peek()?;
-        if matches!(token, Token::Sign('(')) {
+        if matches!(token, Token::Symbol('(')) {
             self.at = span.end;
             let rule = self.rule()?;
             self.expect(")", "a bracket is not closed: expected \"and\", \"or\" or \")\"")?;
@@ -287,7 +287,7 @@ impl Reader<'_> {
         }
         if !matches!(token, Token::Word) {
             let reason = "expected a node, a region as in \"any@REGION\", or a list as in \"2 of (a, b, c)\"";
-            return Err(self.fault(&span, reason));
+            return Err(self.error_at(&span, reason));
         }
         let word = self.text[span.clone()].to_owned();
         self.at = span.end;
@@ -307,11 +307,11 @@ impl Reader<'_> {
         };
         match node {
             Some(node) => self.clause(span.start, Clause::Node(node)),
-            None if self.next_is("@")? => Err(self.fault(
+            None if self.next_is("@")? => Err(self.error_at(
                 &span,
                 "expected a count before \"@\": a number, \"any\", \"majority\" or \"all\"",
             )),
-            None => Err(self.fault(&span, &format!("no member has the name \"{word}\""))),
+            None => Err(self.error_at(&span, &format!("no member has the name \"{word}\""))),
         }
     }
 
@@ -338,7 +338,7 @@ impl Reader<'_> {
                 self.at = span.end;
                 Ok(weight)
             }
-            _ => Err(self.fault(&span, "a weight must be a positive number")),
+            _ => Err(self.error_at(&span, "a weight must be a positive number")),
         }
     }
 
@@ -353,8 +353,8 @@ impl Reader<'_> {
         let name = match token {
             Token::Word => self.text[span.clone()].to_owned(),
             Token::Quoted(name) => name,
-            Token::Sign(_) | Token::End => {
-                return Err(self.fault(&span, "expected a region or a zone after \"@\""));
+            Token::Symbol(_) | Token::End => {
+                return Err(self.error_at(&span, "expected a region or a zone after \"@\""));
             }
         };
         self.at = span.end;
@@ -382,15 +382,15 @@ fn levels(clause: &Clause) -> usize {
 
 /// Formats a quorum system, and records the span of each clause in post-order.
 #[derive(Default)]
-pub(crate) struct Writer {
+pub(crate) struct ClauseWriter {
     pub(crate) text: String,
     pub(crate) spans: Vec<Range<usize>>,
 }
 
-impl Writer {
+impl ClauseWriter {
     /// Formats `spec`. Returns `None` if it is not a system of clauses.
-    pub(crate) fn of(spec: &SystemSpec) -> Option<Writer> {
-        let mut writer = Writer::default();
+    pub(crate) fn of(spec: &SystemSpec) -> Option<ClauseWriter> {
+        let mut writer = ClauseWriter::default();
         match spec {
             SystemSpec::Rules { phase1, phase2 } => {
                 if let Some(phase1) = phase1 {

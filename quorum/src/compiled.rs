@@ -6,44 +6,44 @@ use alloc::vec::Vec;
 
 /// A [`Rule`] as bit masks, wherever it is flat. It always gives the same result as the rule.
 #[derive(Clone, Debug)]
-pub(crate) enum Compiled {
+pub(crate) enum CompiledRule {
     /// At least `k` bits of the mask.
     Flat { mask: u64, k: u32 },
     /// Bits whose weights add up to `k`: a mask for each weight.
-    Weights { k: u64, of: Weights },
+    WeightMasks { k: u64, of: WeightMasks },
     /// All bits of any one mask: the full lines of a grid.
     Lines(Box<[u64]>),
     /// At least `k` groups, each a mask with the number of its bits that must be set. Used for zones, and for one cell
     /// of every row.
     Groups { k: u32, of: Box<[(u64, u32)]> },
     /// Nested rules; the weights of the satisfied ones must add up to `k`.
-    Nested { k: u64, of: Box<[(u64, Compiled)]> },
+    Nested { k: u64, of: Box<[(u64, CompiledRule)]> },
 }
 
-impl Compiled {
-    pub(crate) fn new(rule: &Rule) -> Compiled {
+impl CompiledRule {
+    pub(crate) fn new(rule: &Rule) -> CompiledRule {
         if let Some((mask, k)) = flat(rule) {
-            return Compiled::Flat { mask, k };
+            return CompiledRule::Flat { mask, k };
         }
         if let Some((k, of)) = weights(rule) {
-            return Compiled::Weights { k, of };
+            return CompiledRule::WeightMasks { k, of };
         }
         let Rule::Threshold { k, of } = rule else {
             unreachable!("a single member is flat")
         };
         let Some(groups) = groups(of) else {
-            return Compiled::Nested {
+            return CompiledRule::Nested {
                 k: u64::from(*k),
                 of: of
                     .iter()
-                    .map(|(weight, rule)| (u64::from(*weight), Compiled::new(rule)))
+                    .map(|(weight, rule)| (u64::from(*weight), CompiledRule::new(rule)))
                     .collect(),
             };
         };
         if *k == 1 && groups.iter().all(|(mask, need)| mask.count_ones() == *need) {
-            return Compiled::Lines(groups.into_iter().map(|(mask, _)| mask).collect());
+            return CompiledRule::Lines(groups.into_iter().map(|(mask, _)| mask).collect());
         }
-        Compiled::Groups {
+        CompiledRule::Groups {
             k: *k,
             of: groups.into_boxed_slice(),
         }
@@ -53,20 +53,20 @@ impl Compiled {
     pub(crate) fn is_satisfied(&self, acks: NodeSet) -> bool {
         let bits = acks.bits();
         match self {
-            Compiled::Flat { mask, k } => (bits & mask).count_ones() >= *k,
-            Compiled::Weights { k, of } => {
+            CompiledRule::Flat { mask, k } => (bits & mask).count_ones() >= *k,
+            CompiledRule::WeightMasks { k, of } => {
                 let weight = |(mask, weight): &(u64, u64)| u64::from((bits & mask).count_ones()) * weight;
                 of.iter().map(weight).sum::<u64>() >= *k
             }
-            Compiled::Lines(lines) => lines.iter().any(|line| bits & line == *line),
-            Compiled::Groups { k, of } => {
+            CompiledRule::Lines(lines) => lines.iter().any(|line| bits & line == *line),
+            CompiledRule::Groups { k, of } => {
                 let full = of
                     .iter()
                     .filter(|(mask, need)| (bits & mask).count_ones() >= *need)
                     .count();
                 full >= *k as usize
             }
-            Compiled::Nested { k, of } => {
+            CompiledRule::Nested { k, of } => {
                 let mut sum = 0;
                 of.iter().any(|(weight, rule)| {
                     if rule.is_satisfied(acks) {
@@ -97,10 +97,10 @@ fn flat(rule: &Rule) -> Option<(u64, u32)> {
 }
 
 /// The members grouped by weight, as pairs of a mask and a weight.
-type Weights = Box<[(u64, u64)]>;
+type WeightMasks = Box<[(u64, u64)]>;
 
 /// Returns the rule as masks with weights, if it is a threshold over members.
-fn weights(rule: &Rule) -> Option<(u64, Weights)> {
+fn weights(rule: &Rule) -> Option<(u64, WeightMasks)> {
     let Rule::Threshold { k, of } = rule else { return None };
     let mut weight_of = [0; NodeSet::CAPACITY];
     for (weight, child) in of {

@@ -1,13 +1,13 @@
 //! A validated configuration, whose quorums always intersect.
 
 use crate::fingerprint::fingerprint;
-use crate::layout::Members;
+use crate::layout::SortedMembers;
 use crate::minimal::count_minimal_quorums;
 use crate::spec_text::is_number;
 use crate::validity::{Intersection, intersection};
 use crate::{
-    Epoch, Fault, Faults, Incarnation, Member, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Rule, RuleSystem,
-    SystemSpec, Who,
+    Epoch, ConfigurationError, ConfigurationErrors, Incarnation, Member, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Rule, RuleSystem,
+    SystemSpec, MemberRef,
 };
 use alloc::borrow::Cow;
 use alloc::string::ToString;
@@ -21,10 +21,10 @@ use serde::{Deserialize, Serialize};
 /// [`Configuration::new`] is the only constructor, and deserialization goes through it. Clones are reference-counted.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Proposal", into = "Proposal")]
-pub struct Configuration(Arc<Checked>);
+pub struct Configuration(Arc<ConfigurationInner>);
 
 #[derive(Debug)]
-struct Checked {
+struct ConfigurationInner {
     /// Members sorted by node number.
     proposal: Proposal,
     system: RuleSystem,
@@ -43,8 +43,8 @@ impl Configuration {
     /// # Errors
     /// [`ConfigurationErrors`] with every error in the proposal. Quorum intersection is checked only if the members and
     /// the quorum system are valid.
-    pub fn new(proposal: Proposal) -> Result<Configuration, Faults> {
-        let mut faults = faults_of_members(&proposal);
+    pub fn new(proposal: Proposal) -> Result<Configuration, ConfigurationErrors> {
+        let mut faults = validate_members(&proposal);
         let Proposal {
             epoch,
             alpha,
@@ -52,7 +52,7 @@ impl Configuration {
             members,
         } = proposal;
         if members.len() > NodeSet::CAPACITY {
-            return Err(Faults::new(faults));
+            return Err(ConfigurationErrors::new(faults));
         }
         let mut sorted: Vec<(usize, Member)> = members.into_iter().enumerate().collect();
         sorted.sort_by_key(|(_, member)| member.node);
@@ -75,13 +75,13 @@ impl Configuration {
                     members,
                 };
                 let fingerprint = fingerprint(&proposal);
-                Ok(Configuration(Arc::new(Checked {
+                Ok(Configuration(Arc::new(ConfigurationInner {
                     proposal,
                     system,
                     fingerprint,
                 })))
             }
-            _ => Err(Faults::new(faults)),
+            _ => Err(ConfigurationErrors::new(faults)),
         }
     }
 
@@ -186,9 +186,9 @@ impl PartialEq for Configuration {
 impl Eq for Configuration {}
 
 impl TryFrom<Proposal> for Configuration {
-    type Error = Faults;
+    type Error = ConfigurationErrors;
 
-    fn try_from(proposal: Proposal) -> Result<Configuration, Faults> {
+    fn try_from(proposal: Proposal) -> Result<Configuration, ConfigurationErrors> {
         Configuration::new(proposal)
     }
 }
@@ -200,22 +200,22 @@ impl From<Configuration> for Proposal {
 }
 
 /// Builds the rules of a quorum system for these members, and proves that their quorums intersect.
-fn checked_system(sorted: &[(usize, Member)], spec: &SystemSpec) -> Result<RuleSystem, Vec<Fault>> {
-    let members = Members::new(sorted);
+fn checked_system(sorted: &[(usize, Member)], spec: &SystemSpec) -> Result<RuleSystem, Vec<ConfigurationError>> {
+    let members = SortedMembers::new(sorted);
     let [phase1, phase2] = members.rules(spec)?;
     let is_voter = |index: &u8| sorted[usize::from(*index)].1.role.votes();
     let universe: NodeSet = (0..sorted.len() as u8).filter(is_voter).collect();
-    let named = |quorum: NodeSet| quorum.iter().map(|index| members.who(index)).collect();
+    let named = |quorum: NodeSet| quorum.iter().map(|index| members.member_ref(index)).collect();
     match intersection(universe, &phase1, &phase2) {
         Intersection::Always(_) => {
             Ok(RuleSystem::new(universe, phase1, phase2).expect("a rule built from the voters is well-formed"))
         }
-        Intersection::Disjoint { first, second } => Err([Fault::Disjoint {
+        Intersection::Disjoint { first, second } => Err([ConfigurationError::Disjoint {
             phase1: named(first),
             phase2: named(second),
         }]
         .into()),
-        Intersection::Unproven { examined } => Err([Fault::Unproven {
+        Intersection::Unproven { examined } => Err([ConfigurationError::Unproven {
             examined,
             quorums: [&phase1, &phase2].map(count_minimal_quorums),
             repeated: named(phase1.repeated() | phase2.repeated()),
@@ -225,37 +225,37 @@ fn checked_system(sorted: &[(usize, Member)], spec: &SystemSpec) -> Result<RuleS
 }
 
 /// Validates everything in the proposal except its quorum system.
-fn faults_of_members(proposal: &Proposal) -> Vec<Fault> {
+fn validate_members(proposal: &Proposal) -> Vec<ConfigurationError> {
     let mut faults = Vec::new();
     let members = &proposal.members;
     if proposal.epoch.0 == 0 {
-        faults.push(Fault::EpochZero);
+        faults.push(ConfigurationError::EpochZero);
     }
     if !(1..=Configuration::MAX_ALPHA).contains(&proposal.alpha) {
-        faults.push(Fault::AlphaOutOfRange { alpha: proposal.alpha });
+        faults.push(ConfigurationError::AlphaOutOfRange { alpha: proposal.alpha });
     }
     if members.len() > NodeSet::CAPACITY {
         // Listing errors for so many members would not help, and the list may come from an untrusted sender.
-        faults.push(Fault::TooManyMembers { members: members.len() });
+        faults.push(ConfigurationError::TooManyMembers { members: members.len() });
         return faults;
     }
     if !members.iter().any(|member| member.role.leads()) {
-        faults.push(Fault::NoVoters);
+        faults.push(ConfigurationError::NoVoters);
     }
     for (position, member) in members.iter().enumerate() {
-        faults_of_member(position, member, &mut faults);
+        validate_member(position, member, &mut faults);
     }
-    faults_of_sharing("node", members, &mut faults, |member| member.node);
-    faults_of_sharing("name", members, &mut faults, |member| member.name.as_str());
-    faults_of_sharing("address", members, &mut faults, |member| member.address.as_str());
+    validate_unique("node", members, &mut faults, |member| member.node);
+    validate_unique("name", members, &mut faults, |member| member.name.as_str());
+    validate_unique("address", members, &mut faults, |member| member.address.as_str());
     faults
 }
 
-fn faults_of_member(position: usize, member: &Member, faults: &mut Vec<Fault>) {
-    let who = || Who::new(position, member);
+fn validate_member(position: usize, member: &Member, faults: &mut Vec<ConfigurationError>) {
+    let who = || MemberRef::new(position, member);
     for (key, number) in [("node", member.node.0), ("incarnation", member.incarnation.0)] {
         if number == 0 {
-            faults.push(Fault::ZeroNumber { member: who(), key });
+            faults.push(ConfigurationError::ZeroNumber { member: who(), key });
         }
     }
     let texts = [
@@ -267,15 +267,15 @@ fn faults_of_member(position: usize, member: &Member, faults: &mut Vec<Fault>) {
     let optional = [("client_url", &member.client_url)];
     for (key, text) in texts.into_iter().chain(optional) {
         if text.len() > Configuration::MAX_TEXT || text.contains(char::is_control) {
-            faults.push(Fault::Unprintable { member: who(), key });
+            faults.push(ConfigurationError::Unprintable { member: who(), key });
             continue;
         }
         match key {
             "client_url" => {}
-            _ if text.trim().is_empty() => faults.push(Fault::Empty { member: who(), key }),
-            "name" if !is_name(text) => faults.push(Fault::BadName { member: who() }),
+            _ if text.trim().is_empty() => faults.push(ConfigurationError::Empty { member: who(), key }),
+            "name" if !is_name(text) => faults.push(ConfigurationError::BadName { member: who() }),
             "address" if !is_address(text) => {
-                faults.push(Fault::BadAddress {
+                faults.push(ConfigurationError::BadAddress {
                     member: who(),
                     address: text.clone(),
                 });
@@ -300,10 +300,10 @@ fn is_address(address: &str) -> bool {
 }
 
 /// Reports duplicates of a value that must be unique. Empty values are reported separately.
-fn faults_of_sharing<'a, V: Ord + ToString>(
+fn validate_unique<'a, V: Ord + ToString>(
     key: &'static str,
     members: &'a [Member],
-    faults: &mut Vec<Fault>,
+    faults: &mut Vec<ConfigurationError>,
     value: impl Fn(&'a Member) -> V,
 ) {
     let mut by_value: Vec<(V, usize)> = members
@@ -319,8 +319,8 @@ fn faults_of_sharing<'a, V: Ord + ToString>(
         }
         let members = shared
             .iter()
-            .map(|(_, position)| Who::new(*position, &members[*position]))
+            .map(|(_, position)| MemberRef::new(*position, &members[*position]))
             .collect();
-        faults.push(Fault::Shared { key, value, members });
+        faults.push(ConfigurationError::Shared { key, value, members });
     }
 }

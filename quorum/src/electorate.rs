@@ -1,31 +1,31 @@
 //! Resolves clauses to rules, by looking up the members of each node, region and zone.
 
 use crate::clause::{Area, Clause, Count};
-use crate::clause_text::Writer;
-use crate::layout::Members;
+use crate::clause_text::ClauseWriter;
+use crate::layout::SortedMembers;
 use crate::rule::total_weight;
-use crate::{Fault, Member, NodeId, NodeSet, Rule, RuleFault, SystemSpec, Who};
+use crate::{ConfigurationError, Member, NodeId, NodeSet, Rule, RuleError, SystemSpec, MemberRef};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
 /// The maximum number of regions listed in an error.
-const NAMED: usize = 12;
+const MAX_LISTED_REGIONS: usize = 12;
 
 /// The post-order index of an invalid clause, and its error.
-type Wrong = (usize, ClauseError);
+type IndexedClauseError = (usize, ClauseError);
 
 /// Why a clause is not valid for the given members.
 #[derive(Debug)]
 pub(crate) enum ClauseError {
     NotAMember(NodeId),
-    Learner(Who),
+    Learner(MemberRef),
     TooFewVoters { area: String, wanted: u64, found: u64 },
     UnknownArea { regions: Vec<String> },
     AmbiguousZone { zone: String, regions: Vec<String> },
     ZeroThreshold,
     UnreachableThreshold { k: u64, total: u64 },
-    Rule(RuleFault),
+    Rule(RuleError),
 }
 
 impl fmt::Display for ClauseError {
@@ -39,8 +39,8 @@ impl fmt::Display for ClauseError {
             ClauseError::UnknownArea { regions } => write!(
                 f,
                 "no voter is in a region or zone of this name; there are voters in {}{}",
-                regions[..regions.len().min(NAMED)].join(", "),
-                if regions.len() > NAMED { " and others" } else { "" }
+                regions[..regions.len().min(MAX_LISTED_REGIONS)].join(", "),
+                if regions.len() > MAX_LISTED_REGIONS { " and others" } else { "" }
             ),
             ClauseError::AmbiguousZone { zone, regions } => write!(
                 f,
@@ -61,7 +61,7 @@ impl fmt::Display for ClauseError {
 
 /// Returns the first clause of `spec` that is invalid for these members. Returns `None` if the members themselves are
 /// invalid.
-pub(crate) fn faulty_clause(members: &[Member], spec: &SystemSpec) -> Option<Wrong> {
+pub(crate) fn find_invalid_clause(members: &[Member], spec: &SystemSpec) -> Option<IndexedClauseError> {
     if members.len() > NodeSet::CAPACITY {
         return None;
     }
@@ -72,18 +72,18 @@ pub(crate) fn faulty_clause(members: &[Member], spec: &SystemSpec) -> Option<Wro
     if !sound {
         return None;
     }
-    Members::new(&sorted).clauses(spec)?.err()
+    SortedMembers::new(&sorted).clauses(spec)?.err()
 }
 
-impl Members<'_> {
+impl SortedMembers<'_> {
     /// Resolves a system of clauses, which must include every voter. Returns `None` for other kinds of system.
-    pub(crate) fn rules_of_clauses(&self, spec: &SystemSpec) -> Option<Result<[Rule; 2], Vec<Fault>>> {
+    pub(crate) fn rules_of_clauses(&self, spec: &SystemSpec) -> Option<Result<[Rule; 2], Vec<ConfigurationError>>> {
         let rules = match self.clauses(spec)? {
             Ok(rules) => rules,
             Err((clause, reason)) => {
-                let Writer { text, spans } = Writer::of(spec)?;
+                let ClauseWriter { text, spans } = ClauseWriter::of(spec)?;
                 let (span, reason) = (spans[clause].clone(), reason.to_string());
-                return Some(Err([Fault::Clause { text, span, reason }].into()));
+                return Some(Err([ConfigurationError::Clause { text, span, reason }].into()));
             }
         };
         let used = rules[0].leaves() | rules[1].leaves();
@@ -91,31 +91,31 @@ impl Members<'_> {
         if idle.is_empty() {
             return Some(Ok(rules));
         }
-        let members = idle.into_iter().map(|(index, _)| self.who(index)).collect();
-        Some(Err([Fault::Idle { members }].into()))
+        let members = idle.into_iter().map(|(index, _)| self.member_ref(index)).collect();
+        Some(Err([ConfigurationError::Idle { members }].into()))
     }
 
-    fn clauses(&self, spec: &SystemSpec) -> Option<Result<[Rule; 2], Wrong>> {
+    fn clauses(&self, spec: &SystemSpec) -> Option<Result<[Rule; 2], IndexedClauseError>> {
         match spec {
-            SystemSpec::Rules { phase1, phase2 } => Some(self.both(phase1.as_ref(), phase2)),
+            SystemSpec::Rules { phase1, phase2 } => Some(self.resolve_phases(phase1.as_ref(), phase2)),
             SystemSpec::Weighted { phase1, phase2, of } => Some(self.weighted(*phase1, *phase2, of)),
             _ => None,
         }
     }
 
-    fn both(&self, phase1: Option<&Clause>, phase2: &Clause) -> Result<[Rule; 2], Wrong> {
+    fn resolve_phases(&self, phase1: Option<&Clause>, phase2: &Clause) -> Result<[Rule; 2], IndexedClauseError> {
         let mut ended = 0;
-        let phase1 = phase1.map(|clause| self.whole(clause, &mut ended)).transpose()?;
-        let phase2 = self.whole(phase2, &mut ended)?;
+        let phase1 = phase1.map(|clause| self.resolve_rule(clause, &mut ended)).transpose()?;
+        let phase2 = self.resolve_rule(phase2, &mut ended)?;
         Ok([phase1.unwrap_or_else(|| phase2.dual()), phase2])
     }
 
-    fn whole(&self, clause: &Clause, ended: &mut usize) -> Result<Rule, Wrong> {
+    fn resolve_rule(&self, clause: &Clause, ended: &mut usize) -> Result<Rule, IndexedClauseError> {
         let rule = self.clause(clause, ended)?;
-        self.sound(rule).map_err(|reason| (*ended - 1, reason))
+        self.check_rule(rule).map_err(|reason| (*ended - 1, reason))
     }
 
-    fn sound(&self, rule: Rule) -> Result<Rule, ClauseError> {
+    fn check_rule(&self, rule: Rule) -> Result<Rule, ClauseError> {
         let universe: NodeSet = self.voters().map(|(index, _)| index).collect();
         match rule.check(universe) {
             Ok(()) => Ok(rule),
@@ -123,10 +123,10 @@ impl Members<'_> {
         }
     }
 
-    fn weighted(&self, phase1: Option<Count>, phase2: Count, of: &[(u32, Clause)]) -> Result<[Rule; 2], Wrong> {
+    fn weighted(&self, phase1: Option<Count>, phase2: Count, of: &[(u32, Clause)]) -> Result<[Rule; 2], IndexedClauseError> {
         let mut ended = 0;
         let of = self.list(of, &mut ended)?;
-        let rule = |count| threshold(count, of.clone()).and_then(|rule| self.sound(rule));
+        let rule = |count| threshold(count, of.clone()).and_then(|rule| self.check_rule(rule));
         let wrong = |reason| (ended, reason);
         let phase2 = rule(phase2).map_err(wrong)?;
         let phase1 = match phase1 {
@@ -136,13 +136,13 @@ impl Members<'_> {
         Ok([phase1, phase2])
     }
 
-    fn list(&self, of: &[(u32, Clause)], ended: &mut usize) -> Result<Vec<(u32, Rule)>, Wrong> {
+    fn list(&self, of: &[(u32, Clause)], ended: &mut usize) -> Result<Vec<(u32, Rule)>, IndexedClauseError> {
         of.iter()
             .map(|(weight, clause)| Ok((*weight, self.clause(clause, ended)?)))
             .collect()
     }
 
-    fn clause(&self, clause: &Clause, ended: &mut usize) -> Result<Rule, Wrong> {
+    fn clause(&self, clause: &Clause, ended: &mut usize) -> Result<Rule, IndexedClauseError> {
         let rule = match clause {
             Clause::Node(node) => self.voter(*node).map(Rule::Node),
             Clause::Within { count, area } => self.within(*count, area),
@@ -159,7 +159,7 @@ impl Members<'_> {
         if self.voters().any(|(voter, _)| voter == index) {
             return Ok(index);
         }
-        Err(ClauseError::Learner(self.who(index)))
+        Err(ClauseError::Learner(self.member_ref(index)))
     }
 
     fn within(&self, count: Count, area: &Area) -> Result<Rule, ClauseError> {

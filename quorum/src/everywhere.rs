@@ -14,38 +14,38 @@ use crate::latency::{RoundTrips, quorum_cost};
 use crate::{Configuration, Member, Phase};
 
 /// The interval between heartbeats, each of which renews the read leases.
-pub const HEARTBEAT: Duration = Duration::from_millis(50);
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 /// A write that is not yet visible waits for the writes that follow within this many heartbeats, so that readers wait
 /// only once for all of them.
-pub const JOINING: u32 = 2;
+pub const COALESCE_HEARTBEATS: u32 = 2;
 /// The minimum allowance for late timers and messages.
-pub const MARGIN: Duration = Duration::from_millis(10);
+pub const MIN_LEASE_MARGIN: Duration = Duration::from_millis(10);
 /// The default for the longest round trip that read leases are extended to cover. A node's settings may override it.
-pub const FARTHEST: Duration = Duration::from_millis(400);
+pub const DEFAULT_MAX_ROUND_TRIP: Duration = Duration::from_millis(400);
 
 /// Returns the longest time for which read leases of duration `span` can keep a write invisible.
 #[must_use]
-pub fn longest_hidden(span: Duration, write_within: Duration) -> Duration {
-    write_within.max(span + HEARTBEAT * joining(span))
+pub fn max_visibility_delay(span: Duration, write_within: Duration) -> Duration {
+    write_within.max(span + HEARTBEAT_INTERVAL * joining(span))
 }
 
 /// Returns for how many heartbeats a write can be coalesced with later ones. That is possible only while a lease that
 /// does not cover the write is still valid.
 fn joining(span: Duration) -> u32 {
-    (1..=JOINING).filter(|beats| HEARTBEAT * (beats + 1) < span).count() as u32
+    (1..=COALESCE_HEARTBEATS).filter(|beats| HEARTBEAT_INTERVAL * (beats + 1) < span).count() as u32
 }
 
 /// Returns the duration of a read lease, which is long enough for its renewal to reach the farthest member before it
 /// expires there.
 #[must_use]
-pub fn lease_span(farthest: Duration, margin: Duration, heartbeat: Duration) -> Duration {
+pub fn read_lease_duration(farthest: Duration, margin: Duration, heartbeat: Duration) -> Duration {
     farthest + margin.max(farthest / 8) + heartbeat
 }
 
 /// A latency model of a keyspace with local reads. Times are in microseconds.
 #[derive(Copy, Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Everywhere {
+pub struct LocalReadModel {
     /// The mean time between writes over all clients, which arrive at random. `None` if there are no writes.
     pub write_every: Option<u64>,
     /// How long a write may be delayed so that several writes become visible together.
@@ -56,7 +56,7 @@ pub struct Everywhere {
 
 /// The mean latency of a client's requests, in microseconds.
 #[derive(Copy, Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Waits {
+pub struct MeanLatency {
     /// The latency of a write.
     pub write: u64,
     /// The latency of a linearizable read.
@@ -65,20 +65,20 @@ pub struct Waits {
 
 /// The latency of a region's clients with and without local reads. A field is `None` if a round trip is unknown.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Trade {
+pub struct ReadModeComparison {
     /// The region.
     pub region: String,
     /// The latency if every read goes through the leader.
-    pub at_leader: Option<Waits>,
+    pub at_leader: Option<MeanLatency>,
     /// The latency with local reads.
-    pub everywhere: Option<Waits>,
+    pub everywhere: Option<MeanLatency>,
 }
 
-impl Everywhere {
+impl LocalReadModel {
     /// Creates a model for the given total write rate of all clients.
     #[must_use]
-    pub fn new(writes_per_second: f64, write_within: Duration, farthest: Duration) -> Everywhere {
-        Everywhere {
+    pub fn new(writes_per_second: f64, write_within: Duration, farthest: Duration) -> LocalReadModel {
+        LocalReadModel {
             write_every: (writes_per_second > 0.0).then(|| ((1e6 / writes_per_second) as u64).max(1)),
             write_within: micros(write_within),
             farthest: micros(farthest),
@@ -88,20 +88,20 @@ impl Everywhere {
     /// Returns the latency at a node whose round trip to the leader is `way`. `members` are the leader's round trips to
     /// all members.
     #[must_use]
-    pub fn waits(&self, way: u64, commit: u64, members: impl Iterator<Item = u64>) -> Waits {
+    pub fn latency(&self, way: u64, commit: u64, members: impl Iterator<Item = u64>) -> MeanLatency {
         let farthest = members.filter(|trip| *trip <= self.farthest).max().unwrap_or(0);
-        let span = micros(lease_span(Duration::from_micros(farthest), MARGIN, HEARTBEAT));
+        let span = micros(read_lease_duration(Duration::from_micros(farthest), MIN_LEASE_MARGIN, HEARTBEAT_INTERVAL));
         let showings = self
             .write_every
-            .map(|every| Showings::new(every as f64, self.write_within, span));
+            .map(|every| VisibilityModel::new(every as f64, self.write_within, span));
         // On average, the last lease that does not cover a write is half a heartbeat old.
-        let shown = span - micros(HEARTBEAT) / 2 + showings.map_or(0.0, |showings| showings.held) as u64;
-        Waits {
+        let shown = span - micros(HEARTBEAT_INTERVAL) / 2 + showings.map_or(0.0, |showings| showings.coalesce_delay) as u64;
+        MeanLatency {
             write: way.saturating_add(commit.max(shown)),
             read: if way > self.farthest {
                 way
             } else {
-                showings.map_or(0.0, |showings| showings.doubt(way as f64)) as u64
+                showings.map_or(0.0, |showings| showings.mean_read_wait(way as f64)) as u64
             },
         }
     }
@@ -109,91 +109,91 @@ impl Everywhere {
     /// Compares both read modes for clients next to the nearest node of each region. With `leases`, the leader serves
     /// reads under its leader lease in both modes.
     #[must_use]
-    pub fn trades(
+    pub fn compare_read_modes(
         &self,
         configuration: &Configuration,
         leader: &Member,
         trips: &RoundTrips,
         leases: bool,
-    ) -> Vec<Trade> {
+    ) -> Vec<ReadModeComparison> {
         let members = configuration.members();
         let from = |node: &Member| -> Option<Vec<u64>> { members.iter().map(|to| trips.between(node, to)).collect() };
         let known = from(leader).and_then(|ways| Some((quorum_cost(configuration, Phase::Two, &ways)?, ways)));
-        let mut trades: Vec<Trade> = Vec::new();
+        let mut compare_read_modes: Vec<ReadModeComparison> = Vec::new();
         for region in members.iter().map(|member| &member.region) {
-            if trades.iter().any(|trade| trade.region == *region) {
+            if compare_read_modes.iter().any(|trade| trade.region == *region) {
                 continue;
             }
             let both = known.as_ref().and_then(|(commit, ways)| {
                 let there = members.iter().zip(ways).filter(|(member, _)| member.region == *region);
                 let (node, way) = there.min_by_key(|(_, way)| **way)?;
                 let votes = from(node).filter(|_| !leases);
-                let heard = votes.and_then(|back| witnessed(configuration, ways, &back, *way));
-                let at_leader = Waits {
+                let heard = votes.and_then(|back| witnessed_write_latency(configuration, ways, &back, *way));
+                let at_leader = MeanLatency {
                     write: heard.unwrap_or(u64::MAX).min(way + commit),
                     read: if leases { *way } else { way + commit },
                 };
-                Some((at_leader, self.waits(*way, *commit, ways.iter().copied())))
+                Some((at_leader, self.latency(*way, *commit, ways.iter().copied())))
             });
-            trades.push(Trade {
+            compare_read_modes.push(ReadModeComparison {
                 region: region.clone(),
                 at_leader: both.map(|(at_leader, _)| at_leader),
                 everywhere: both.map(|(_, everywhere)| everywhere),
             });
         }
-        trades
+        compare_read_modes
     }
 }
 
 /// Models when writes become visible, assuming that they arrive at random.
 #[derive(Copy, Clone)]
-struct Showings {
+struct VisibilityModel {
     /// The mean time between two writes.
-    every: f64,
+    write_interval: f64,
     /// The minimum time between two points at which writes become visible. `idle` is the mean time beyond that minimum.
-    rest: f64,
+    min_interval: f64,
     idle: f64,
     /// The mean time for which a write waits to be coalesced with others.
-    held: f64,
+    coalesce_delay: f64,
 }
 
-impl Showings {
+impl VisibilityModel {
     /// Creates the model for read leases of duration `span`.
-    fn new(every: f64, write_within: u64, span: u64) -> Showings {
-        let (beat, rest) = (micros(HEARTBEAT), write_within.saturating_sub(span));
-        if rest > beat * u64::from(JOINING) {
-            let (rest, idle) = (rest as f64, every * decay(rest as f64 / every));
-            let held = rest * rest / (2.0 * (rest + idle));
-            return Showings {
-                every,
-                rest,
+    fn new(write_interval: f64, write_within: u64, span: u64) -> VisibilityModel {
+        let (beat, min_interval) = (micros(HEARTBEAT_INTERVAL), write_within.saturating_sub(span));
+        if min_interval > beat * u64::from(COALESCE_HEARTBEATS) {
+            let (min_interval, idle) = (min_interval as f64, write_interval * exp_neg(min_interval as f64 / write_interval));
+            let coalesce_delay = min_interval * min_interval / (2.0 * (min_interval + idle));
+            return VisibilityModel {
+                write_interval,
+                min_interval,
                 idle,
-                held,
+                coalesce_delay,
             };
         }
         let (beat, joining) = (beat as f64, f64::from(joining(Duration::from_micros(span))));
         // The chance of a write between two heartbeats.
-        let busy = 1.0 - decay(beat / every);
-        Showings {
-            every,
-            rest: (joining + 1.0) * beat,
+        let busy = 1.0 - exp_neg(beat / write_interval);
+        VisibilityModel {
+            write_interval,
+            min_interval: (joining + 1.0) * beat,
             idle: beat * (1.0 - busy) / busy,
-            held: beat * busy * joining * (joining + 1.0) / 2.0 / (1.0 + joining * busy),
+            coalesce_delay: beat * busy * joining * (joining + 1.0) / 2.0 / (1.0 + joining * busy),
         }
     }
 
     /// Returns the mean wait of a read. The wait exceeds `way − u` if the node's lease moved to a pending write within
     /// the last `u`.
-    fn doubt(self, way: f64) -> f64 {
-        let (cycle, within) = (self.rest + self.idle, way.min(self.rest));
-        let quiet = self.idle / cycle * self.every * (1.0 - decay((way - within) / self.every));
+    fn mean_read_wait(self, way: f64) -> f64 {
+        let (cycle, within) = (self.min_interval + self.idle, way.min(self.min_interval));
+        let quiet = self.idle / cycle * self.write_interval * (1.0 - exp_neg((way - within) / self.write_interval));
         within * within / (2.0 * cycle) + way - within - quiet
     }
 }
 
 /// Returns the latency of a write whose node is a witness: to the leader, on to a quorum, and back to the node. The
 /// proposal must have reached the node too.
-fn witnessed(configuration: &Configuration, out: &[u64], back: &[u64], way: u64) -> Option<u64> {
+fn witnessed_write_latency(configuration: &Configuration, out: &[u64], back: &[u64], way: u64) -> Option<u64> {
     let votes: Vec<u64> = out.iter().zip(back).map(|(out, back)| out + back).collect();
     Some((way + quorum_cost(configuration, Phase::Two, &votes)?.max(way)) / 2)
 }
@@ -203,9 +203,9 @@ fn micros(span: Duration) -> u64 {
 }
 
 /// `e^−x` for `x ≥ 0`, which `core` lacks.
-fn decay(x: f64) -> f64 {
+fn exp_neg(x: f64) -> f64 {
     if x > 1.0 {
-        let half = decay(x / 2.0);
+        let half = exp_neg(x / 2.0);
         return half * half;
     }
     (1..20).rev().fold(1.0, |rest, term| 1.0 - rest * x / f64::from(term))
@@ -218,9 +218,9 @@ mod tests {
 
     const MS: u64 = 1000;
 
-    fn waits(writes_per_second: f64, write_within: u64, way: u64) -> Waits {
-        let everywhere = Everywhere::new(writes_per_second, Duration::from_millis(write_within), FARTHEST);
-        everywhere.waits(way * MS, 70 * MS, [0, 70 * MS, 152 * MS, 900 * MS].into_iter())
+    fn waits(writes_per_second: f64, write_within: u64, way: u64) -> MeanLatency {
+        let everywhere = LocalReadModel::new(writes_per_second, Duration::from_millis(write_within), DEFAULT_MAX_ROUND_TRIP);
+        everywhere.latency(way * MS, 70 * MS, [0, 70 * MS, 152 * MS, 900 * MS].into_iter())
     }
 
     /// Simulates an hour in steps of 1 ms. Returns the mean wait of reads and the mean coalescing delay of writes, in
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn each_region_is_told_both_ways() {
+    fn each_region_gets_the_latency_of_both_read_modes() {
         let member = |(node, region): (u64, &str)| Member {
             node: NodeId(node),
             incarnation: Incarnation(1),
@@ -301,14 +301,14 @@ mod tests {
         let configuration = Configuration::new(proposal).expect("safe");
         let (members, mut trips) = (configuration.members(), RoundTrips::default());
         let told = |trips: &RoundTrips, leases| {
-            let everywhere = Everywhere::new(0.0, Duration::ZERO, FARTHEST);
-            let eu = everywhere.trades(&configuration, &members[0], trips, leases).remove(1);
+            let everywhere = LocalReadModel::new(0.0, Duration::ZERO, DEFAULT_MAX_ROUND_TRIP);
+            let eu = everywhere.compare_read_modes(&configuration, &members[0], trips, leases).remove(1);
             [eu.at_leader, eu.everywhere].map(|waits| waits.map(|waits| (waits.write / MS, waits.read / MS)))
         };
-        trips.note(&members[0], &members[1], 70 * MS);
+        trips.record(&members[0], &members[1], 70 * MS);
         assert_eq!(told(&trips, false), [None, None]);
-        trips.note(&members[0], &members[2], 152 * MS);
-        trips.note(&members[1], &members[2], 204 * MS);
+        trips.record(&members[0], &members[2], 152 * MS);
+        trips.record(&members[1], &members[2], 204 * MS);
         assert_eq!(told(&trips, false), [Some((70, 140)), Some((266, 0))]);
         assert_eq!(told(&trips, true), [Some((140, 70)), Some((266, 0))]);
     }

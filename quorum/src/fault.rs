@@ -1,7 +1,7 @@
 //! The validation errors of a proposed configuration, with messages for administrators.
 
-use crate::clause_text::pointed;
-use crate::{Configuration, Line, Member, NodeId, Phase};
+use crate::clause_text::annotate;
+use crate::{Configuration, GridQuorum, Member, NodeId, Phase};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -10,7 +10,7 @@ use core::ops::Range;
 
 /// Identifies the member that an error refers to.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Who {
+pub struct MemberRef {
     /// The member's index in the proposal as given, from 0.
     pub position: usize,
     /// Its node number.
@@ -21,9 +21,9 @@ pub struct Who {
     pub region: String,
 }
 
-impl Who {
-    pub(crate) fn new(position: usize, member: &Member) -> Who {
-        Who {
+impl MemberRef {
+    pub(crate) fn new(position: usize, member: &Member) -> MemberRef {
+        MemberRef {
             position,
             node: member.node,
             name: member.name.clone(),
@@ -34,7 +34,7 @@ impl Who {
 
 /// The location of an error in a proposal, from which callers can find the line of the file.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub enum Place {
+pub enum ErrorLocation {
     /// A key of the proposal itself: `epoch`, `alpha`, `system` or `member`.
     Key(&'static str),
     /// A key of the member at this position, from 0.
@@ -49,7 +49,7 @@ pub enum Place {
 /// One validation error in a proposal.
 #[derive(Clone, Eq, PartialEq, Debug)]
 #[non_exhaustive]
-pub enum Fault {
+pub enum ConfigurationError {
     /// No member is a voter.
     NoVoters,
     /// There are more members than a [`NodeSet`](crate::NodeSet) can hold.
@@ -67,33 +67,33 @@ pub enum Fault {
     /// A member's node number or incarnation is 0, but both start at 1.
     ZeroNumber {
         /// The member.
-        member: Who,
+        member: MemberRef,
         /// `node` or `incarnation`.
         key: &'static str,
     },
     /// A required field of a member is empty.
     Empty {
         /// The member.
-        member: Who,
+        member: MemberRef,
         /// `name`, `region`, `zone` or `address`.
         key: &'static str,
     },
     /// A field of a member is too long, or has control characters, which could garble a terminal.
     Unprintable {
         /// The member.
-        member: Who,
+        member: MemberRef,
         /// `name`, `region`, `zone`, `address` or `client_url`.
         key: &'static str,
     },
     /// A name with invalid characters, or of digits only.
     BadName {
         /// The member.
-        member: Who,
+        member: MemberRef,
     },
     /// An address that is not `host:port`.
     BadAddress {
         /// The member.
-        member: Who,
+        member: MemberRef,
         /// The address.
         address: String,
     },
@@ -104,7 +104,7 @@ pub enum Fault {
         /// The common value.
         value: String,
         /// The members.
-        members: Vec<Who>,
+        members: Vec<MemberRef>,
     },
     /// A count of zero would make the empty set a quorum.
     ZeroCount {
@@ -161,17 +161,17 @@ pub enum Fault {
     /// A cell holds a learner, which never counts.
     GridLearner {
         /// The learner.
-        member: Who,
+        member: MemberRef,
     },
     /// A voter is in more than one cell.
     GridRepeats {
         /// The voter.
-        member: Who,
+        member: MemberRef,
     },
     /// A voter is in no cell.
     GridMisses {
         /// The voter.
-        member: Who,
+        member: MemberRef,
     },
     /// A row or a column has only dead cells.
     GridHollow {
@@ -185,7 +185,7 @@ pub enum Fault {
         /// The phase that needs one.
         phase: Phase,
         /// The kind of line.
-        line: Line,
+        line: GridQuorum,
     },
     /// A part of a rule is invalid for these members.
     Clause {
@@ -199,14 +199,14 @@ pub enum Fault {
     /// Voters that no rule includes.
     Idle {
         /// The voters.
-        members: Vec<Who>,
+        members: Vec<MemberRef>,
     },
     /// A phase 1 quorum and a phase 2 quorum without a common member: the configuration is unsafe.
     Disjoint {
         /// The members of the phase 1 quorum.
-        phase1: Vec<Who>,
+        phase1: Vec<MemberRef>,
         /// The members of the phase 2 quorum.
-        phase2: Vec<Who>,
+        phase2: Vec<MemberRef>,
     },
     /// Quorum intersection could be neither proved nor refuted within the limits.
     Unproven {
@@ -215,53 +215,53 @@ pub enum Fault {
         /// Upper bounds for the numbers of quorums of phase 1 and phase 2.
         quorums: [u64; 2],
         /// The voters that occur several times in one rule.
-        repeated: Vec<Who>,
+        repeated: Vec<MemberRef>,
     },
 }
 
-impl Fault {
+impl ConfigurationError {
     /// Returns the locations of the error in the proposal, the most useful one first.
     #[must_use]
-    pub fn places(&self) -> Vec<Place> {
+    pub fn locations(&self) -> Vec<ErrorLocation> {
         match self {
-            Fault::NoVoters | Fault::TooManyMembers { .. } => vec![Place::Key("member")],
-            Fault::AlphaOutOfRange { .. } => vec![Place::Key("alpha")],
-            Fault::EpochZero => vec![Place::Key("epoch")],
-            Fault::ZeroNumber { member, key } | Fault::Empty { member, key } | Fault::Unprintable { member, key } => {
-                vec![member.place(key)]
+            ConfigurationError::NoVoters | ConfigurationError::TooManyMembers { .. } => vec![ErrorLocation::Key("member")],
+            ConfigurationError::AlphaOutOfRange { .. } => vec![ErrorLocation::Key("alpha")],
+            ConfigurationError::EpochZero => vec![ErrorLocation::Key("epoch")],
+            ConfigurationError::ZeroNumber { member, key } | ConfigurationError::Empty { member, key } | ConfigurationError::Unprintable { member, key } => {
+                vec![member.location(key)]
             }
-            Fault::BadName { member } => vec![member.place("name")],
-            Fault::BadAddress { member, .. } => vec![member.place("address")],
-            Fault::Shared { key, members, .. } => members.iter().map(|member| member.place(key)).collect(),
-            Fault::GridLearner { member } | Fault::GridRepeats { member } | Fault::GridMisses { member } => {
-                vec![Place::Key("system"), member.place("node")]
+            ConfigurationError::BadName { member } => vec![member.location("name")],
+            ConfigurationError::BadAddress { member, .. } => vec![member.location("address")],
+            ConfigurationError::Shared { key, members, .. } => members.iter().map(|member| member.location(key)).collect(),
+            ConfigurationError::GridLearner { member } | ConfigurationError::GridRepeats { member } | ConfigurationError::GridMisses { member } => {
+                vec![ErrorLocation::Key("system"), member.location("node")]
             }
-            Fault::ZeroCount { .. }
-            | Fault::TooFewVoters { .. }
-            | Fault::TooFewZones { .. }
-            | Fault::GridSize { .. }
-            | Fault::GridTooLarge { .. }
-            | Fault::GridStranger { .. }
-            | Fault::GridHollow { .. }
-            | Fault::GridNoFullLine { .. }
-            | Fault::Clause { .. }
-            | Fault::Idle { .. }
-            | Fault::Disjoint { .. }
-            | Fault::Unproven { .. } => vec![Place::Key("system")],
+            ConfigurationError::ZeroCount { .. }
+            | ConfigurationError::TooFewVoters { .. }
+            | ConfigurationError::TooFewZones { .. }
+            | ConfigurationError::GridSize { .. }
+            | ConfigurationError::GridTooLarge { .. }
+            | ConfigurationError::GridStranger { .. }
+            | ConfigurationError::GridHollow { .. }
+            | ConfigurationError::GridNoFullLine { .. }
+            | ConfigurationError::Clause { .. }
+            | ConfigurationError::Idle { .. }
+            | ConfigurationError::Disjoint { .. }
+            | ConfigurationError::Unproven { .. } => vec![ErrorLocation::Key("system")],
         }
     }
 }
 
-impl Who {
-    fn place(&self, key: &'static str) -> Place {
-        Place::Member {
+impl MemberRef {
+    fn location(&self, key: &'static str) -> ErrorLocation {
+        ErrorLocation::Member {
             position: self.position,
             key,
         }
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for MemberRef {
     /// The name, or the node number where there is no name.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.name.is_empty() {
@@ -273,9 +273,9 @@ impl fmt::Display for Who {
 }
 
 /// Members with their regions, as a set: `{a (us-east-1), b (eu-west-1)}`.
-struct Quorum<'a>(&'a [Who]);
+struct DisplayQuorum<'a>(&'a [MemberRef]);
 
-impl fmt::Display for Quorum<'_> {
+impl fmt::Display for DisplayQuorum<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (position, member) in self.0.iter().enumerate() {
@@ -287,9 +287,9 @@ impl fmt::Display for Quorum<'_> {
 }
 
 /// Displays a count that may have saturated at `u64::MAX`.
-struct Many(u64);
+struct DisplayCount(u64);
 
-impl fmt::Display for Many {
+impl fmt::Display for DisplayCount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             u64::MAX => f.write_str("countless"),
@@ -299,9 +299,9 @@ impl fmt::Display for Many {
 }
 
 /// Displays members as a list: `a, b and c`.
-struct List<'a>(&'a [Who]);
+struct DisplayList<'a>(&'a [MemberRef]);
 
-impl fmt::Display for List<'_> {
+impl fmt::Display for DisplayList<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (position, member) in self.0.iter().enumerate() {
             let glue = match position {
@@ -315,50 +315,50 @@ impl fmt::Display for List<'_> {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for ConfigurationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Fault::NoVoters => f.write_str("no member is a voter: at least one must be able to lead and vote"),
-            Fault::TooManyMembers { members } => write!(f, "there are {members} members, the maximum is 64"),
-            Fault::AlphaOutOfRange { alpha } => write!(f, "alpha is {alpha}, it must be from 1 to 65536"),
-            Fault::EpochZero => f.write_str("the epoch is 0, epochs count from 1"),
-            Fault::ZeroNumber { member, key } => write!(f, "{member}: {key} is 0, it must be 1 or more"),
-            Fault::Empty { member, key } => write!(f, "{member}: {key} is empty"),
-            Fault::Unprintable { member, key } => write!(
+            ConfigurationError::NoVoters => f.write_str("no member is a voter: at least one must be able to lead and vote"),
+            ConfigurationError::TooManyMembers { members } => write!(f, "there are {members} members, the maximum is 64"),
+            ConfigurationError::AlphaOutOfRange { alpha } => write!(f, "alpha is {alpha}, it must be from 1 to 65536"),
+            ConfigurationError::EpochZero => f.write_str("the epoch is 0, epochs count from 1"),
+            ConfigurationError::ZeroNumber { member, key } => write!(f, "{member}: {key} is 0, it must be 1 or more"),
+            ConfigurationError::Empty { member, key } => write!(f, "{member}: {key} is empty"),
+            ConfigurationError::Unprintable { member, key } => write!(
                 f,
                 "node {}: {key} has control characters or is longer than {} bytes",
                 member.node,
                 Configuration::MAX_TEXT
             ),
-            Fault::BadName { member } => write!(
+            ConfigurationError::BadName { member } => write!(
                 f,
                 "\"{}\" is not a name for a member: use letters, digits, \"-\", \"_\" and \".\", start with a letter or \
                  digit, and do not use digits only",
                 member.name.escape_debug()
             ),
-            Fault::BadAddress { member, address } => {
+            ConfigurationError::BadAddress { member, address } => {
                 write!(
                     f,
                     "{member}: the address \"{}\" is not of the form host:port",
                     address.escape_debug()
                 )
             }
-            Fault::Shared { key, value, members } => {
+            ConfigurationError::Shared { key, value, members } => {
                 write!(
                     f,
                     "{} members have the {key} {}: {}",
                     members.len(),
                     value.escape_debug(),
-                    List(members)
+                    DisplayList(members)
                 )
             }
-            Fault::ZeroCount { phase, of } => {
+            ConfigurationError::ZeroCount { phase, of } => {
                 write!(f, "a {phase} quorum of 0 {of}: the empty set must not be a quorum")
             }
-            Fault::TooFewVoters { phase, wanted, voters } => {
+            ConfigurationError::TooFewVoters { phase, wanted, voters } => {
                 write!(f, "a {phase} quorum needs {wanted} voters, but there are only {voters}")
             }
-            Fault::TooFewZones {
+            ConfigurationError::TooFewZones {
                 phase,
                 zones,
                 members,
@@ -367,50 +367,50 @@ impl fmt::Display for Fault {
                 f,
                 "a {phase} quorum needs {zones} zones with {members} voters each, but only {found} zones have that many"
             ),
-            Fault::GridSize { rows, columns, voters } => write!(
+            ConfigurationError::GridSize { rows, columns, voters } => write!(
                 f,
                 "a grid of {rows} rows and {columns} columns does not hold {voters} voters exactly; to leave cells \
                  empty, write the cells out and \"-\" for each dead one"
             ),
-            Fault::GridTooLarge { rows, columns } => {
+            ConfigurationError::GridTooLarge { rows, columns } => {
                 write!(
                     f,
                     "the grid has {rows} rows and {columns} columns, the maximum is 64 of each"
                 )
             }
-            Fault::GridStranger { node, row, column } => {
+            ConfigurationError::GridStranger { node, row, column } => {
                 write!(
                     f,
                     "row {row}, column {column} of the grid holds node {node}, which is not a member"
                 )
             }
-            Fault::GridLearner { member } => {
+            ConfigurationError::GridLearner { member } => {
                 write!(
                     f,
                     "{member} is in the grid but is a learner, which is never counted in a quorum"
                 )
             }
-            Fault::GridRepeats { member } => write!(f, "{member} is in more than one cell of the grid"),
-            Fault::GridMisses { member } => write!(f, "{member} is a voter but is in no cell of the grid"),
-            Fault::GridHollow { kind, number } => write!(f, "{kind} {number} of the grid has no member"),
-            Fault::GridNoFullLine { phase, line } => write!(
+            ConfigurationError::GridRepeats { member } => write!(f, "{member} is in more than one cell of the grid"),
+            ConfigurationError::GridMisses { member } => write!(f, "{member} is a voter but is in no cell of the grid"),
+            ConfigurationError::GridHollow { kind, number } => write!(f, "{kind} {number} of the grid has no member"),
+            ConfigurationError::GridNoFullLine { phase, line } => write!(
                 f,
                 "{phase} quorums are full {line} of the grid, but each of the {line} has a dead cell: there is no quorum"
             ),
-            Fault::Disjoint { phase1, phase2 } => write!(
+            ConfigurationError::Disjoint { phase1, phase2 } => write!(
                 f,
                 "phase 1 quorum {} and phase 2 quorum {} are disjoint: a leader elected by the first can miss a value \
                  chosen by the second",
-                Quorum(phase1),
-                Quorum(phase2)
+                DisplayQuorum(phase1),
+                DisplayQuorum(phase2)
             ),
-            Fault::Clause { text, span, reason } => f.write_str(&pointed(text, span, reason)),
-            Fault::Idle { members } => write!(
+            ConfigurationError::Clause { text, span, reason } => f.write_str(&annotate(text, span, reason)),
+            ConfigurationError::Idle { members } => write!(
                 f,
                 "the rules leave out {}: name each voter, or its region, in a rule, or make it a learner",
-                List(members)
+                DisplayList(members)
             ),
-            Fault::Unproven {
+            ConfigurationError::Unproven {
                 examined,
                 quorums: [phase1, phase2],
                 repeated,
@@ -420,11 +420,11 @@ impl fmt::Display for Fault {
                     "could not prove within {examined} cases that every phase 1 quorum intersects every phase 2 quorum, \
                      so the system is rejected. It has up to {} phase 1 quorums and up to {} \
                      phase 2 quorums",
-                    Many(*phase1),
-                    Many(*phase2)
+                    DisplayCount(*phase1),
+                    DisplayCount(*phase2)
                 )?;
                 if !repeated.is_empty() {
-                    write!(f, ", with {} in several places of a rule", List(repeated))?;
+                    write!(f, ", with {} in several places of a rule", DisplayList(repeated))?;
                 }
                 f.write_str(
                     ". Omit the rule for phase 1: it then defaults to the loosest safe rule, which needs no proof",
@@ -436,45 +436,45 @@ impl fmt::Display for Fault {
 
 /// All validation errors of a proposal. The list is never empty.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Faults(Vec<Fault>);
+pub struct ConfigurationErrors(Vec<ConfigurationError>);
 
-impl Faults {
-    pub(crate) fn new(faults: Vec<Fault>) -> Faults {
+impl ConfigurationErrors {
+    pub(crate) fn new(faults: Vec<ConfigurationError>) -> ConfigurationErrors {
         assert!(!faults.is_empty(), "the list of errors must not be empty");
-        Faults(faults)
+        ConfigurationErrors(faults)
     }
 
     /// Returns the errors: those of the members first, then those of the quorum system.
     #[must_use]
-    pub fn as_slice(&self) -> &[Fault] {
+    pub fn as_slice(&self) -> &[ConfigurationError] {
         &self.0
     }
 
     /// Returns an iterator over the errors.
-    pub fn iter(&self) -> core::slice::Iter<'_, Fault> {
+    pub fn iter(&self) -> core::slice::Iter<'_, ConfigurationError> {
         self.0.iter()
     }
 }
 
-impl IntoIterator for Faults {
-    type Item = Fault;
-    type IntoIter = vec::IntoIter<Fault>;
+impl IntoIterator for ConfigurationErrors {
+    type Item = ConfigurationError;
+    type IntoIter = vec::IntoIter<ConfigurationError>;
 
-    fn into_iter(self) -> vec::IntoIter<Fault> {
+    fn into_iter(self) -> vec::IntoIter<ConfigurationError> {
         self.0.into_iter()
     }
 }
 
-impl<'a> IntoIterator for &'a Faults {
-    type Item = &'a Fault;
-    type IntoIter = core::slice::Iter<'a, Fault>;
+impl<'a> IntoIterator for &'a ConfigurationErrors {
+    type Item = &'a ConfigurationError;
+    type IntoIter = core::slice::Iter<'a, ConfigurationError>;
 
-    fn into_iter(self) -> core::slice::Iter<'a, Fault> {
+    fn into_iter(self) -> core::slice::Iter<'a, ConfigurationError> {
         self.iter()
     }
 }
 
-impl fmt::Display for Faults {
+impl fmt::Display for ConfigurationErrors {
     /// Writes one error per line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (line, fault) in self.0.iter().enumerate() {
@@ -487,5 +487,5 @@ impl fmt::Display for Faults {
     }
 }
 
-impl core::error::Error for Fault {}
-impl core::error::Error for Faults {}
+impl core::error::Error for ConfigurationError {}
+impl core::error::Error for ConfigurationErrors {}

@@ -49,7 +49,7 @@ pub struct RoundTrips {
 
 impl RoundTrips {
     /// Records a measurement by `from` to `to`, which replaces an earlier one.
-    pub fn note(&mut self, from: &Member, to: &Member, micros: u64) {
+    pub fn record(&mut self, from: &Member, to: &Member, micros: u64) {
         self.nodes.insert((from.node, to.node), micros);
         let pair = (from.region.clone(), to.region.clone());
         let shortest = self.regions.entry(pair).or_insert(micros);
@@ -75,7 +75,7 @@ impl RoundTrips {
 /// The predicted latency of a configuration with the leader in a given region. Times are in microseconds, and exclude
 /// disk and CPU time.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Prediction {
+pub struct LatencyPrediction {
     /// The region.
     pub region: String,
     /// The node of the region with the fastest commits, which should lead there.
@@ -89,13 +89,13 @@ pub struct Prediction {
 
 /// A prediction for each region with a possible leader, in the order of their first nodes.
 #[must_use]
-pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<Prediction> {
-    let mut best: Vec<Prediction> = vec![];
+pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<LatencyPrediction> {
+    let mut best: Vec<LatencyPrediction> = vec![];
     for index in configuration.leaders() {
         let next = prediction(configuration, index, round_trips);
         match best.iter_mut().find(|known| known.region == next.region) {
             Some(known) => {
-                let cost = |prediction: &Prediction| {
+                let cost = |prediction: &LatencyPrediction| {
                     let unknown = u64::MAX;
                     (
                         prediction.commit.unwrap_or(unknown),
@@ -112,7 +112,7 @@ pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<P
     best
 }
 
-fn prediction(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) -> Prediction {
+fn prediction(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) -> LatencyPrediction {
     let members = configuration.members();
     let member = &members[usize::from(leader)];
     let costs: Vec<u64> = members
@@ -121,7 +121,7 @@ fn prediction(configuration: &Configuration, leader: u8, round_trips: &RoundTrip
         .collect();
     let cost = |phase| commit_cost(configuration, phase, leader, &costs);
     let (phase1, phase2) = (cost(Phase::One), cost(Phase::Two));
-    Prediction {
+    LatencyPrediction {
         region: member.region.clone(),
         leader: member.node,
         commit: phase2,

@@ -1,26 +1,26 @@
 //! Converts a quorum system and the members to the rules of both phases.
 
-use crate::{Fault, Layout, Line, Member, NodeId, NodeSet, Phase, Rule, SystemSpec, Who, ZoneCount};
+use crate::{ConfigurationError, GridLayout, GridQuorum, Member, NodeId, NodeSet, Phase, Rule, SystemSpec, MemberRef, ZoneCount};
 use alloc::vec::Vec;
 
 /// The members of a proposal in the order of their node numbers, with their original positions for error messages.
-pub(crate) struct Members<'a> {
+pub(crate) struct SortedMembers<'a> {
     /// Sorted by node number, each with its position in the proposal.
     sorted: &'a [(usize, Member)],
 }
 
 /// A grid of member indexes.
-type Cells = Vec<Vec<Option<u8>>>;
+type GridCells = Vec<Vec<Option<u8>>>;
 
-impl<'a> Members<'a> {
+impl<'a> SortedMembers<'a> {
     /// `sorted` must have at most 64 members, ordered by node number, without duplicates.
-    pub(crate) fn new(sorted: &'a [(usize, Member)]) -> Members<'a> {
-        Members { sorted }
+    pub(crate) fn new(sorted: &'a [(usize, Member)]) -> SortedMembers<'a> {
+        SortedMembers { sorted }
     }
 
-    pub(crate) fn who(&self, index: u8) -> Who {
+    pub(crate) fn member_ref(&self, index: u8) -> MemberRef {
         let (position, member) = &self.sorted[usize::from(index)];
-        Who::new(*position, member)
+        MemberRef::new(*position, member)
     }
 
     /// Returns the index of a node among the members.
@@ -56,7 +56,7 @@ impl<'a> Members<'a> {
     }
 
     /// Returns the rules of both phases. There must be a voter.
-    pub(crate) fn rules(&self, spec: &SystemSpec) -> Result<[Rule; 2], Vec<Fault>> {
+    pub(crate) fn rules(&self, spec: &SystemSpec) -> Result<[Rule; 2], Vec<ConfigurationError>> {
         if let Some(rules) = self.rules_of_clauses(spec) {
             return rules;
         }
@@ -83,13 +83,13 @@ impl<'a> Members<'a> {
         }
     }
 
-    fn count(&self, phase: Phase, wanted: u32) -> Result<Rule, Fault> {
+    fn count(&self, phase: Phase, wanted: u32) -> Result<Rule, ConfigurationError> {
         let voters = self.voters().count();
         if wanted == 0 {
-            return Err(Fault::ZeroCount { phase, of: "voters" });
+            return Err(ConfigurationError::ZeroCount { phase, of: "voters" });
         }
         if wanted as usize > voters {
-            return Err(Fault::TooFewVoters { phase, wanted, voters });
+            return Err(ConfigurationError::TooFewVoters { phase, wanted, voters });
         }
         Ok(Rule::at_least(
             wanted,
@@ -97,13 +97,13 @@ impl<'a> Members<'a> {
         ))
     }
 
-    fn zone_count(&self, phase: Phase, wanted: ZoneCount) -> Result<Rule, Fault> {
+    fn zone_count(&self, phase: Phase, wanted: ZoneCount) -> Result<Rule, ConfigurationError> {
         let ZoneCount { zones, members } = wanted;
         if zones == 0 {
-            return Err(Fault::ZeroCount { phase, of: "zones" });
+            return Err(ConfigurationError::ZeroCount { phase, of: "zones" });
         }
         if members == 0 {
-            return Err(Fault::ZeroCount {
+            return Err(ConfigurationError::ZeroCount {
                 phase,
                 of: "voters in each zone",
             });
@@ -115,7 +115,7 @@ impl<'a> Members<'a> {
             .filter(|zone| zone.len() >= members as usize)
             .collect();
         if (zones as usize) > large.len() {
-            return Err(Fault::TooFewZones {
+            return Err(ConfigurationError::TooFewZones {
                 phase,
                 zones,
                 members,
@@ -128,37 +128,37 @@ impl<'a> Members<'a> {
 
     /// Returns the cells of the grid that `spec` describes, checked: every voter in one cell, no row or column without
     /// members.
-    fn cells(&self, spec: &SystemSpec) -> Result<Cells, Vec<Fault>> {
+    fn cells(&self, spec: &SystemSpec) -> Result<GridCells, Vec<ConfigurationError>> {
         let filled = |rows: Vec<Vec<u8>>| {
             rows.into_iter()
                 .map(|row| row.into_iter().map(Some).collect())
                 .collect()
         };
-        let (cells, mut faults): (Cells, _) = match spec {
+        let (cells, mut faults): (GridCells, _) = match spec {
             // Every row and column of a valid grid has a member, so larger grids are rejected without checking their
             // cells.
             SystemSpec::Grid { cells, .. } if cells.len().max(width(cells)) > NodeSet::CAPACITY => {
-                return Err([Fault::GridTooLarge {
+                return Err([ConfigurationError::GridTooLarge {
                     rows: cells.len(),
                     columns: width(cells),
                 }]
                 .into());
             }
-            SystemSpec::Grid { cells, .. } => self.placed(cells),
+            SystemSpec::Grid { cells, .. } => self.resolve_cells(cells),
             SystemSpec::GridOf {
-                layout: Layout::Regions,
+                layout: GridLayout::Regions,
                 ..
             } => (filled(self.groups(|member| member.region.as_str())), Vec::new()),
             SystemSpec::GridOf {
-                layout: Layout::Zones, ..
+                layout: GridLayout::Zones, ..
             } => (filled(self.zones()), Vec::new()),
             SystemSpec::GridOf {
-                layout: Layout::Size { rows, columns },
+                layout: GridLayout::Size { rows, columns },
                 ..
             } => {
                 let voters: Vec<u8> = self.voters().map(|(index, _)| index).collect();
                 if u64::from(*rows) * u64::from(*columns) != voters.len() as u64 {
-                    return Err([Fault::GridSize {
+                    return Err([ConfigurationError::GridSize {
                         rows: *rows,
                         columns: *columns,
                         voters: voters.len(),
@@ -172,7 +172,7 @@ impl<'a> Members<'a> {
             }
             _ => (Vec::new(), Vec::new()),
         };
-        let hollow = |kind, index| Fault::GridHollow {
+        let hollow = |kind, index| ConfigurationError::GridHollow {
             kind,
             number: index + 1,
         };
@@ -190,12 +190,12 @@ impl<'a> Members<'a> {
     }
 
     /// Maps the cells to member indexes, and reports cells and voters that do not match one to one.
-    fn placed(&self, cells: &[Vec<Option<NodeId>>]) -> (Cells, Vec<Fault>) {
+    fn resolve_cells(&self, cells: &[Vec<Option<NodeId>>]) -> (GridCells, Vec<ConfigurationError>) {
         let mut faults = Vec::new();
         let mut cells_of = [0_u32; NodeSet::CAPACITY];
         let mut place = |row: usize, column: usize, node: NodeId| {
             let Some(index) = self.index_of(node) else {
-                faults.push(Fault::GridStranger {
+                faults.push(ConfigurationError::GridStranger {
                     node,
                     row: row + 1,
                     column: column + 1,
@@ -211,21 +211,21 @@ impl<'a> Members<'a> {
                 .map(|(column, cell)| cell.and_then(|node| place(number, column, node)))
                 .collect()
         };
-        let placed = cells.iter().enumerate().map(&mut placed_row).collect();
+        let resolve_cells = cells.iter().enumerate().map(&mut placed_row).collect();
         for (index, (_, member)) in self.sorted.iter().enumerate() {
-            let who = || self.who(index as u8);
+            let member_ref = || self.member_ref(index as u8);
             match (cells_of[index], member.role.votes()) {
-                (0, true) => faults.push(Fault::GridMisses { member: who() }),
+                (0, true) => faults.push(ConfigurationError::GridMisses { member: member_ref() }),
                 (0, false) | (1, true) => {}
-                (_, false) => faults.push(Fault::GridLearner { member: who() }),
-                (_, true) => faults.push(Fault::GridRepeats { member: who() }),
+                (_, false) => faults.push(ConfigurationError::GridLearner { member: member_ref() }),
+                (_, true) => faults.push(ConfigurationError::GridRepeats { member: member_ref() }),
             }
         }
-        (placed, faults)
+        (resolve_cells, faults)
     }
 }
 
-fn both(phase1: Result<Rule, Fault>, phase2: Result<Rule, Fault>) -> Result<[Rule; 2], Vec<Fault>> {
+fn both(phase1: Result<Rule, ConfigurationError>, phase2: Result<Rule, ConfigurationError>) -> Result<[Rule; 2], Vec<ConfigurationError>> {
     match (phase1, phase2) {
         (Ok(phase1), Ok(phase2)) => Ok([phase1, phase2]),
         (phase1, phase2) => Err(phase1.err().into_iter().chain(phase2.err()).collect()),
@@ -237,24 +237,24 @@ fn width<T>(cells: &[Vec<T>]) -> usize {
 }
 
 /// Returns the cells of a column, with a dead cell for each row that is too short.
-fn column(cells: &Cells, index: usize) -> impl Iterator<Item = Option<u8>> {
+fn column(cells: &GridCells, index: usize) -> impl Iterator<Item = Option<u8>> {
     cells.iter().map(move |row| row.get(index).copied().flatten())
 }
 
 /// Returns the quorums of one phase, in a grid without an empty row or column.
-fn lines(phase: Phase, line: Line, cells: &Cells) -> Result<Rule, Fault> {
+fn lines(phase: Phase, line: GridQuorum, cells: &GridCells) -> Result<Rule, ConfigurationError> {
     let columns = || (0..width(cells)).map(|index| column(cells, index).collect::<Vec<_>>());
     // Dead cells are holes, not members that are down: a line with a hole does not share a member with the line that crosses it there.
     let full = |line: &[Option<u8>]| line.iter().copied().collect::<Option<Vec<u8>>>();
     let live = |line: &[Option<u8>]| Rule::any(line.iter().copied().flatten().map(Rule::Node));
     let full_lines: Vec<Vec<u8>> = match line {
-        Line::EachRow => return Ok(Rule::all(cells.iter().map(|row| live(row)))),
-        Line::EachColumn => return Ok(Rule::all(columns().map(|column| live(&column)))),
-        Line::Row => cells.iter().filter_map(|row| full(row)).collect(),
-        Line::Column => columns().filter_map(|column| full(&column)).collect(),
+        GridQuorum::EachRow => return Ok(Rule::all(cells.iter().map(|row| live(row)))),
+        GridQuorum::EachColumn => return Ok(Rule::all(columns().map(|column| live(&column)))),
+        GridQuorum::Row => cells.iter().filter_map(|row| full(row)).collect(),
+        GridQuorum::Column => columns().filter_map(|column| full(&column)).collect(),
     };
     if full_lines.is_empty() {
-        return Err(Fault::GridNoFullLine { phase, line });
+        return Err(ConfigurationError::GridNoFullLine { phase, line });
     }
     Ok(Rule::any(
         full_lines

@@ -69,7 +69,7 @@ pub struct Member {
 /// The deserialized form of a [`Member`]: the same fields in the same order, some of them optional.
 #[derive(Deserialize)]
 #[serde(rename = "Member", deny_unknown_fields)]
-struct MemberText {
+struct RawMember {
     node: NodeId,
     #[serde(default = "first_incarnation")]
     incarnation: Incarnation,
@@ -88,9 +88,9 @@ fn first_incarnation() -> Incarnation {
     Incarnation(1)
 }
 
-impl From<MemberText> for Member {
-    fn from(text: MemberText) -> Member {
-        let MemberText {
+impl From<RawMember> for Member {
+    fn from(text: RawMember) -> Member {
+        let RawMember {
             node,
             incarnation,
             name,

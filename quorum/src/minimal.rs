@@ -1,6 +1,6 @@
 //! Counts and lists minimal quorums, and finds a smallest one. A quorum is minimal if no member can be removed from it.
 
-use crate::compiled::Compiled;
+use crate::compiled::CompiledRule;
 use crate::rule::total_weight;
 use crate::{NodeSet, Rule};
 use alloc::collections::BTreeMap;
@@ -13,18 +13,18 @@ use core::fmt;
 
 /// There are more sets than the caller's limit.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub struct TooMany {
+pub struct TooManySetsError {
     /// The number of sets; an upper bound if members repeat in the rule. `u64::MAX` means "this or more".
     pub count: u64,
 }
 
-impl fmt::Display for TooMany {
+impl fmt::Display for TooManySetsError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "there are up to {} sets, too many to list", self.count)
     }
 }
 
-impl core::error::Error for TooMany {}
+impl core::error::Error for TooManySetsError {}
 
 /// Returns the number of minimal quorums of the rule: exact if no member repeats, otherwise an upper bound.
 #[must_use]
@@ -53,31 +53,31 @@ pub fn count_minimal_quorums(rule: &Rule) -> u64 {
 }
 
 /// The step budget for reducing a rule with repeated members. It takes well under a second.
-const REDUCTION: u64 = 1 << 24;
+const MAX_REDUCTION_STEPS: u64 = 1 << 24;
 
 /// Every minimal quorum, each once, in an order that depends on the rule only; smallest first if a member repeats in it.
 ///
 /// # Errors
-/// [`TooMany`] if there are more than `cap` sets, or if members repeat so often that the computation takes too long.
-pub fn minimal_quorums(rule: &Rule, cap: u64) -> Result<Vec<NodeSet>, TooMany> {
+/// [`TooManySetsError`] if there are more than `cap` sets, or if members repeat so often that the computation takes too long.
+pub fn minimal_quorums(rule: &Rule, cap: u64) -> Result<Vec<NodeSet>, TooManySetsError> {
     let count = count_minimal_quorums(rule);
     if rule.is_read_once() {
         return if count > cap {
-            Err(TooMany { count })
+            Err(TooManySetsError { count })
         } else {
             Ok(expand(rule))
         };
     }
-    let mut sets = match reduced(rule, &mut { REDUCTION }) {
+    let mut sets = match reduced(rule, &mut { MAX_REDUCTION_STEPS }) {
         Some(sets) => sets,
         None if count <= cap => expand(rule),
-        None => return Err(TooMany { count }),
+        None => return Err(TooManySetsError { count }),
     };
     sets.sort_by_key(|set| (set.len(), Reverse(set.bits().reverse_bits())));
     sets.dedup();
     sets.retain(|set| is_minimal(rule, *set));
     if sets.len() as u64 > cap {
-        return Err(TooMany {
+        return Err(TooManySetsError {
             count: sets.len() as u64,
         });
     }
@@ -145,8 +145,8 @@ fn drop_superfluous(sets: &mut Vec<NodeSet>, budget: &mut u64) -> Option<()> {
 /// A smallest quorum within `within`; `None` if there is none.
 ///
 /// # Errors
-/// [`TooMany`] if members repeat in the rule so often that the computation takes too long.
-pub fn smallest_quorum(rule: &Rule, within: NodeSet) -> Result<Option<NodeSet>, TooMany> {
+/// [`TooManySetsError`] if members repeat in the rule so often that the computation takes too long.
+pub fn smallest_quorum(rule: &Rule, within: NodeSet) -> Result<Option<NodeSet>, TooManySetsError> {
     if rule.is_read_once() {
         return Ok(smallest_read_once(rule, within));
     }
@@ -157,9 +157,9 @@ pub fn smallest_quorum(rule: &Rule, within: NodeSet) -> Result<Option<NodeSet>, 
         let smallest = of.iter().filter_map(|(_, child)| smallest_read_once(child, within));
         return Ok(smallest.min_by_key(|set| set.len()));
     }
-    let mut descent = Descent {
-        rule: Compiled::new(rule),
-        left: DESCENT,
+    let mut descent = QuorumSearch {
+        rule: CompiledRule::new(rule),
+        budget: MAX_SEARCH_STEPS,
     };
     if !descent.rule.is_satisfied(within) {
         return Ok(None);
@@ -168,9 +168,9 @@ pub fn smallest_quorum(rule: &Rule, within: NodeSet) -> Result<Option<NodeSet>, 
         match descent.quorum(within, NodeSet::EMPTY, size) {
             Ok(None) => {}
             Ok(found) => return Ok(found),
-            Err(GaveUp) => {
+            Err(BudgetExhausted) => {
                 let count = count_minimal_quorums(rule);
-                return Err(TooMany { count });
+                return Err(TooManySetsError { count });
             }
         }
     }
@@ -178,24 +178,24 @@ pub fn smallest_quorum(rule: &Rule, within: NodeSet) -> Result<Option<NodeSet>, 
 }
 
 /// Maximum number of sets in the search for a smallest quorum: well below a second.
-const DESCENT: u64 = 1 << 21;
+const MAX_SEARCH_STEPS: u64 = 1 << 21;
 
-struct GaveUp;
+struct BudgetExhausted;
 
 /// The search for a quorum of a given size where members repeat.
-struct Descent {
-    rule: Compiled,
-    left: u64,
+struct QuorumSearch {
+    rule: CompiledRule,
+    budget: u64,
 }
 
-impl Descent {
-    fn holds(&mut self, set: NodeSet) -> Result<bool, GaveUp> {
-        self.left = self.left.checked_sub(1).ok_or(GaveUp)?;
+impl QuorumSearch {
+    fn holds(&mut self, set: NodeSet) -> Result<bool, BudgetExhausted> {
+        self.budget = self.budget.checked_sub(1).ok_or(BudgetExhausted)?;
         Ok(self.rule.is_satisfied(set))
     }
 
     /// Searches for a quorum that consists of `chosen` and at most `more` other members of `within`.
-    fn quorum(&mut self, mut within: NodeSet, chosen: NodeSet, more: usize) -> Result<Option<NodeSet>, GaveUp> {
+    fn quorum(&mut self, mut within: NodeSet, chosen: NodeSet, more: usize) -> Result<Option<NodeSet>, BudgetExhausted> {
         if self.holds(chosen)? {
             return Ok(Some(chosen));
         }

@@ -114,16 +114,16 @@ impl NodeSet {
 
     /// Returns the members, ascending.
     #[must_use]
-    pub const fn iter(self) -> Indexes {
-        Indexes(self.0)
+    pub const fn iter(self) -> NodeSetIter {
+        NodeSetIter(self.0)
     }
 }
 
 /// An iterator over the member indexes in a [`NodeSet`], in ascending order.
 #[derive(Clone, Debug)]
-pub struct Indexes(u64);
+pub struct NodeSetIter(u64);
 
-impl Iterator for Indexes {
+impl Iterator for NodeSetIter {
     type Item = u8;
 
     fn next(&mut self) -> Option<u8> {
@@ -141,14 +141,14 @@ impl Iterator for Indexes {
     }
 }
 
-impl ExactSizeIterator for Indexes {}
-impl FusedIterator for Indexes {}
+impl ExactSizeIterator for NodeSetIter {}
+impl FusedIterator for NodeSetIter {}
 
 impl IntoIterator for NodeSet {
     type Item = u8;
-    type IntoIter = Indexes;
+    type IntoIter = NodeSetIter;
 
-    fn into_iter(self) -> Indexes {
+    fn into_iter(self) -> NodeSetIter {
         self.iter()
     }
 }

@@ -1,6 +1,6 @@
 //! A proposed configuration, not checked yet.
 
-use crate::spec_text::{SpecError, SpecText};
+use crate::spec_text::{SpecError, UnresolvedSpec};
 use crate::{Epoch, Member, SystemSpec};
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -40,13 +40,13 @@ pub struct Proposal {
 /// yet resolved.
 #[derive(Deserialize)]
 #[serde(rename = "Proposal", deny_unknown_fields)]
-struct ProposalText {
+struct RawProposal {
     #[serde(default = "default_epoch")]
     epoch: Epoch,
     #[serde(default = "default_alpha")]
     alpha: u32,
     #[serde(default = "default_system")]
-    system: SpecText,
+    system: UnresolvedSpec,
     #[serde(rename = "member", alias = "members")]
     members: Vec<Member>,
 }
@@ -59,15 +59,15 @@ fn default_alpha() -> u32 {
     256
 }
 
-fn default_system() -> SpecText {
-    SpecText::Ready(SystemSpec::Majority)
+fn default_system() -> UnresolvedSpec {
+    UnresolvedSpec::Ready(SystemSpec::Majority)
 }
 
-impl TryFrom<ProposalText> for Proposal {
+impl TryFrom<RawProposal> for Proposal {
     type Error = SpecError;
 
-    fn try_from(text: ProposalText) -> Result<Proposal, SpecError> {
-        let ProposalText {
+    fn try_from(text: RawProposal) -> Result<Proposal, SpecError> {
+        let RawProposal {
             epoch,
             alpha,
             system,

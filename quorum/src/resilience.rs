@@ -3,7 +3,7 @@
 //! Members that fail together are a unit: a node, a zone, a region. The minimal sets of units whose loss stops a phase are the minimal quorums
 //! of the dual of its rule, with every member renamed to its unit. So the same exact computation works for nodes, zones and regions.
 
-use crate::minimal::{TooMany, minimal_quorums, smallest_quorum};
+use crate::minimal::{TooManySetsError, minimal_quorums, smallest_quorum};
 use crate::{Configuration, Member, NodeSet, Phase, QuorumSystem, Rule};
 use alloc::borrow::Cow;
 use alloc::format;
@@ -15,7 +15,7 @@ use core::fmt;
 
 /// A kind of group whose members fail together.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]
-pub enum Domain {
+pub enum FailureDomain {
     /// One node with its disk.
     Node,
     /// All nodes of a zone.
@@ -24,24 +24,24 @@ pub enum Domain {
     Region,
 }
 
-impl Domain {
+impl FailureDomain {
     /// From the smallest to the largest.
-    pub const ALL: [Domain; 3] = [Domain::Node, Domain::Zone, Domain::Region];
+    pub const ALL: [FailureDomain; 3] = [FailureDomain::Node, FailureDomain::Zone, FailureDomain::Region];
 }
 
-impl fmt::Display for Domain {
+impl fmt::Display for FailureDomain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Domain::Node => "node",
-            Domain::Zone => "zone",
-            Domain::Region => "region",
+            FailureDomain::Node => "node",
+            FailureDomain::Zone => "zone",
+            FailureDomain::Region => "region",
         })
     }
 }
 
 /// A set of voters that fail together.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Unit {
+pub struct FailureUnit {
     /// The name of the node or region, or `region/zone` for a zone that is not its region.
     pub name: String,
     /// The voters in it.
@@ -50,41 +50,41 @@ pub struct Unit {
 
 /// The losses that one phase survives.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Tolerance {
+pub struct FaultTolerance {
     /// The number of arbitrary units that may fail while a quorum remains.
     pub survives: u32,
     /// All minimal sets of units whose loss leaves no quorum, as indices in the list of units; smallest first.
-    pub fatal: Result<Vec<Vec<usize>>, TooMany>,
+    pub fatal: Result<Vec<Vec<usize>>, TooManySetsError>,
 }
 
 /// Maximum number of listed fatal sets.
-pub const FATAL_SETS: u64 = 4096;
+pub const MAX_FATAL_SETS: u64 = 4096;
 
 /// Returns the losses that a rule survives, if each of `units` is lost as a whole.
 ///
 /// # Errors
-/// [`TooMany`] if there are more combinations of quorums and units than the limit (2^20).
+/// [`TooManySetsError`] if there are more combinations of quorums and units than the limit (2^20).
 ///
 /// # Panics
 /// If there are more than 64 units, or they overlap, or a member of the rule is in none of them.
-pub fn tolerance(rule: &Rule, units: &[NodeSet]) -> Result<Tolerance, TooMany> {
+pub fn tolerance(rule: &Rule, units: &[NodeSet]) -> Result<FaultTolerance, TooManySetsError> {
     let fatal = fatal_losses(rule, units);
-    let listed = minimal_quorums(&fatal, FATAL_SETS).map(|mut sets| {
+    let listed = minimal_quorums(&fatal, MAX_FATAL_SETS).map(|mut sets| {
         sets.sort_by_key(|set| set.len());
         sets.into_iter()
             .map(|set| set.iter().map(usize::from).collect())
             .collect()
     });
-    Ok(Tolerance {
-        survives: fewest(&fatal, units)? - 1,
+    Ok(FaultTolerance {
+        survives: smallest_fatal_size(&fatal, units)? - 1,
         fatal: listed,
     })
 }
 
 /// Returns the number of arbitrary `units` that may fail while the rule can still be satisfied. The fatal sets are not
 /// listed, so this is cheap for rules in which no member repeats.
-pub(crate) fn survives(rule: &Rule, units: &[NodeSet]) -> Result<u32, TooMany> {
-    Ok(fewest(&fatal_losses(rule, units), units)? - 1)
+pub(crate) fn survives(rule: &Rule, units: &[NodeSet]) -> Result<u32, TooManySetsError> {
+    Ok(smallest_fatal_size(&fatal_losses(rule, units), units)? - 1)
 }
 
 /// Returns the fatal sets of units, as a rule over indices in `units`.
@@ -109,23 +109,23 @@ fn fatal_losses(rule: &Rule, units: &[NodeSet]) -> Rule {
 }
 
 /// Returns the size of a smallest fatal set.
-fn fewest(fatal: &Rule, units: &[NodeSet]) -> Result<u32, TooMany> {
+fn smallest_fatal_size(fatal: &Rule, units: &[NodeSet]) -> Result<u32, TooManySetsError> {
     let smallest = smallest_quorum(fatal, NodeSet::first(units.len() as u8))?;
     Ok(smallest.expect("the loss of every unit is fatal").len() as u32)
 }
 
 /// A risk for acknowledged writes (R7): one unit contains a phase 2 quorum, so its loss can lose every copy of a chosen value.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Hazard {
+pub struct DurabilityHazard {
     /// Whether the unit is a disk, a zone or a region.
-    pub domain: Domain,
+    pub domain: FailureDomain,
     /// The unit whose loss can lose acknowledged writes.
-    pub unit: Unit,
+    pub unit: FailureUnit,
     /// The names of the members of a phase 2 quorum within it.
     pub quorum: Vec<String>,
 }
 
-impl fmt::Display for Hazard {
+impl fmt::Display for DurabilityHazard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
@@ -140,20 +140,20 @@ impl fmt::Display for Hazard {
 impl Configuration {
     /// Returns the units of a kind that have voters, in the order of their first voter.
     #[must_use]
-    pub fn units(&self, domain: Domain) -> Vec<Unit> {
-        let mut units: Vec<((&str, &str), Unit)> = Vec::new();
+    pub fn units(&self, domain: FailureDomain) -> Vec<FailureUnit> {
+        let mut units: Vec<((&str, &str), FailureUnit)> = Vec::new();
         for index in self.universe() {
             let member = &self.members()[usize::from(index)];
             let key = match domain {
-                Domain::Node => (member.name.as_str(), ""),
-                Domain::Zone => (member.region.as_str(), member.zone.as_str()),
-                Domain::Region => (member.region.as_str(), ""),
+                FailureDomain::Node => (member.name.as_str(), ""),
+                FailureDomain::Zone => (member.region.as_str(), member.zone.as_str()),
+                FailureDomain::Region => (member.region.as_str(), ""),
             };
             match units.iter_mut().find(|(known, _)| *known == key) {
                 Some((_, unit)) => unit.members |= NodeSet::single(index),
                 None => units.push((
                     key,
-                    Unit {
+                    FailureUnit {
                         name: unit_name(domain, member),
                         members: NodeSet::single(index),
                     },
@@ -167,8 +167,8 @@ impl Configuration {
     /// result refer to [`Configuration::units`].
     ///
     /// # Errors
-    /// [`TooMany`] if there are too many combinations of quorums and units.
-    pub fn tolerance(&self, phase: Phase, domain: Domain) -> Result<Tolerance, TooMany> {
+    /// [`TooManySetsError`] if there are too many combinations of quorums and units.
+    pub fn tolerance(&self, phase: Phase, domain: FailureDomain) -> Result<FaultTolerance, TooManySetsError> {
         let units: Vec<NodeSet> = self.units(domain).into_iter().map(|unit| unit.members).collect();
         tolerance(&self.availability(phase), &units)
     }
@@ -186,8 +186,8 @@ impl Configuration {
     /// Returns the number of members of the smallest quorum of a phase.
     ///
     /// # Errors
-    /// [`TooMany`] if they cannot be listed.
-    pub fn smallest_quorum(&self, phase: Phase) -> Result<u32, TooMany> {
+    /// [`TooManySetsError`] if they cannot be listed.
+    pub fn smallest_quorum(&self, phase: Phase) -> Result<u32, TooManySetsError> {
         let smallest = smallest_quorum(&self.rule(phase), self.universe())?;
         Ok(smallest.expect("a configuration has a quorum in each phase").len() as u32)
     }
@@ -195,10 +195,10 @@ impl Configuration {
     /// Every disk, or otherwise every zone, that holds a phase 2 quorum alone (R7). Empty if there is no such risk. A
     /// cluster of one node, or in one zone, always has one.
     #[must_use]
-    pub fn hazards(&self) -> Vec<Hazard> {
-        let disks = self.hazards_of(Domain::Node);
+    pub fn hazards(&self) -> Vec<DurabilityHazard> {
+        let disks = self.hazards_of(FailureDomain::Node);
         if disks.is_empty() {
-            self.hazards_of(Domain::Zone)
+            self.hazards_of(FailureDomain::Zone)
         } else {
             disks
         }
@@ -206,7 +206,7 @@ impl Configuration {
 
     /// Every unit of this kind that holds a phase 2 quorum alone.
     #[must_use]
-    pub fn hazards_of(&self, domain: Domain) -> Vec<Hazard> {
+    pub fn hazards_of(&self, domain: FailureDomain) -> Vec<DurabilityHazard> {
         let units = self.units(domain).into_iter();
         units.filter_map(|unit| self.hazard(domain, unit)).collect()
     }
@@ -215,23 +215,23 @@ impl Configuration {
     /// Nodes accept that risk, and commands warn about it. It is omitted for a cluster in a single region, which always
     /// has it.
     #[must_use]
-    pub fn hazards_with_regions(&self) -> Vec<Hazard> {
+    pub fn hazards_with_regions(&self) -> Vec<DurabilityHazard> {
         let hazards = self.hazards();
-        if hazards.is_empty() && self.units(Domain::Region).len() > 1 {
-            self.hazards_of(Domain::Region)
+        if hazards.is_empty() && self.units(FailureDomain::Region).len() > 1 {
+            self.hazards_of(FailureDomain::Region)
         } else {
             hazards
         }
     }
 
-    fn hazard(&self, domain: Domain, unit: Unit) -> Option<Hazard> {
+    fn hazard(&self, domain: FailureDomain, unit: FailureUnit) -> Option<DurabilityHazard> {
         let mut cost = [u64::MAX; NodeSet::CAPACITY];
         for member in unit.members {
             cost[usize::from(member)] = 0;
         }
         let quorum = self.pick(Phase::Two, &cost)?;
         let name = |index: u8| self.members()[usize::from(index)].name.to_string();
-        Some(Hazard {
+        Some(DurabilityHazard {
             domain,
             unit,
             quorum: quorum.iter().map(name).collect(),
@@ -239,10 +239,10 @@ impl Configuration {
     }
 }
 
-fn unit_name(domain: Domain, member: &Member) -> String {
+fn unit_name(domain: FailureDomain, member: &Member) -> String {
     match domain {
-        Domain::Node => member.name.clone(),
-        Domain::Zone if member.zone != member.region => format!("{}/{}", member.region, member.zone),
-        Domain::Zone | Domain::Region => member.region.clone(),
+        FailureDomain::Node => member.name.clone(),
+        FailureDomain::Zone if member.zone != member.region => format!("{}/{}", member.region, member.zone),
+        FailureDomain::Zone | FailureDomain::Region => member.region.clone(),
     }
 }

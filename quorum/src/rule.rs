@@ -26,7 +26,7 @@ pub enum Rule {
 /// Why a [`Rule`] cannot be used.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 #[non_exhaustive]
-pub enum RuleFault {
+pub enum RuleError {
     /// A member that is not in the universe.
     Foreign(u8),
     /// A threshold of 0, which the empty set would satisfy, or a child without weight.
@@ -136,28 +136,28 @@ impl Rule {
     ///
     /// # Errors
     /// The first [`RuleError`] found.
-    pub fn check(&self, universe: NodeSet) -> Result<(), RuleFault> {
+    pub fn check(&self, universe: NodeSet) -> Result<(), RuleError> {
         self.check_below(universe, Rule::MAX_DEPTH, &mut { Rule::MAX_TERMS })
     }
 
-    fn check_below(&self, universe: NodeSet, depth: usize, terms: &mut usize) -> Result<(), RuleFault> {
+    fn check_below(&self, universe: NodeSet, depth: usize, terms: &mut usize) -> Result<(), RuleError> {
         if depth == 0 || *terms == 0 {
-            return Err(RuleFault::TooLarge);
+            return Err(RuleError::TooLarge);
         }
         *terms -= 1;
         match self {
             Rule::Node(index) if universe.contains(*index) => Ok(()),
-            Rule::Node(index) => Err(RuleFault::Foreign(*index)),
+            Rule::Node(index) => Err(RuleError::Foreign(*index)),
             Rule::Threshold { k, of } => {
                 let total = total_weight(of);
                 if *k == 0 || of.iter().any(|(weight, _)| *weight == 0) {
-                    return Err(RuleFault::Zero);
+                    return Err(RuleError::Zero);
                 }
                 if u64::from(*k) > total {
-                    return Err(RuleFault::OutOfReach { k: *k, total });
+                    return Err(RuleError::OutOfReach { k: *k, total });
                 }
                 if total > Rule::MAX_TOTAL_WEIGHT {
-                    return Err(RuleFault::TooHeavy(total));
+                    return Err(RuleError::TooHeavy(total));
                 }
                 of.iter()
                     .try_for_each(|(_, rule)| rule.check_below(universe, depth - 1, terms))
@@ -253,25 +253,25 @@ impl fmt::Display for Rule {
     }
 }
 
-impl fmt::Display for RuleFault {
+impl fmt::Display for RuleError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RuleFault::Foreign(index) => write!(f, "member #{index} is not in the universe of the quorum system"),
-            RuleFault::Zero => f.write_str("a threshold or a weight is 0: the empty set would be a quorum"),
-            RuleFault::OutOfReach { k, total } => {
+            RuleError::Foreign(index) => write!(f, "member #{index} is not in the universe of the quorum system"),
+            RuleError::Zero => f.write_str("a threshold or a weight is 0: the empty set would be a quorum"),
+            RuleError::OutOfReach { k, total } => {
                 write!(
                     f,
                     "a threshold of {k} over weights that add up to {total} is never reached: there is no quorum"
                 )
             }
-            RuleFault::TooHeavy(total) => {
+            RuleError::TooHeavy(total) => {
                 write!(
                     f,
                     "the weights below a threshold add up to {total}, the maximum is {}",
                     Rule::MAX_TOTAL_WEIGHT
                 )
             }
-            RuleFault::TooLarge => write!(
+            RuleError::TooLarge => write!(
                 f,
                 "the rule has more than {} terms or more than {} levels",
                 Rule::MAX_TERMS,
@@ -281,4 +281,4 @@ impl fmt::Display for RuleFault {
     }
 }
 
-impl core::error::Error for RuleFault {}
+impl core::error::Error for RuleError {}

@@ -3,8 +3,8 @@
 //! A health check is not enough, because a cluster that cannot survive another failure works as well as one without any
 //! failure. The slack is the fault tolerance of the rule without the members that are down.
 
-use crate::minimal::TooMany;
-use crate::resilience::{Domain, survives};
+use crate::minimal::TooManySetsError;
+use crate::resilience::{FailureDomain, survives};
 use crate::{Configuration, NodeSet, Phase, QuorumSystem, Rule};
 use alloc::vec::Vec;
 
@@ -30,8 +30,8 @@ impl Configuration {
     /// `phase` and a possible leader. Returns `None` if they have none now. Only voters count.
     ///
     /// # Errors
-    /// [`TooMany`] if there are too many combinations of quorums and units.
-    pub fn slack(&self, phase: Phase, domain: Domain, alive: NodeSet) -> Result<Option<u32>, TooMany> {
+    /// [`TooManySetsError`] if there are too many combinations of quorums and units.
+    pub fn slack(&self, phase: Phase, domain: FailureDomain, alive: NodeSet) -> Result<Option<u32>, TooManySetsError> {
         let Some(left) = self.availability(phase).restricted(alive & self.universe()) else {
             return Ok(None);
         };

@@ -29,18 +29,18 @@ pub enum SystemSpec {
         /// others, which is a hole in the columns only.
         cells: Vec<Vec<Option<NodeId>>>,
         /// The phase 1 quorums.
-        phase1: Line,
+        phase1: GridQuorum,
         /// The phase 2 quorums.
-        phase2: Line,
+        phase2: GridQuorum,
     },
     /// Lines of a grid that the voters fill row by row in the order of their node numbers.
     GridOf {
         /// How the voters are laid out.
-        layout: Layout,
+        layout: GridLayout,
         /// The phase 1 quorums.
-        phase1: Line,
+        phase1: GridQuorum,
         /// The phase 2 quorums.
-        phase2: Line,
+        phase2: GridQuorum,
     },
     /// A number of voters in each of a number of zones.
     Zones {
@@ -71,14 +71,14 @@ impl SystemSpec {
     /// Returns whether builds before wire version 6 can read this system. Those builds support only counts, zones and
     /// grids, and stop when they find another kind in the log.
     #[must_use]
-    pub fn is_known_of_old(&self) -> bool {
+    pub fn is_legacy_compatible(&self) -> bool {
         !matches!(self, SystemSpec::Rules { .. } | SystemSpec::Weighted { .. })
     }
 }
 
 /// The kinds of quorums in a grid.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
-pub enum Line {
+pub enum GridQuorum {
     /// Every cell of one row; rows with a dead cell do not qualify.
     Row,
     /// One cell of every row, all in one column; columns with a dead cell, or that end before the last row, do not
@@ -92,7 +92,7 @@ pub enum Line {
 
 /// How voters are laid out in a grid.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
-pub enum Layout {
+pub enum GridLayout {
     /// Numbers of rows and columns, which the voters must fill exactly.
     Size {
         /// Rows.

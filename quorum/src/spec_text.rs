@@ -15,8 +15,8 @@
 //! phase2 = "row" } }`, `{ counts = { phase1 = 4, phase2 = 2 } }`, `{ zones = { phase1 = { zones = 2, members = 1 },
 //! phase2 = { zones = 2, members = 2 } } }`.
 
-use crate::clause_text::{self, Writer};
-use crate::{Layout, Line, Member, NodeId, SystemSpec, ZoneCount, electorate};
+use crate::clause_text::{self, ClauseWriter};
+use crate::{GridLayout, GridQuorum, Member, NodeId, SystemSpec, ZoneCount, electorate};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -48,31 +48,31 @@ impl core::error::Error for SpecError {}
 
 /// A quorum system in which members may still be names.
 #[derive(Debug)]
-pub(crate) enum SpecText {
+pub(crate) enum UnresolvedSpec {
     Ready(SystemSpec),
     Named {
-        cells: Vec<Vec<CellText>>,
-        phase1: Line,
-        phase2: Line,
+        cells: Vec<Vec<UnresolvedCell>>,
+        phase1: GridQuorum,
+        phase2: GridQuorum,
     },
     Clauses(String),
 }
 
 /// One cell of a grid as written.
 #[derive(Debug)]
-pub(crate) enum CellText {
+pub(crate) enum UnresolvedCell {
     Dead,
     Node(NodeId),
     Name(String),
 }
 
-impl CellText {
-    fn parse(text: &str) -> CellText {
+impl UnresolvedCell {
+    fn parse(text: &str) -> UnresolvedCell {
         match text.trim() {
-            "" | "-" | "_" => CellText::Dead,
+            "" | "-" | "_" => UnresolvedCell::Dead,
             text => match text.parse() {
-                Ok(number) if is_number(text) => CellText::Node(NodeId(number)),
-                _ => CellText::Name(text.to_owned()),
+                Ok(number) if is_number(text) => UnresolvedCell::Node(NodeId(number)),
+                _ => UnresolvedCell::Name(text.to_owned()),
             },
         }
     }
@@ -83,7 +83,7 @@ pub(crate) fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
-impl SpecText {
+impl UnresolvedSpec {
     /// Replaces every name with its member's node number. An unknown name is an error.
     pub(crate) fn resolve(self, members: &[Member]) -> Result<SystemSpec, SpecError> {
         let lookup = |name: &str| {
@@ -91,15 +91,15 @@ impl SpecText {
             member.map(|member| member.node)
         };
         let (cells, phase1, phase2) = match self {
-            SpecText::Ready(spec) => return Ok(spec),
-            SpecText::Named { cells, phase1, phase2 } => (cells, phase1, phase2),
-            SpecText::Clauses(text) if is_name(&text) && lookup(&text).is_none() => return Err(not_a_system(&text)),
-            SpecText::Clauses(text) => {
+            UnresolvedSpec::Ready(spec) => return Ok(spec),
+            UnresolvedSpec::Named { cells, phase1, phase2 } => (cells, phase1, phase2),
+            UnresolvedSpec::Clauses(text) if is_name(&text) && lookup(&text).is_none() => return Err(not_a_system(&text)),
+            UnresolvedSpec::Clauses(text) => {
                 let read = clause_text::read(&text, &lookup)?;
-                return match electorate::faulty_clause(members, &read.spec) {
+                return match electorate::find_invalid_clause(members, &read.spec) {
                     // Report the error here, against the original text, because the configuration keeps only node
                     // numbers.
-                    Some((clause, reason)) => Err(SpecError::new(clause_text::pointed(
+                    Some((clause, reason)) => Err(SpecError::new(clause_text::annotate(
                         &text,
                         &read.spans[clause],
                         &reason.to_string(),
@@ -110,9 +110,9 @@ impl SpecText {
         };
         let mut unknown: Vec<String> = Vec::new();
         let mut resolve_cell = |cell| match cell {
-            CellText::Dead => None,
-            CellText::Node(node) => Some(node),
-            CellText::Name(name) => {
+            UnresolvedCell::Dead => None,
+            UnresolvedCell::Node(node) => Some(node),
+            UnresolvedCell::Name(name) => {
                 let node = lookup(&name);
                 if node.is_none() {
                     unknown.push(format!("\"{name}\""));
@@ -133,7 +133,7 @@ impl SpecText {
         )))
     }
 
-    fn parse(text: &str) -> Result<SpecText, SpecError> {
+    fn parse(text: &str) -> Result<UnresolvedSpec, SpecError> {
         let text = text.trim();
         let (kind, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
         let rest = rest.trim();
@@ -155,9 +155,9 @@ impl SpecText {
             }
             "grid" => return parse_grid(rest),
             "" => return Err(not_a_system(text)),
-            _ => return Ok(SpecText::Clauses(text.to_owned())),
+            _ => return Ok(UnresolvedSpec::Clauses(text.to_owned())),
         };
-        Ok(SpecText::Ready(spec))
+        Ok(UnresolvedSpec::Ready(spec))
     }
 }
 
@@ -176,17 +176,17 @@ fn is_name(text: &str) -> bool {
             .all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'))
 }
 
-fn parse_grid(text: &str) -> Result<SpecText, SpecError> {
+fn parse_grid(text: &str) -> Result<UnresolvedSpec, SpecError> {
     if let Some(text) = text.strip_prefix('[') {
         let Some((cells, lines)) = text.split_once(']') else {
             return Err(SpecError::new("the cells of the grid have no closing \"]\""));
         };
         let cells = cells
             .split('|')
-            .map(|row| row.split_whitespace().map(CellText::parse).collect())
+            .map(|row| row.split_whitespace().map(UnresolvedCell::parse).collect())
             .collect();
         let (phase1, phase2) = lines_of_phases(lines)?;
-        return Ok(SpecText::Named { cells, phase1, phase2 });
+        return Ok(UnresolvedSpec::Named { cells, phase1, phase2 });
     }
     let Some((layout, lines)) = text.split_once(char::is_whitespace) else {
         return Err(SpecError::new(format!(
@@ -194,28 +194,28 @@ fn parse_grid(text: &str) -> Result<SpecText, SpecError> {
         )));
     };
     let layout = match layout {
-        "regions" => Layout::Regions,
-        "zones" => Layout::Zones,
+        "regions" => GridLayout::Regions,
+        "zones" => GridLayout::Zones,
         size => {
             let (rows, columns) = times(size)?;
-            Layout::Size { rows, columns }
+            GridLayout::Size { rows, columns }
         }
     };
     let (phase1, phase2) = lines_of_phases(lines)?;
-    Ok(SpecText::Ready(SystemSpec::GridOf { layout, phase1, phase2 }))
+    Ok(UnresolvedSpec::Ready(SystemSpec::GridOf { layout, phase1, phase2 }))
 }
 
-fn lines_of_phases(text: &str) -> Result<(Line, Line), SpecError> {
+fn lines_of_phases(text: &str) -> Result<(GridQuorum, GridQuorum), SpecError> {
     let (phase1, phase2) = halves(text)?;
     Ok((line(phase1)?, line(phase2)?))
 }
 
-fn line(text: &str) -> Result<Line, SpecError> {
+fn line(text: &str) -> Result<GridQuorum, SpecError> {
     match text.trim() {
-        "row" | "rows" => Ok(Line::Row),
-        "column" | "columns" => Ok(Line::Column),
-        "each-row" => Ok(Line::EachRow),
-        "each-column" => Ok(Line::EachColumn),
+        "row" | "rows" => Ok(GridQuorum::Row),
+        "column" | "columns" => Ok(GridQuorum::Column),
+        "each-row" => Ok(GridQuorum::EachRow),
+        "each-column" => Ok(GridQuorum::EachColumn),
         other => Err(SpecError::new(format!(
             "\"{other}\" is not a kind of grid quorum; there are \"row\", \"column\", \"each-row\" and \"each-column\""
         ))),
@@ -259,7 +259,7 @@ impl SystemSpec {
     /// # Errors
     /// [`SpecError`] with the reason and its position in the text.
     pub fn read(text: &str, members: &[Member]) -> Result<SystemSpec, SpecError> {
-        SpecText::parse(text)?.resolve(members)
+        UnresolvedSpec::parse(text)?.resolve(members)
     }
 }
 
@@ -268,17 +268,17 @@ impl FromStr for SystemSpec {
 
     /// Reads a system in which grids hold node numbers; names need a proposal, which has the members.
     fn from_str(text: &str) -> Result<SystemSpec, SpecError> {
-        SpecText::parse(text)?.resolve(&[])
+        UnresolvedSpec::parse(text)?.resolve(&[])
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for GridQuorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Line::Row => "rows",
-            Line::Column => "columns",
-            Line::EachRow => "each-row",
-            Line::EachColumn => "each-column",
+            GridQuorum::Row => "rows",
+            GridQuorum::Column => "columns",
+            GridQuorum::EachRow => "each-row",
+            GridQuorum::EachColumn => "each-column",
         })
     }
 }
@@ -289,12 +289,12 @@ impl fmt::Display for ZoneCount {
     }
 }
 
-impl fmt::Display for Layout {
+impl fmt::Display for GridLayout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Layout::Size { rows, columns } => write!(f, "{rows}x{columns}"),
-            Layout::Regions => f.write_str("regions"),
-            Layout::Zones => f.write_str("zones"),
+            GridLayout::Size { rows, columns } => write!(f, "{rows}x{columns}"),
+            GridLayout::Regions => f.write_str("regions"),
+            GridLayout::Zones => f.write_str("zones"),
         }
     }
 }
@@ -321,7 +321,7 @@ impl fmt::Display for SystemSpec {
                 write!(f, "] {phase1}/{phase2}")
             }
             SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => {
-                f.write_str(&Writer::of(self).map(|writer| writer.text).unwrap_or_default())
+                f.write_str(&ClauseWriter::of(self).map(|writer| writer.text).unwrap_or_default())
             }
         }
     }
@@ -335,14 +335,14 @@ impl Serialize for SystemSpec {
 
 impl<'de> Deserialize<'de> for SystemSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SystemSpec, D::Error> {
-        SpecText::deserialize(deserializer)?
+        UnresolvedSpec::deserialize(deserializer)?
             .resolve(&[])
             .map_err(D::Error::custom)
     }
 }
 
-impl<'de> Deserialize<'de> for SpecText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<SpecText, D::Error> {
+impl<'de> Deserialize<'de> for UnresolvedSpec {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<UnresolvedSpec, D::Error> {
         if deserializer.is_human_readable() {
             deserializer.deserialize_any(SpecVisitor)
         } else {
@@ -354,21 +354,21 @@ impl<'de> Deserialize<'de> for SpecText {
 struct SpecVisitor;
 
 impl<'de> Visitor<'de> for SpecVisitor {
-    type Value = SpecText;
+    type Value = UnresolvedSpec;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a quorum system such as \"counts 4/2\", or a table for a grid, counts or zones")
     }
 
-    fn visit_str<E: Error>(self, text: &str) -> Result<SpecText, E> {
-        SpecText::parse(text).map_err(E::custom)
+    fn visit_str<E: Error>(self, text: &str) -> Result<UnresolvedSpec, E> {
+        UnresolvedSpec::parse(text).map_err(E::custom)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<SpecText, A::Error> {
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<UnresolvedSpec, A::Error> {
         Ok(match SpecTable::deserialize(MapAccessDeserializer::new(map))? {
-            SpecTable::Counts { phase1, phase2 } => SpecText::Ready(SystemSpec::Counts { phase1, phase2 }),
-            SpecTable::Zones { phase1, phase2 } => SpecText::Ready(SystemSpec::Zones { phase1, phase2 }),
-            SpecTable::Grid { rows, phase1, phase2 } => SpecText::Named {
+            SpecTable::Counts { phase1, phase2 } => UnresolvedSpec::Ready(SystemSpec::Counts { phase1, phase2 }),
+            SpecTable::Zones { phase1, phase2 } => UnresolvedSpec::Ready(SystemSpec::Zones { phase1, phase2 }),
+            SpecTable::Grid { rows, phase1, phase2 } => UnresolvedSpec::Named {
                 cells: rows,
                 phase1,
                 phase2,
@@ -390,46 +390,46 @@ enum SpecTable {
         phase2: ZoneCount,
     },
     Grid {
-        rows: Vec<Vec<CellText>>,
-        phase1: Line,
-        phase2: Line,
+        rows: Vec<Vec<UnresolvedCell>>,
+        phase1: GridQuorum,
+        phase2: GridQuorum,
     },
 }
 
-impl Serialize for Line {
+impl Serialize for GridQuorum {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
 }
 
-impl<'de> Deserialize<'de> for Line {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Line, D::Error> {
+impl<'de> Deserialize<'de> for GridQuorum {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<GridQuorum, D::Error> {
         line(&String::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }
 
-impl<'de> Deserialize<'de> for CellText {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<CellText, D::Error> {
+impl<'de> Deserialize<'de> for UnresolvedCell {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<UnresolvedCell, D::Error> {
         struct CellVisitor;
         impl Visitor<'_> for CellVisitor {
-            type Value = CellText;
+            type Value = UnresolvedCell;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("the name or number of a member, or \"\" for a dead cell")
             }
 
-            fn visit_str<E: Error>(self, text: &str) -> Result<CellText, E> {
-                Ok(CellText::parse(text))
+            fn visit_str<E: Error>(self, text: &str) -> Result<UnresolvedCell, E> {
+                Ok(UnresolvedCell::parse(text))
             }
 
-            fn visit_u64<E: Error>(self, node: u64) -> Result<CellText, E> {
-                Ok(CellText::Node(NodeId(node)))
+            fn visit_u64<E: Error>(self, node: u64) -> Result<UnresolvedCell, E> {
+                Ok(UnresolvedCell::Node(NodeId(node)))
             }
 
-            fn visit_i64<E: Error>(self, node: i64) -> Result<CellText, E> {
+            fn visit_i64<E: Error>(self, node: i64) -> Result<UnresolvedCell, E> {
                 let number = u64::try_from(node);
                 let number = number.map_err(|_| E::custom(format_args!("{node} is not the number of a node")))?;
-                Ok(CellText::Node(NodeId(number)))
+                Ok(UnresolvedCell::Node(NodeId(number)))
             }
         }
         deserializer.deserialize_any(CellVisitor)

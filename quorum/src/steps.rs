@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::{Configuration, Epoch, Faults, Incarnation, Member, NodeId, Proposal, Role};
+use crate::{Configuration, Epoch, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role};
 
 impl Configuration {
     /// Returns whether the other has the same members and quorum system.
@@ -36,7 +36,7 @@ impl Configuration {
     ///
     /// # Errors
     /// [`ConfigurationErrors`] if the result is not a valid configuration.
-    pub fn followed_by(&self, mut proposal: Proposal) -> Result<Configuration, Faults> {
+    pub fn followed_by(&self, mut proposal: Proposal) -> Result<Configuration, ConfigurationErrors> {
         proposal.epoch = Epoch(self.epoch().0 + 1);
         for member in &mut proposal.members {
             member.incarnation = member.incarnation.max(self.least_incarnation(member.node));
@@ -47,7 +47,7 @@ impl Configuration {
     /// Returns the next configuration on the way to `goal`: voters of new nodes join as learners first (R5). The other
     /// new voters of the result ([`Configuration::new_voters`]) must have caught up before it is proposed. # Errors
     /// [`ConfigurationErrors`] if the result is not a valid configuration.
-    pub fn towards(&self, goal: &Configuration) -> Result<Configuration, Faults> {
+    pub fn next_step_towards(&self, goal: &Configuration) -> Result<Configuration, ConfigurationErrors> {
         // A learner with a new disk has an empty log, just like a new node.
         let lacks_all = |member: &&Member| {
             let present = self.member(member.node);

@@ -1,7 +1,7 @@
 //! The interface that the protocol uses to check whether a set of votes is a quorum.
 
-use crate::compiled::Compiled;
-use crate::{NodeSet, Rule, RuleFault};
+use crate::compiled::CompiledRule;
+use crate::{NodeSet, Rule, RuleError};
 use alloc::borrow::Cow;
 use core::fmt;
 
@@ -39,7 +39,7 @@ impl fmt::Display for Phase {
 
 /// The current result of a vote.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
-pub enum Verdict {
+pub enum VoteResult {
     /// A quorum has acknowledged.
     Won,
     /// So many members have rejected that no quorum is possible any more.
@@ -74,13 +74,13 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
 
     /// Returns the current result of a vote. A member in both sets counts as acknowledged, because acknowledgements are
     /// final.
-    fn verdict(&self, phase: Phase, acks: NodeSet, nacks: NodeSet) -> Verdict {
+    fn verdict(&self, phase: Phase, acks: NodeSet, nacks: NodeSet) -> VoteResult {
         if self.is_quorum(phase, acks) {
-            Verdict::Won
+            VoteResult::Won
         } else if self.is_quorum(phase, self.universe().minus(nacks) | acks) {
-            Verdict::Pending
+            VoteResult::Pending
         } else {
-            Verdict::Lost
+            VoteResult::Lost
         }
     }
 
@@ -145,7 +145,7 @@ fn sorted_members<'a>(values: &[u64], order: &'a mut [(u64, u8); NodeSet::CAPACI
 pub struct RuleSystem {
     universe: NodeSet,
     rules: [Rule; 2],
-    compiled: [Compiled; 2],
+    compiled: [CompiledRule; 2],
 }
 
 impl RuleSystem {
@@ -154,10 +154,10 @@ impl RuleSystem {
     /// # Errors
     /// [`RuleError`] if a rule has a member outside of the universe, cannot be satisfied, or is satisfied by the empty
     /// set.
-    pub fn new(universe: NodeSet, phase1: Rule, phase2: Rule) -> Result<RuleSystem, RuleFault> {
+    pub fn new(universe: NodeSet, phase1: Rule, phase2: Rule) -> Result<RuleSystem, RuleError> {
         phase1.check(universe)?;
         phase2.check(universe)?;
-        let compiled = [Compiled::new(&phase1), Compiled::new(&phase2)];
+        let compiled = [CompiledRule::new(&phase1), CompiledRule::new(&phase2)];
         Ok(RuleSystem {
             universe,
             rules: [phase1, phase2],

@@ -13,7 +13,7 @@
 //! Effort is limited in steps, never in time, so every node gets the same result (R2). If the limits are reached, the
 //! system is rejected, because it is not proved safe.
 
-use crate::compiled::Compiled;
+use crate::compiled::CompiledRule;
 use crate::minimal::{count_minimal_quorums, minimal_quorums, shrink, smallest_quorum};
 use crate::rule::total_weight;
 use crate::{NodeSet, Rule};
@@ -25,7 +25,7 @@ use alloc::vec::Vec;
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Intersection {
     /// Every quorum of the first rule intersects every quorum of the second.
-    Always(Proof),
+    Always(ProofMethod),
     /// These two minimal quorums share no member.
     Disjoint {
         /// A quorum of the first rule.
@@ -42,7 +42,7 @@ pub enum Intersection {
 
 /// The method that proved an [`Intersection::Always`].
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub enum Proof {
+pub enum ProofMethod {
     /// The shape of the two rules.
     Structure,
     /// All minimal quorums of one side were tested against the other.
@@ -59,7 +59,7 @@ pub enum Proof {
 
 /// Limits of the effort. The defaults are enough for every built-in system, and take well under a second for any other.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub struct Limits {
+pub struct ProofLimits {
     /// Pairs of subtrees that the structural proof may compare.
     pub structure: u32,
     /// Minimal quorums that may be listed for one side.
@@ -68,9 +68,9 @@ pub struct Limits {
     pub search: u64,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
+impl Default for ProofLimits {
+    fn default() -> ProofLimits {
+        ProofLimits {
             structure: 100_000,
             enumeration: 1 << 17,
             search: 1 << 20,
@@ -78,21 +78,21 @@ impl Default for Limits {
     }
 }
 
-/// Returns whether every quorum of `first` intersects every quorum of `second`, with the default [`Limits`].
+/// Returns whether every quorum of `first` intersects every quorum of `second`, with the default [`ProofLimits`].
 ///
 /// Both rules must pass [`Rule::check`] for `universe`. A counterexample has the smallest possible total size if it comes from enumeration and
 /// the other side can be listed or has no repeated member; otherwise both of its sides are only minimal.
 #[must_use]
 pub fn intersection(universe: NodeSet, first: &Rule, second: &Rule) -> Intersection {
-    intersection_within(universe, first, second, Limits::default())
+    intersection_within(universe, first, second, ProofLimits::default())
 }
 
 /// Returns whether every quorum of `first` intersects every quorum of `second`, within these limits.
 #[must_use]
-pub fn intersection_within(universe: NodeSet, first: &Rule, second: &Rule, limits: Limits) -> Intersection {
-    let is_shaped = || is_dual(first, second) || always_meet(first, second, &mut { limits.structure });
+pub fn intersection_within(universe: NodeSet, first: &Rule, second: &Rule, limits: ProofLimits) -> Intersection {
+    let is_shaped = || is_dual(first, second) || always_intersect(first, second, &mut { limits.structure });
     if limits.structure > 0 && is_shaped() {
-        return Intersection::Always(Proof::Structure);
+        return Intersection::Always(ProofMethod::Structure);
     }
     let ours = || enumerate(universe, first, second, limits.enumeration);
     let theirs = || {
@@ -128,7 +128,7 @@ fn is_dual(first: &Rule, second: &Rule) -> bool {
 }
 
 /// A sound structural proof that every quorum of `a` intersects every quorum of `b`. `budget` bounds the comparisons.
-fn always_meet(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
+fn always_intersect(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
     if *budget == 0 {
         return false;
     }
@@ -138,14 +138,14 @@ fn always_meet(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
     }
     // The quorums of a rule with alternatives are those of its alternatives, so all of them must be checked.
     if let Some(alternatives) = alternatives(a) {
-        return alternatives.iter().all(|(_, child)| always_meet(child, b, budget));
+        return alternatives.iter().all(|(_, child)| always_intersect(child, b, budget));
     }
     if let Some(alternatives) = alternatives(b) {
-        return alternatives.iter().all(|(_, child)| always_meet(a, child, budget));
+        return alternatives.iter().all(|(_, child)| always_intersect(a, child, budget));
     }
     overlap(a, b, budget)
-        || indispensable(a).any(|child| always_meet(child, b, budget))
-        || indispensable(b).any(|child| always_meet(a, child, budget))
+        || indispensable(a).any(|child| always_intersect(child, b, budget))
+        || indispensable(b).any(|child| always_intersect(a, child, budget))
 }
 
 /// Returns the children, if any one of them alone reaches the threshold.
@@ -190,7 +190,7 @@ fn overlap(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
             .position(|(twin_weight, twin, _)| twin_weight == weight && *twin == leaves);
         let Some(twin) = twin else { continue };
         let (_, _, twin) = unmatched.swap_remove(twin);
-        if always_meet(child, twin, budget) {
+        if always_intersect(child, twin, budget) {
             common += u64::from(*weight);
         }
     }
@@ -201,8 +201,8 @@ fn overlap(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
 /// Tests every minimal quorum of `listed` against `other`. `None` if there are more than `cap`.
 fn enumerate(universe: NodeSet, listed: &Rule, other: &Rule, cap: u64) -> Option<Intersection> {
     let quorums = minimal_quorums(listed, cap).ok()?;
-    let compiled = Compiled::new(other);
-    let partners = Partners::new(other, cap);
+    let compiled = CompiledRule::new(other);
+    let partners = QuorumFinder::new(other, cap);
     let least_partner = partners.smallest_in(universe)?.len();
     let least = quorums.iter().map(|quorum| quorum.len()).min()? + least_partner;
     let mut best: Option<(NodeSet, NodeSet)> = None;
@@ -223,14 +223,14 @@ fn enumerate(universe: NodeSet, listed: &Rule, other: &Rule, cap: u64) -> Option
     }
     Some(match best {
         Some((first, second)) => Intersection::Disjoint { first, second },
-        None => Intersection::Always(Proof::Enumeration {
+        None => Intersection::Always(ProofMethod::Enumeration {
             quorums: quorums.len() as u64,
         }),
     })
 }
 
 /// Finds the smallest quorum of the other side among the remaining members.
-enum Partners<'a> {
+enum QuorumFinder<'a> {
     /// A read-once rule, which has a closed form.
     ReadOnce(&'a Rule),
     /// From the list of all minimal quorums, smallest first if members repeat.
@@ -239,37 +239,37 @@ enum Partners<'a> {
     Shrunk(&'a Rule),
 }
 
-impl Partners<'_> {
-    fn new(rule: &Rule, cap: u64) -> Partners<'_> {
+impl QuorumFinder<'_> {
+    fn new(rule: &Rule, cap: u64) -> QuorumFinder<'_> {
         if rule.is_read_once() {
-            return Partners::ReadOnce(rule);
+            return QuorumFinder::ReadOnce(rule);
         }
         match minimal_quorums(rule, cap) {
-            Ok(quorums) => Partners::Listed(quorums),
-            Err(_) => Partners::Shrunk(rule),
+            Ok(quorums) => QuorumFinder::Listed(quorums),
+            Err(_) => QuorumFinder::Shrunk(rule),
         }
     }
 
     /// `None` if `within` holds no quorum.
     fn smallest_in(&self, within: NodeSet) -> Option<NodeSet> {
         match self {
-            Partners::ReadOnce(rule) => smallest_quorum(rule, within).ok().flatten(),
-            Partners::Listed(quorums) => quorums.iter().copied().find(|quorum| quorum.is_subset(within)),
-            Partners::Shrunk(rule) => rule.is_satisfied(within).then(|| shrink(rule, within)),
+            QuorumFinder::ReadOnce(rule) => smallest_quorum(rule, within).ok().flatten(),
+            QuorumFinder::Listed(quorums) => quorums.iter().copied().find(|quorum| quorum.is_subset(within)),
+            QuorumFinder::Shrunk(rule) => rule.is_satisfied(within).then(|| shrink(rule, within)),
         }
     }
 }
 
 /// Assigns the members to both sides, depth first.
 fn search(universe: NodeSet, first: &Rule, second: &Rule, cap: u64) -> Intersection {
-    let mut search = Search {
-        first: Compiled::new(first),
-        second: Compiled::new(second),
+    let mut search = DisjointSearch {
+        first: CompiledRule::new(first),
+        second: CompiledRule::new(second),
         examined: 0,
         cap,
     };
-    match search.share_out(NodeSet::EMPTY, NodeSet::EMPTY, universe) {
-        Ok(None) => Intersection::Always(Proof::Search {
+    match search.assign(NodeSet::EMPTY, NodeSet::EMPTY, universe) {
+        Ok(None) => Intersection::Always(ProofMethod::Search {
             examined: search.examined,
         }),
         Ok(Some((_, theirs))) => {
@@ -285,31 +285,31 @@ fn search(universe: NodeSet, first: &Rule, second: &Rule, cap: u64) -> Intersect
                 second: theirs,
             }
         }
-        Err(GaveUp) => Intersection::Unproven {
+        Err(BudgetExhausted) => Intersection::Unproven {
             examined: search.examined,
         },
     }
 }
 
-struct Search {
-    first: Compiled,
-    second: Compiled,
+struct DisjointSearch {
+    first: CompiledRule,
+    second: CompiledRule,
     examined: u64,
     cap: u64,
 }
 
-struct GaveUp;
+struct BudgetExhausted;
 
-impl Search {
+impl DisjointSearch {
     /// Two disjoint sets that satisfy both sides, if some assignment of the members in `free` gives them.
-    fn share_out(
+    fn assign(
         &mut self,
         ours: NodeSet,
         theirs: NodeSet,
         free: NodeSet,
-    ) -> Result<Option<(NodeSet, NodeSet)>, GaveUp> {
+    ) -> Result<Option<(NodeSet, NodeSet)>, BudgetExhausted> {
         if self.examined == self.cap {
-            return Err(GaveUp);
+            return Err(BudgetExhausted);
         }
         self.examined += 1;
         if !self.first.is_satisfied(ours | free) || !self.second.is_satisfied(theirs | free) {
@@ -325,8 +325,8 @@ impl Search {
             return Ok(None);
         };
         let free = free.minus(next);
-        match self.share_out(ours | next, theirs, free)? {
-            None => self.share_out(ours, theirs | next, free),
+        match self.assign(ours | next, theirs, free)? {
+            None => self.assign(ours, theirs | next, free),
             found => Ok(found),
         }
     }

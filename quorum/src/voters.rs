@@ -5,8 +5,8 @@
 
 use alloc::vec::Vec;
 
-use crate::minimal::TooMany;
-use crate::resilience::Domain;
+use crate::minimal::TooManySetsError;
+use crate::resilience::FailureDomain;
 use crate::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
 /// The members that can vote now, in each configuration of a log that is not retired. The log needs the quorums of all of them.
@@ -66,7 +66,7 @@ impl Voters {
     #[must_use]
     pub fn missing_quorum(&self) -> Option<Phase> {
         self.iter()
-            .find_map(|(configuration, voting)| configuration.lacking(voting))
+            .find_map(|(configuration, voting)| configuration.missing_quorum(voting))
     }
 
     /// Returns the voting members that cannot vote now, each node once.
@@ -87,8 +87,8 @@ impl Voters {
     /// Returns the smallest [`Configuration::slack`] of the configurations; `None` if one has no quorum of the phase.
     ///
     /// # Errors
-    /// [`TooMany`] if there are too many combinations of quorums and failure domains.
-    pub fn slack(&self, phase: Phase, domain: Domain) -> Result<Option<u32>, TooMany> {
+    /// [`TooManySetsError`] if there are too many combinations of quorums and failure domains.
+    pub fn slack(&self, phase: Phase, domain: FailureDomain) -> Result<Option<u32>, TooManySetsError> {
         let mut least: Option<u32> = None;
         for (configuration, voting) in self.iter() {
             let Some(slack) = configuration.slack(phase, domain, voting)? else {
@@ -127,7 +127,7 @@ mod tests {
         let three = voters.without(NodeId(4));
         assert_eq!(three.missing_quorum(), Some(Phase::One));
         assert!(three.has_quorum(Phase::Two));
-        let slack = |phase| three.slack(phase, Domain::Node).expect("few nodes");
+        let slack = |phase| three.slack(phase, FailureDomain::Node).expect("few nodes");
         assert_eq!(Phase::BOTH.map(slack), [None, Some(1)]);
         let unavailable: Vec<u64> = three.unavailable().iter().map(|member| member.node.0).collect();
         assert_eq!(unavailable, [4, 5]);

@@ -4,8 +4,8 @@ mod common;
 
 use common::proposal;
 use quorum::latency::{RoundTrips, predict};
-use quorum::resilience::Domain;
-use quorum::{Configuration, Fault, NodeSet, Phase, Proposal, QuorumSystem as _, Role};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, ConfigurationError, NodeSet, Phase, Proposal, QuorumSystem as _, Role};
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 
@@ -47,7 +47,7 @@ fn a_cluster_survives_losses_that_leave_a_quorum_and_a_possible_leader() {
     for system in ["majority", "counts 4/2", "grid regions each-row/rows"] {
         for acceptors in 0..31 {
             let configuration = with_acceptors(system, acceptors);
-            for domain in Domain::ALL {
+            for domain in FailureDomain::ALL {
                 let units = configuration.units(domain);
                 for phase in Phase::BOTH {
                     let works = |set: NodeSet| {
@@ -90,18 +90,18 @@ fn a_large_cluster_with_an_acceptor_survives_as_much_as_one_without() {
     let configuration = Configuration::new(proposal).expect("safe");
     for phase in Phase::BOTH {
         let all = configuration.universe();
-        let survived = Domain::ALL.map(|domain| configuration.slack(phase, domain, all).expect("few enough sets"));
+        let survived = FailureDomain::ALL.map(|domain| configuration.slack(phase, domain, all).expect("few enough sets"));
         assert_eq!(survived, [Some(10), Some(1), Some(1)], "{phase}");
     }
 }
 
 #[test]
-fn an_acceptor_is_no_place_to_commit_from() {
+fn no_latency_is_predicted_for_an_acceptor_as_leader() {
     let mut round_trips = RoundTrips::default();
     let configuration = with_acceptors("majority", 0b11100);
     for from in configuration.members() {
         for to in configuration.members() {
-            round_trips.note(from, to, 1000);
+            round_trips.record(from, to, 1000);
         }
     }
     let regions: Vec<String> = predict(&configuration, &round_trips)
@@ -119,13 +119,13 @@ fn a_configuration_without_a_possible_leader_is_refused() {
         .iter_mut()
         .for_each(|member| member.role = Role::Acceptor);
     let faults = Configuration::new(leaderless).expect_err("no member may lead");
-    assert_eq!(faults.as_slice(), [Fault::NoVoters]);
+    assert_eq!(faults.as_slice(), [ConfigurationError::NoVoters]);
 }
 
 #[test]
-fn what_becomes_of_a_role_is_told() {
+fn role_changes_are_described() {
     let told = |before: u64, after: u64| -> Vec<String> {
-        let fates = with_acceptors("majority", after).fates(&with_acceptors("majority", before));
+        let fates = with_acceptors("majority", after).member_changes(&with_acceptors("majority", before));
         let told = fates
             .into_iter()
             .flat_map(|(member, fates)| fates.into_iter().map(move |fate| format!("{} {fate}", member.name)));
@@ -146,7 +146,7 @@ fn what_becomes_of_a_role_is_told() {
 }
 
 #[test]
-fn the_role_is_written_as_it_is_called() {
+fn the_acceptor_role_round_trips_through_json() {
     let configuration = with_acceptors("majority", 0b10);
     let text = serde_json::to_string(configuration.proposal()).expect("a proposal is text");
     assert_eq!(text.matches("\"acceptor\"").count(), 1, "{text}");

@@ -3,9 +3,9 @@
 mod common;
 
 use common::{configuration, proposal};
-use quorum::latency::{Prediction, RoundTrips, predict};
-use quorum::resilience::Domain;
-use quorum::{Configuration, Epoch, Fate, Incarnation, NodeId, Obstacle, Proposal, Role};
+use quorum::latency::{LatencyPrediction, RoundTrips, predict};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, Epoch, MemberChange, Incarnation, NodeId, ChangeObstacle, Proposal, Role};
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 
@@ -16,10 +16,10 @@ fn next(change: impl FnOnce(&mut Proposal)) -> Configuration {
     Configuration::new(proposal).unwrap_or_else(|faults| panic!("{faults}"))
 }
 
-fn fates(before: &Configuration, after: &Configuration) -> Vec<String> {
-    let fates = after.fates(before).into_iter();
-    fates
-        .flat_map(|(member, fates)| fates.into_iter().map(move |fate| format!("{} {fate}", member.name)))
+fn describe_changes(before: &Configuration, after: &Configuration) -> Vec<String> {
+    let describe_changes = after.member_changes(before).into_iter();
+    describe_changes
+        .flat_map(|(member, describe_changes)| describe_changes.into_iter().map(move |fate| format!("{} {fate}", member.name)))
         .collect()
 }
 
@@ -38,7 +38,7 @@ fn every_changed_member_is_reported_once() {
         proposal.members[4] = sixth;
     });
     assert_eq!(
-        fates(&before, &after),
+        describe_changes(&before, &after),
         [
             "b becomes a learner",
             "c comes back with a new disk (incarnation 1 becomes 2)",
@@ -48,10 +48,10 @@ fn every_changed_member_is_reported_once() {
             "f joins as learner",
         ]
     );
-    assert!(fates(&before, &before).is_empty());
-    let back = before.fates(&after);
+    assert!(describe_changes(&before, &before).is_empty());
+    let back = before.member_changes(&after);
     assert!(
-        back.iter().any(|(_, fates)| fates.contains(&Fate::Promoted)),
+        back.iter().any(|(_, describe_changes)| describe_changes.contains(&MemberChange::Promoted)),
         "{back:?}"
     );
 }
@@ -74,7 +74,7 @@ fn a_new_voter_must_catch_up_and_a_new_quorum_system_needs_no_catching_up() {
         }
     });
     let newcomers = ["a", "b", "c"].map(str::to_owned).to_vec();
-    assert_eq!(three_wiped.obstacles(&before), [Obstacle::Unready { newcomers }]);
+    assert_eq!(three_wiped.obstacles(&before), [ChangeObstacle::Unready { newcomers }]);
     let with_learner = Configuration::new({
         let mut proposal = proposal(&REGIONS, "majority");
         proposal.members[0].role = Role::Learner;
@@ -91,16 +91,16 @@ fn a_new_voter_must_catch_up_and_a_new_quorum_system_needs_no_catching_up() {
 }
 
 #[test]
-fn what_could_lose_data_with_one_disk_or_one_zone_is_objected_to_by_name() {
+fn the_risk_of_one_disk_or_one_zone_is_a_named_obstacle() {
     let before = configuration(&REGIONS, "majority");
     for (system, domain, words) in [
-        ("counts 5/1", Domain::Node, "phase 2 quorum {a} lies within one node"),
-        ("counts 4/2", Domain::Zone, "phase 2 quorum {a, b} lies within one zone"),
+        ("counts 5/1", FailureDomain::Node, "phase 2 quorum {a} lies within one node"),
+        ("counts 4/2", FailureDomain::Zone, "phase 2 quorum {a, b} lies within one zone"),
     ] {
         let after = next(|proposal| proposal.system = system.parse().expect("good"));
         let obstacles = after.obstacles(&before);
         assert_eq!(after.risk(), Some(domain));
-        let [Obstacle::Risk { domain: found, .. }] = obstacles.as_slice() else {
+        let [ChangeObstacle::Risk { domain: found, .. }] = obstacles.as_slice() else {
             panic!("{obstacles:?}")
         };
         assert_eq!(*found, domain);
@@ -130,7 +130,7 @@ fn a_new_disk_gets_the_next_epoch_or_more_than_an_incarnation_that_is_ahead_of_i
 }
 
 #[test]
-fn a_stale_a_repeated_and_a_backward_change_are_objected_to() {
+fn stale_repeated_and_backward_changes_are_rejected() {
     let before = next(|proposal| proposal.members[1].incarnation = Incarnation(3));
     let stale = next(|proposal| {
         proposal.alpha += 1;
@@ -160,7 +160,7 @@ fn round_trips(configuration: &Configuration) -> RoundTrips {
                 ("eu", "ap") => 120,
                 _ => 1,
             };
-            round_trips.note(from, to, millis * 1000);
+            round_trips.record(from, to, millis * 1000);
         }
     }
     round_trips
@@ -174,7 +174,7 @@ fn commits_and_elections_are_predicted_for_each_region_from_what_was_measured() 
         let predictions = predict(configuration, &round_trips).into_iter();
         predictions
             .map(
-                |Prediction {
+                |LatencyPrediction {
                      region,
                      leader,
                      commit,
@@ -204,14 +204,14 @@ fn commits_and_elections_are_predicted_for_each_region_from_what_was_measured() 
 }
 
 #[test]
-fn a_learner_with_another_disk_listens_again_before_it_votes() {
+fn a_learner_with_a_new_disk_catches_up_before_it_votes() {
     let before = next(|proposal| proposal.members[4].role = Role::Learner);
     let mut wanted = before.proposal().clone();
     wanted.epoch = Epoch(3);
     (wanted.members[4].incarnation, wanted.members[4].role) = (Incarnation(3), Role::Voter);
     let goal = Configuration::new(wanted).expect("safe");
-    let first = before.towards(&goal).expect("safe");
+    let first = before.next_step_towards(&goal).expect("safe");
     let fifth = &first.members()[4];
     assert_eq!((fifth.incarnation, fifth.role), (Incarnation(3), Role::Learner));
-    assert!(first.towards(&goal).expect("safe").is_same(&goal));
+    assert!(first.next_step_towards(&goal).expect("safe").is_same(&goal));
 }

@@ -5,9 +5,9 @@ mod common;
 use common::{configuration, members, try_spec};
 use proptest::prelude::*;
 use quorum::minimal::minimal_quorums;
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 use quorum::validity::{Intersection, intersection};
-use quorum::{Area, Clause, Configuration, Count, Fault, NodeId, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec};
+use quorum::{Area, Clause, Configuration, Count, ConfigurationError, NodeId, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec};
 
 const REGIONS: [&str; 4] = ["x", "y", "the far \"east\"", "of"];
 
@@ -141,7 +141,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn a_configuration_of_clauses_is_what_it_says((regions, spec) in regions_and_system()) {
+    fn clauses_agree_with_a_naive_evaluation((regions, spec) in regions_and_system()) {
         let n = regions.len();
         let sets = 0..1_u64 << n;
         let meant: Option<Vec<[bool; 2]>> = sets.clone().map(|bits| meaning(&regions, &spec, bits)).collect();
@@ -158,11 +158,11 @@ proptest! {
             }
             (Ok(_), None) => panic!("{spec} over {regions:?} makes no sense"),
             (Err(faults), meant) => match faults.as_slice() {
-                [Fault::Clause { .. }] => prop_assert!(meant.is_none(), "{}: {}", spec, faults),
-                [Fault::Idle { .. }] => {}
-                [Fault::Disjoint { phase1, phase2 }] => {
+                [ConfigurationError::Clause { .. }] => prop_assert!(meant.is_none(), "{}: {}", spec, faults),
+                [ConfigurationError::Idle { .. }] => {}
+                [ConfigurationError::Disjoint { phase1, phase2 }] => {
                     let meant = meant.expect("it makes sense");
-                    let bits = |who: &[quorum::Who]| who.iter().fold(0_usize, |set, member| set | 1 << member.position);
+                    let bits = |who: &[quorum::MemberRef]| who.iter().fold(0_usize, |set, member| set | 1 << member.position);
                     prop_assert!(meant[bits(phase1)][0] && meant[bits(phase2)][1] && bits(phase1) & bits(phase2) == 0);
                 }
                 _ => panic!("{spec} over {regions:?}: {faults}"),
@@ -171,7 +171,7 @@ proptest! {
     }
 
     #[test]
-    fn clauses_survive_being_written_down((_, spec) in regions_and_system()) {
+    fn clauses_round_trip((_, spec) in regions_and_system()) {
         let text = spec.to_string();
         prop_assert_eq!(text.parse::<SystemSpec>(), Ok(spec.clone()), "{}", text);
         let binary = postcard::to_allocvec(&spec).expect("a text");
@@ -180,7 +180,7 @@ proptest! {
 }
 
 #[test]
-fn words_and_lists_say_the_same() {
+fn operators_and_lists_are_equivalent() {
     for (text, written) in [
         ("1 and 2 or 3", "any of (all of (1, 2), 3)"),
         ("(1 or 2) and (3)", "all of (any of (1, 2), 3)"),
@@ -210,7 +210,7 @@ fn the_phase_that_is_left_out_is_the_loosest_that_is_safe() {
 
 /// Returns the error for a configuration file with this system and members `a` to `e` in `us`, `us`, `eu`, `eu`, `ap`,
 /// where `e` is a learner.
-fn refusal(system: &str) -> String {
+fn error_message(system: &str) -> String {
     let mut text = format!("system = {}\n", toml::Value::from(system));
     for (node, region) in (1..).zip(["us", "us", "eu", "eu", "ap"]) {
         let name = char::from(b'a' + node - 1);
@@ -227,7 +227,7 @@ fn refusal(system: &str) -> String {
 }
 
 #[test]
-fn a_fault_stands_under_its_place() {
+fn an_error_marks_its_position() {
     for (system, reason, marked) in [
         ("2 of (any@us, any@mars)", "there are voters in us, eu", "any@mars"),
         ("2 of (a, b, f)", "no member has the name \"f\"", "f"),
@@ -257,7 +257,7 @@ fn a_fault_stands_under_its_place() {
         ("weighted a=2", "expected the required weight", "a"),
         ("weighted 5 of (a, b, c, d)", "5 cannot be reached", "5 of (a, b, c, d)"),
     ] {
-        let said = refusal(system);
+        let said = error_message(system);
         assert!(said.contains(reason), "{system}: {said}");
         let lines: Vec<&str> = said.lines().collect();
         let [.., shown, marks] = lines[..] else {
@@ -269,21 +269,21 @@ fn a_fault_stands_under_its_place() {
         assert_eq!(place, marked, "{said}");
     }
     assert_eq!(
-        refusal("any of (a, b)"),
+        error_message("any of (a, b)"),
         "the rules leave out c and d: name each voter, or its region, in a rule, or make it a learner"
     );
     assert!(
-        refusal("all@us / all@eu").starts_with("the rules leave out")
-            || refusal("all@us / all@eu").contains("disjoint")
+        error_message("all@us / all@eu").starts_with("the rules leave out")
+            || error_message("all@us / all@eu").contains("disjoint")
     );
     let long = format!("any of ({}, mars)", vec!["a"; 300].join(", "));
-    let said = refusal(&long);
+    let said = error_message(&long);
     assert!(said.lines().all(|line| line.chars().count() < 120), "{said}");
     assert!(said.contains(", a, a, mars)"), "{said}");
 }
 
 #[test]
-fn hostile_texts_end_in_a_fault() {
+fn oversized_texts_are_rejected() {
     for text in [
         "(".repeat(100_000),
         "2 of (".repeat(100_000),
@@ -312,7 +312,7 @@ fn crosses(side: usize) -> String {
 }
 
 #[test]
-fn nodes_may_stand_in_many_places() {
+fn a_node_may_occur_many_times() {
     let spec = crosses(3);
     let grid = configuration(&["r"; 9], &spec);
     // A set intersects every cross unless some cross avoids it, and it takes three cells to intersect them all.
@@ -321,7 +321,7 @@ fn nodes_may_stand_in_many_places() {
     let crosses_meet = configuration(&["r"; 9], &format!("{spec} / {spec}"));
     assert_eq!(
         crosses_meet
-            .tolerance(Phase::Two, Domain::Node)
+            .tolerance(Phase::Two, FailureDomain::Node)
             .expect("answered")
             .survives,
         2
@@ -333,7 +333,7 @@ fn nodes_may_stand_in_many_places() {
     assert!(matches!(intersection(universe, &rule, &rule), Intersection::Always(_)));
     let large = configuration(&["r"; 25], &crosses(5));
     assert_eq!(large.smallest_quorum(Phase::Two), Ok(9));
-    assert_eq!(large.tolerance(Phase::Two, Domain::Node).expect("answered").survives, 4);
+    assert_eq!(large.tolerance(Phase::Two, FailureDomain::Node).expect("answered").survives, 4);
 }
 
 #[test]

@@ -3,10 +3,10 @@
 mod common;
 
 use common::{configuration, members, proposal, set};
-use quorum::resilience::Domain;
-use quorum::validity::{Intersection, Proof, intersection};
+use quorum::resilience::FailureDomain;
+use quorum::validity::{Intersection, ProofMethod, intersection};
 use quorum::{
-    Configuration, Epoch, Fault, Incarnation, Layout, Line, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Role,
+    Configuration, Epoch, ConfigurationError, Incarnation, GridLayout, GridQuorum, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Role,
     SystemSpec, ZoneCount,
 };
 
@@ -105,8 +105,8 @@ fn a_grid_in_a_file_names_members_as_text_or_as_a_table() {
             vec![Some(NodeId(1)), Some(NodeId(2)), Some(NodeId(3))],
             vec![Some(NodeId(4)), Some(NodeId(5)), None],
         ],
-        phase1: Line::Column,
-        phase2: Line::Row,
+        phase1: GridQuorum::Column,
+        phase2: GridQuorum::Row,
     };
     for system in [
         r#"system = "grid [a b c | d 5 -] columns/rows""#,
@@ -158,7 +158,7 @@ fn a_grid_in_a_file_names_members_as_text_or_as_a_table() {
 #[test]
 fn systems_are_written_as_they_are_read() {
     let counts = SystemSpec::Counts { phase1: 4, phase2: 2 };
-    let size = Layout::Size { rows: 3, columns: 2 };
+    let size = GridLayout::Size { rows: 3, columns: 2 };
     for (text, spec) in [
         ("majority", SystemSpec::Majority),
         ("counts 4/2", counts.clone()),
@@ -173,24 +173,24 @@ fn systems_are_written_as_they_are_read() {
             "grid 3x2 columns/rows",
             SystemSpec::GridOf {
                 layout: size,
-                phase1: Line::Column,
-                phase2: Line::Row,
+                phase1: GridQuorum::Column,
+                phase2: GridQuorum::Row,
             },
         ),
         (
             "grid regions each-row/rows",
             SystemSpec::GridOf {
-                layout: Layout::Regions,
-                phase1: Line::EachRow,
-                phase2: Line::Row,
+                layout: GridLayout::Regions,
+                phase1: GridQuorum::EachRow,
+                phase2: GridQuorum::Row,
             },
         ),
         (
             "grid [1 - | 2 3] each-column/columns",
             SystemSpec::Grid {
                 cells: vec![vec![Some(NodeId(1)), None], vec![Some(NodeId(2)), Some(NodeId(3))]],
-                phase1: Line::EachColumn,
-                phase2: Line::Column,
+                phase1: GridQuorum::EachColumn,
+                phase2: GridQuorum::Column,
             },
         ),
     ] {
@@ -244,9 +244,9 @@ fn large_systems_are_proven_by_their_shape() {
             &configuration.rule(Phase::One),
             &configuration.rule(Phase::Two),
         );
-        assert_eq!(answer, Intersection::Always(Proof::Structure), "{spec}");
+        assert_eq!(answer, Intersection::Always(ProofMethod::Structure), "{spec}");
         for phase in Phase::BOTH {
-            for domain in Domain::ALL {
+            for domain in FailureDomain::ALL {
                 configuration
                     .tolerance(phase, domain)
                     .unwrap_or_else(|error| panic!("{spec}: {phase}, {domain}: {error}"));
@@ -260,7 +260,7 @@ fn large_systems_are_proven_by_their_shape() {
         ("zones 8x1/8x7", 64),
     ] {
         let faults = Configuration::new(proposal(&regions, spec)).expect_err(spec);
-        let [Fault::Disjoint { phase1, phase2 }] = faults.as_slice() else {
+        let [ConfigurationError::Disjoint { phase1, phase2 }] = faults.as_slice() else {
             panic!("{spec}: {faults}")
         };
         assert!(phase1.iter().all(|member| !phase2.contains(member)), "{spec}");
@@ -281,7 +281,7 @@ fn zones_of_one_name_in_two_regions_are_two_zones() {
     }
     let configuration = Configuration::new(two).expect("two zones");
     let names: Vec<String> = configuration
-        .units(Domain::Zone)
+        .units(FailureDomain::Zone)
         .into_iter()
         .map(|unit| unit.name)
         .collect();
@@ -312,7 +312,7 @@ fn data_on_one_disk_or_in_one_zone_is_a_hazard() {
 }
 
 #[test]
-fn data_in_one_region_of_several_is_told_although_every_node_has_its_zone() {
+fn data_in_one_region_of_several_is_a_hazard_although_zones_differ() {
     let said = |regions: &[&str]| {
         let mut apart = proposal(regions, "majority");
         for member in &mut apart.members {
@@ -362,7 +362,7 @@ fn fingerprints_tell_configurations_apart() {
 
 /// From release b2ec926, whose nodes compare fingerprints with this build and read its configurations.
 #[test]
-fn what_ran_before_keeps_its_text_its_encoding_and_its_fingerprint() {
+fn released_systems_keep_their_text_encoding_and_fingerprint() {
     let regions = ["us", "us", "eu", "eu", "ap", "ap"];
     for (spec, fingerprint, encoding) in [
         ("majority", 0x158f_274a_1f60_c6d6, 0x7530_337a_c1ff_2bea),
@@ -383,7 +383,7 @@ fn what_ran_before_keeps_its_text_its_encoding_and_its_fingerprint() {
     ] {
         let configuration = configuration(&regions, spec);
         assert_eq!(configuration.spec().to_string(), spec);
-        assert!(configuration.spec().is_known_of_old());
+        assert!(configuration.spec().is_legacy_compatible());
         assert_eq!(configuration.fingerprint(), fingerprint, "{spec}");
         let bytes = postcard::to_allocvec(&configuration).expect("a configuration can be written");
         let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
@@ -392,7 +392,7 @@ fn what_ran_before_keeps_its_text_its_encoding_and_its_fingerprint() {
 }
 
 #[test]
-fn sets_of_members_are_words() {
+fn node_sets_are_bit_masks() {
     assert_eq!(NodeSet::first(64).len(), 64);
     assert_eq!(NodeSet::first(0), NodeSet::EMPTY);
     let mut set: NodeSet = [5, 1, 63, 1].into_iter().collect();

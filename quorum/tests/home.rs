@@ -5,8 +5,8 @@ mod common;
 
 use common::{configuration, try_spec};
 use quorum::latency::{RoundTrips, commit_cost};
-use quorum::planner::at_home;
-use quorum::resilience::Domain;
+use quorum::planner::plan_for_home;
+use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
 
 /// Regions are places on a line, `apart` microseconds from one letter to the next. Each measurement is up to 3 ms too long.
@@ -16,7 +16,7 @@ fn measured(cluster: &Configuration, apart: u64, mut seed: u64) -> RoundTrips {
         for to in cluster.members().iter().filter(|to| to.node != from.node) {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let letters = from.region.as_bytes()[0].abs_diff(to.region.as_bytes()[0]);
-            trips.note(from, to, u64::from(letters) * apart + (seed >> 33) % 3_000);
+            trips.record(from, to, u64::from(letters) * apart + (seed >> 33) % 3_000);
         }
     }
     trips
@@ -25,7 +25,7 @@ fn measured(cluster: &Configuration, apart: u64, mut seed: u64) -> RoundTrips {
 /// Returns the choice for home region `a`, and asserts that noise does not change it.
 fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
     let cluster = configuration(regions, system);
-    let choice = |seed| at_home(&cluster, "a", &measured(&cluster, apart, seed)).expect("there is one");
+    let choice = |seed| plan_for_home(&cluster, "a", &measured(&cluster, apart, seed)).expect("there is one");
     let first = choice(0);
     for seed in 1..5 {
         assert_eq!(choice(seed), first, "{regions:?}, {apart} apart, seed {seed}");
@@ -33,7 +33,7 @@ fn chosen(regions: &[&str], system: &str, apart: u64) -> Configuration {
     try_spec(regions, first).expect("safe")
 }
 
-fn survives(configuration: &Configuration, domain: Domain) -> u32 {
+fn survives(configuration: &Configuration, domain: FailureDomain) -> u32 {
     let [one, two] = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain).expect("few").survives);
     one.min(two)
 }
@@ -60,21 +60,21 @@ fn a_faster_system_still_survives_the_usual_losses() {
     // A majority would wait for the second nearest region.
     let five = chosen(&["a", "b", "c", "d", "e"], "majority", 40_000);
     assert_eq!(commit_cost(&five, Phase::Two, 0, &[0, 40, 80, 120, 160]), Some(40));
-    assert!(survives(&five, Domain::Region) >= 1, "{five:?}");
+    assert!(survives(&five, FailureDomain::Region) >= 1, "{five:?}");
     let two = chosen(&["a", "a", "b", "b"], "majority", 40_000);
     assert_eq!(commit_cost(&two, Phase::Two, 0, &[0, 1, 40, 40]), Some(1));
-    assert!(survives(&two, Domain::Node) >= 1, "{two:?}");
+    assert!(survives(&two, FailureDomain::Node) >= 1, "{two:?}");
 }
 
 #[test]
 fn a_risk_of_the_cluster_is_not_passed_on() {
     let safe = chosen(&["a", "a", "b", "b", "c"], "counts 4/2", 70_000);
-    assert!(survives(&safe, Domain::Region) >= 1, "{safe:?}");
+    assert!(survives(&safe, FailureDomain::Region) >= 1, "{safe:?}");
 }
 
 #[test]
 fn a_round_trip_that_is_not_known_is_named() {
     let cluster = configuration(&["a", "b", "c"], "majority");
-    let refused = at_home(&cluster, "a", &RoundTrips::default()).expect_err("nothing is measured");
+    let refused = plan_for_home(&cluster, "a", &RoundTrips::default()).expect_err("nothing is measured");
     assert_eq!(refused.to_string(), "the round trip between a and b is not known");
 }

@@ -5,9 +5,9 @@ mod common;
 
 use common::{configuration, expression, members};
 use quorum::latency::commit_cost;
-use quorum::planner::{Capacity, Clients, Losses, Outage, Plan, Reason, Wish, appraise, capacity, outage, plan};
-use quorum::resilience::Domain;
-use quorum::{Configuration, Layout, Line, NodeId, NodeSet, Phase, QuorumSystem, RuleSystem, SystemSpec, ZoneCount};
+use quorum::planner::{NodeCapacity, ClientShare, FailureCounts, OutageReport, Plan, ChoiceReason, PlanRequest, evaluate, capacity, outage, plan};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, GridLayout, GridQuorum, NodeId, NodeSet, Phase, QuorumSystem, RuleSystem, SystemSpec, ZoneCount};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,9 +19,9 @@ fn load_is_the_published_one_for_every_mix_of_phases() {
         let rule = |key: &str| expression(system[key].as_str().expect("a text"));
         let nodes = system["nodes"].as_array().expect("nodes");
         let number = |node: &Value, key: &str| node[key].as_f64().expect("a capacity");
-        let each: Vec<Capacity> = nodes
+        let each: Vec<NodeCapacity> = nodes
             .iter()
-            .map(|node| Capacity {
+            .map(|node| NodeCapacity {
                 phase1: number(node, "read_capacity"),
                 phase2: number(node, "write_capacity"),
             })
@@ -45,7 +45,7 @@ fn load_is_the_published_one_for_every_mix_of_phases() {
 #[test]
 fn load_needs_no_list_of_quorums() {
     let one = vec![
-        Capacity {
+        NodeCapacity {
             phase1: 1.0,
             phase2: 1.0
         };
@@ -87,21 +87,21 @@ fn table(csv: &str) -> BTreeMap<(&str, &str), u64> {
 const AWS: [&str; 3] = ["us-east-1", "eu-west-1", "ap-northeast-1"];
 const GCP: [&str; 3] = ["us-east4", "europe-west2", "asia-northeast1"];
 
-fn losses(nodes: u32, regions: u32) -> Losses {
-    Losses {
+fn losses(nodes: u32, regions: u32) -> FailureCounts {
+    FailureCounts {
         nodes,
         zones: 0,
         regions,
     }
 }
 
-fn wish(provider: &str, sizes: [usize; 3], electing: Losses, committing: Losses) -> Wish {
+fn request(provider: &str, sizes: [usize; 3], electing: FailureCounts, committing: FailureCounts) -> PlanRequest {
     let regions = if provider == "aws" { AWS } else { GCP };
-    wish_among(regions, sizes, electing, committing)
+    request_among(regions, sizes, electing, committing)
 }
 
 /// Nodes in any regions of a shipped table.
-fn wish_among(regions: [&str; 3], sizes: [usize; 3], electing: Losses, committing: Losses) -> Wish {
+fn request_among(regions: [&str; 3], sizes: [usize; 3], electing: FailureCounts, committing: FailureCounts) -> PlanRequest {
     let table = if regions == GCP {
         table(include_str!("data/rtt_gcp.csv"))
     } else {
@@ -112,7 +112,7 @@ fn wish_among(regions: [&str; 3], sizes: [usize; 3], electing: Losses, committin
         .zip(sizes)
         .flat_map(|(region, size)| vec![*region; size])
         .collect();
-    Wish {
+    PlanRequest {
         members: members(&places),
         regions: regions.map(String::from).to_vec(),
         round_trips: regions
@@ -130,17 +130,17 @@ fn wish_among(regions: [&str; 3], sizes: [usize; 3], electing: Losses, committin
 }
 
 /// A second, naive computation of all compared values; less is better.
-fn columns(wish: &Wish, system: &Configuration, leader: u8) -> Vec<u64> {
+fn columns(request: &PlanRequest, system: &Configuration, leader: u8) -> Vec<u64> {
     let region = |member: u8| {
         let name = &system.members()[usize::from(member)].region;
-        wish.regions.iter().position(|known| known == name).expect("known")
+        request.regions.iter().position(|known| known == name).expect("known")
     };
     let cost = |phase, from: u8, lost: NodeSet| {
         let trip = |to: u8| {
             if lost.contains(to) {
                 u64::MAX
             } else {
-                wish.round_trips[region(from)][region(to)]
+                request.round_trips[region(from)][region(to)]
             }
         };
         let trips: Vec<u64> = system.universe().iter().map(trip).collect();
@@ -172,10 +172,10 @@ fn columns(wish: &Wish, system: &Configuration, leader: u8) -> Vec<u64> {
     let mut columns = vec![
         commit,
         phase1.max(commit) + phase1,
-        worst(Domain::Node),
-        worst(Domain::Region),
+        worst(FailureDomain::Node),
+        worst(FailureDomain::Region),
     ];
-    columns.extend((0..wish.regions.len()).map(|from| wish.round_trips[from][region(leader)] + commit));
+    columns.extend((0..request.regions.len()).map(|from| request.round_trips[from][region(leader)] + commit));
     columns
 }
 
@@ -183,16 +183,16 @@ fn columns(wish: &Wish, system: &Configuration, leader: u8) -> Vec<u64> {
 fn fragility(system: &Configuration) -> Vec<u64> {
     let each = Phase::BOTH
         .into_iter()
-        .flat_map(|phase| Domain::ALL.map(|domain| (phase, domain)));
+        .flat_map(|phase| FailureDomain::ALL.map(|domain| (phase, domain)));
     let survives = |(phase, domain)| system.tolerance(phase, domain).expect("small").survives;
     each.map(|each| 64 - u64::from(survives(each))).collect()
 }
 
-const LINES: [Line; 4] = [Line::Row, Line::Column, Line::EachRow, Line::EachColumn];
+const LINES: [GridQuorum; 4] = [GridQuorum::Row, GridQuorum::Column, GridQuorum::EachRow, GridQuorum::EachColumn];
 
 /// Every counts, zones and grid system over these members; of explicit grids, one for each layout of regions.
-fn plain_systems(wish: &Wish) -> Vec<Configuration> {
-    let n = wish.members.len() as u32;
+fn plain_systems(request: &PlanRequest) -> Vec<Configuration> {
+    let n = request.members.len() as u32;
     let mut specs = vec![SystemSpec::Majority];
     for (phase1, phase2) in (1..=n).flat_map(|one| (1..=n).map(move |two| (one, two))) {
         specs.push(SystemSpec::Counts { phase1, phase2 });
@@ -208,19 +208,19 @@ fn plain_systems(wish: &Wish) -> Vec<Configuration> {
     }
     for (phase1, phase2) in LINES.iter().flat_map(|one| LINES.iter().map(move |two| (*one, *two))) {
         for rows in (1..=n).filter(|rows| n.is_multiple_of(*rows)) {
-            let layout = Layout::Size {
+            let layout = GridLayout::Size {
                 rows,
                 columns: n / rows,
             };
             specs.push(SystemSpec::GridOf { layout, phase1, phase2 });
         }
         specs.push(SystemSpec::GridOf {
-            layout: Layout::Regions,
+            layout: GridLayout::Regions,
             phase1,
             phase2,
         });
         if n < 9 {
-            let layouts = layouts(wish);
+            let layouts = layouts(request);
             specs.extend(
                 layouts
                     .into_iter()
@@ -232,7 +232,7 @@ fn plain_systems(wish: &Wish) -> Vec<Configuration> {
         epoch: quorum::Epoch(1),
         alpha: 16,
         system,
-        members: wish.members.clone(),
+        members: request.members.clone(),
     };
     specs
         .into_iter()
@@ -241,13 +241,13 @@ fn plain_systems(wish: &Wish) -> Vec<Configuration> {
 }
 
 /// Grids of two by three and three by two, with a hole if there are five members, in every order of regions.
-fn layouts(wish: &Wish) -> Vec<Vec<Vec<Option<NodeId>>>> {
+fn layouts(request: &PlanRequest) -> Vec<Vec<Vec<Option<NodeId>>>> {
     let mut orders = BTreeSet::from([vec![]]);
     for _ in 0..6 {
         let longer = |order: &Vec<usize>| {
-            let region = |next: usize| wish.regions.get(next).map_or("", String::as_str);
+            let region = |next: usize| request.regions.get(next).map_or("", String::as_str);
             let there = |next: usize| {
-                wish.members
+                request.members
                     .iter()
                     .filter(|member| member.region == region(next))
                     .count()
@@ -259,12 +259,12 @@ fn layouts(wish: &Wish) -> Vec<Vec<Vec<Option<NodeId>>>> {
         };
         orders = orders.iter().flat_map(longer).collect();
     }
-    let holes = 6 - wish.members.len();
+    let holes = 6 - request.members.len();
     orders.retain(|order| order.iter().filter(|region| **region == 3).count() == holes);
     let fill = |order: &Vec<usize>| {
-        let mut left = wish.members.clone();
+        let mut left = request.members.clone();
         let mut next = |region: &usize| {
-            let name = wish.regions.get(*region)?;
+            let name = request.regions.get(*region)?;
             let at = left.iter().position(|member| member.region == *name)?;
             Some(left.remove(at).node)
         };
@@ -277,31 +277,31 @@ fn layouts(wish: &Wish) -> Vec<Vec<Vec<Option<NodeId>>>> {
 }
 
 /// The recommendation, and all its compared values.
-struct Recommended {
+struct Recommendation {
     system: Configuration,
     columns: Vec<u64>,
 }
 
-fn recommended(wish: &Wish) -> Recommended {
-    let plan = plan(wish).unwrap_or_else(|reason| panic!("{reason}"));
+fn recommended(request: &PlanRequest) -> Recommendation {
+    let plan = plan(request).unwrap_or_else(|reason| panic!("{reason}"));
     let best = &plan.choices[0];
     let proposal = quorum::Proposal {
         epoch: quorum::Epoch(1),
         alpha: 16,
         system: best.system.clone(),
-        members: wish.members.clone(),
+        members: request.members.clone(),
     };
     let system = Configuration::new(proposal).expect("what is recommended is safe");
     let seat = system.index_of(best.leader, quorum::Incarnation(1)).expect("a member");
-    let mut columns = columns(wish, &system, seat);
+    let mut columns = columns(request, &system, seat);
     let after = [best.commit_without_node, best.commit_without_region].map(|cost| cost.unwrap_or(u64::MAX));
     assert_eq!(columns[..4], [best.commit, best.election, after[0], after[1]]);
     columns.extend(fragility(&system));
-    Recommended { system, columns }
+    Recommendation { system, columns }
 }
 
 fn load(system: &Configuration) -> f64 {
-    let one = Capacity {
+    let one = NodeCapacity {
         phase1: 1.0,
         phase2: 1.0,
     };
@@ -316,7 +316,7 @@ fn no_plain_system_beats_what_is_recommended() {
         .flat_map(|table| [[2, 2, 1], [2, 2, 2], [3, 3, 3]].map(|sizes| (table, sizes)))
     {
         let wishes = [(node, node), (region, region), (region, node)];
-        let wishes = wishes.map(|(electing, committing)| wish(provider, sizes, electing, committing));
+        let wishes = wishes.map(|(electing, committing)| request(provider, sizes, electing, committing));
         let best = wishes.each_ref().map(recommended);
         for other in plain_systems(&wishes[0]) {
             let fragility = fragility(&other);
@@ -343,7 +343,7 @@ fn no_plain_system_beats_what_is_recommended() {
 }
 
 #[test]
-fn what_clients_wait_is_the_published_time() {
+fn client_latency_matches_the_reference_values() {
     let file: Value = serde_json::from_str(include_str!("data/planner.json")).expect("the file is JSON");
     let aws = table(include_str!("data/rtt_aws.csv"));
     let gcp = table(include_str!("data/rtt_gcp.csv"));
@@ -356,14 +356,14 @@ fn what_clients_wait_is_the_published_time() {
             .map(|node| node["region"].as_str().expect("a region"))
             .collect();
         let regions: BTreeSet<&str> = places.iter().copied().collect();
-        let wish = Wish {
+        let request = PlanRequest {
             members: members(&places),
             regions: regions.iter().map(|region| (*region).to_owned()).collect(),
             round_trips: regions
                 .iter()
                 .map(|from| regions.iter().map(|to| table[&(*from, *to)]).collect())
                 .collect(),
-            ..wish("aws", [1, 1, 1], losses(0, 0), losses(0, 0))
+            ..request("aws", [1, 1, 1], losses(0, 0), losses(0, 0))
         };
         // Every quorum of the file, one by one.
         let rule = |key: &str| {
@@ -386,7 +386,7 @@ fn what_clients_wait_is_the_published_time() {
             continue;
         }
         let system = format!("{} / {}", phase1.join(" or "), phase2.join(" or "));
-        let choices = appraise(&wish, &system.parse().expect("a system")).expect("safe");
+        let choices = evaluate(&request, &system.parse().expect("a system")).expect("safe");
         for leader in scenario["leaders"].as_array().expect("leaders") {
             let choice = choices
                 .iter()
@@ -409,22 +409,22 @@ fn what_clients_wait_is_the_published_time() {
 
 /// Evaluates an outage of the nodes in `gone`. Nodes 1 and 2 are in us-east-1, 3 and 4 in eu-west-1, and 5 in
 /// ap-northeast-1; node 1 leads.
-fn without(system: &str, gone: &[u64]) -> Outage {
-    let wish = wish("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
+fn without(system: &str, gone: &[u64]) -> OutageReport {
+    let request = request("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
     let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
-    outage(&wish, &system.parse().expect("a system"), Some(NodeId(1)), &gone).expect("safe")
+    outage(&request, &system.parse().expect("a system"), Some(NodeId(1)), &gone).expect("safe")
 }
 
 #[test]
-fn an_outage_says_what_goes_on_and_what_stops() {
-    let ever = |outage: &Outage| (outage.writes, outage.elections, outage.leader.map(|node| node.0));
+fn an_outage_reports_which_operations_still_work() {
+    let ever = |outage: &OutageReport| (outage.writes, outage.elections, outage.leader.map(|node| node.0));
     let every_day = without("majority", &[]);
     assert_eq!(ever(&every_day), (true, true, Some(1)));
     assert_eq!((every_day.commit, every_day.election), (Some(70_508), Some(141_016)));
     assert_eq!(every_day.quorum, [1, 2, 3].map(NodeId));
     assert_eq!(
         every_day.electing,
-        Some(Losses {
+        Some(FailureCounts {
             zones: 1,
             ..losses(2, 1)
         })
@@ -449,7 +449,7 @@ fn an_outage_says_what_goes_on_and_what_stops() {
         "two zones hold two nodes each"
     );
     // Without failures, the result equals that of `evaluate`.
-    let wish = wish("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
+    let request = request("aws", [2, 2, 1], losses(0, 0), losses(0, 0));
     for system in [
         "majority",
         "counts 4/2",
@@ -458,7 +458,7 @@ fn an_outage_says_what_goes_on_and_what_stops() {
     ] {
         let (told, choices) = (
             without(system, &[]),
-            appraise(&wish, &system.parse().expect("a system")).expect("safe"),
+            evaluate(&request, &system.parse().expect("a system")).expect("safe"),
         );
         let choice = choices
             .iter()
@@ -478,17 +478,17 @@ fn an_outage_says_what_goes_on_and_what_stops() {
 }
 
 #[test]
-fn an_impossible_wish_names_what_stands_in_its_way() {
-    let mut hurried = wish("aws", [2, 2, 1], losses(1, 1), losses(1, 1));
+fn an_impossible_request_is_explained() {
+    let mut hurried = request("aws", [2, 2, 1], losses(1, 1), losses(1, 1));
     hurried.commit_within = Some(10_000);
-    let said = |wish: &Wish| plan(wish).expect_err("impossible").to_string();
+    let said = |request: &PlanRequest| plan(request).expect_err("impossible").to_string();
     assert_eq!(
         said(&hurried),
         "to survive the loss of 1 region while electing, commits must leave the region: 70.5 ms at least, with the leader in eu-west-1; \
          the limit is 10.0 ms"
     );
     // The loss of a region allows quick commits from us-east-1, and the loss of two nodes from ap-northeast-1.
-    let mut torn = wish("aws", [1, 1, 3], losses(2, 1), losses(0, 0));
+    let mut torn = request("aws", [1, 1, 3], losses(2, 1), losses(0, 0));
     torn.round_trips = vec![
         vec![300, 10_000, 70_000],
         vec![10_000, 300, 80_000],
@@ -502,20 +502,20 @@ fn an_impossible_wish_names_what_stands_in_its_way() {
         "{}",
         said(&torn)
     );
-    let two = wish("aws", [2, 2, 0], losses(0, 1), losses(0, 1));
+    let two = request("aws", [2, 2, 0], losses(0, 1), losses(0, 1));
     assert!(
         said(&two).contains("takes 3 regions with voters, and there are 2"),
         "{}",
         said(&two)
     );
-    let mixed = wish("aws", [3, 1, 1], losses(0, 1), losses(2, 0));
+    let mixed = request("aws", [3, 1, 1], losses(0, 1), losses(2, 0));
     assert!(
         said(&mixed).contains("would have no node in common"),
         "{}",
         said(&mixed)
     );
-    let mut nowhere = wish("aws", [2, 2, 1], losses(1, 0), losses(1, 0));
-    nowhere.clients = vec![Clients {
+    let mut nowhere = request("aws", [2, 2, 1], losses(1, 0), losses(1, 0));
+    nowhere.clients = vec![ClientShare {
         region: "mars".to_owned(),
         share: 1,
     }];
@@ -525,18 +525,18 @@ fn an_impossible_wish_names_what_stands_in_its_way() {
 #[test]
 fn a_limit_for_commits_moves_the_leader_away_from_its_clients() {
     let regions = ["us-east-1", "eu-west-1", "eu-west-2"];
-    let mut wish = wish_among(regions, [2, 2, 2], losses(1, 1), losses(1, 1));
-    wish.clients = vec![Clients {
+    let mut request = request_among(regions, [2, 2, 2], losses(1, 1), losses(1, 1));
+    request.clients = vec![ClientShare {
         region: "us-east-1".to_owned(),
         share: 1,
     }];
-    let near = plan(&wish).expect("possible");
+    let near = plan(&request).expect("possible");
     assert_eq!(
         (&*near.choices[0].region, near.choices[0].commit),
         ("us-east-1", 70_508)
     );
-    wish.commit_within = Some(20_000);
-    let quick = plan(&wish).expect("possible");
+    request.commit_within = Some(20_000);
+    let quick = plan(&request).expect("possible");
     assert_eq!(
         (&*quick.choices[0].region, quick.choices[0].commit),
         ("eu-west-1", 10_476)
@@ -548,44 +548,44 @@ fn a_limit_for_commits_moves_the_leader_away_from_its_clients() {
 fn nine_regions_of_two_nodes_each_have_a_plan() {
     let regions = ["a", "b", "c", "d", "e", "f", "g", "h", "i"];
     let places: Vec<&str> = regions.into_iter().flat_map(|region| [region; 2]).collect();
-    let wish = Wish {
+    let request = PlanRequest {
         members: members(&places),
         regions: regions.map(String::from).to_vec(),
         round_trips: (0..9_u64)
             .map(|from| (0..9).map(|to| 1_000 + 10_000 * from.abs_diff(to)).collect())
             .collect(),
-        ..wish("aws", [1, 1, 1], losses(1, 1), losses(1, 1))
+        ..request("aws", [1, 1, 1], losses(1, 1), losses(1, 1))
     };
-    let plan = plan(&wish).expect("possible");
+    let plan = plan(&request).expect("possible");
     // Combining all weights with all counts would give 3.5 million systems.
     assert!(plan.examined < 20_000, "{}", plan.examined);
 }
 
 #[test]
 fn a_plan_is_plain_data_and_the_same_every_time() {
-    let mut wish = wish("aws", [2, 2, 2], losses(1, 1), losses(1, 0));
-    wish.clients = vec![
-        Clients {
+    let mut request = request("aws", [2, 2, 2], losses(1, 1), losses(1, 0));
+    request.clients = vec![
+        ClientShare {
             region: "eu-west-1".to_owned(),
             share: 3,
         },
-        Clients {
+        ClientShare {
             region: "us-east-1".to_owned(),
             share: 1,
         },
     ];
-    wish.reads = 90;
-    wish.leases = true;
-    let first = plan(&wish).expect("possible");
+    request.reads = 90;
+    request.leases = true;
+    let first = plan(&request).expect("possible");
     assert_eq!(first.choices[0].region, "eu-west-1", "that is where most clients are");
     assert!(
         first
             .choices
             .iter()
-            .any(|choice| matches!(&choice.reason, Reason::Led { region } if region == "us-east-1"))
+            .any(|choice| matches!(&choice.reason, ChoiceReason::Led { region } if region == "us-east-1"))
     );
-    let text = serde_json::to_string(&wish).expect("plain data");
-    let again: Wish = serde_json::from_str(&text).expect("reads back");
+    let text = serde_json::to_string(&request).expect("plain data");
+    let again: PlanRequest = serde_json::from_str(&text).expect("reads back");
     let second = plan(&again).expect("possible");
     assert_eq!(first, second);
     let text = serde_json::to_string(&first).expect("plain data");
@@ -593,7 +593,7 @@ fn a_plan_is_plain_data_and_the_same_every_time() {
 }
 
 #[test]
-fn losses_are_written_as_they_are_said() {
+fn failure_counts_round_trip_through_text() {
     for (text, losses, written) in [
         ("region", self::losses(0, 1), "1 region"),
         ("2 nodes", self::losses(2, 0), "2 nodes"),
@@ -605,7 +605,7 @@ fn losses_are_written_as_they_are_said() {
         assert_eq!(written.parse(), Ok(losses));
     }
     for wrong in ["", "2", "planet", "65 nodes", "-1 nodes", "99999999999 nodes"] {
-        assert!(wrong.parse::<Losses>().is_err(), "{wrong}");
+        assert!(wrong.parse::<FailureCounts>().is_err(), "{wrong}");
     }
 }
 
@@ -623,7 +623,7 @@ fn how_long_a_wide_grid_takes() {
     }
     took.sort();
     let system = Configuration::new(proposal).expect("safe");
-    let one = [Capacity {
+    let one = [NodeCapacity {
         phase1: 1.0,
         phase2: 1.0,
     }; 36];

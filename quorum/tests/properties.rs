@@ -6,9 +6,9 @@ use common::{Oracle, members, satisfied, try_spec};
 use proptest::prelude::*;
 use quorum::minimal::{count_minimal_quorums, minimal_quorums, smallest_quorum};
 use quorum::resilience::tolerance;
-use quorum::validity::{Intersection, Limits, Proof, intersection_within};
+use quorum::validity::{Intersection, ProofLimits, ProofMethod, intersection_within};
 use quorum::{
-    Configuration, Fault, Layout, Line, NodeSet, Phase, QuorumSystem, Rule, RuleSystem, SystemSpec, Verdict, ZoneCount,
+    Configuration, ConfigurationError, GridLayout, GridQuorum, NodeSet, Phase, QuorumSystem, Rule, RuleSystem, SystemSpec, VoteResult, ZoneCount,
 };
 use std::collections::BTreeMap;
 
@@ -55,19 +55,19 @@ fn spec(n: u32) -> impl Strategy<Value = SystemSpec> {
     let zone_count = || (small(4), small(3)).prop_map(|(zones, members)| ZoneCount { zones, members });
     let line = || {
         prop_oneof![
-            Just(Line::Row),
-            Just(Line::Column),
-            Just(Line::EachRow),
-            Just(Line::EachColumn)
+            Just(GridQuorum::Row),
+            Just(GridQuorum::Column),
+            Just(GridQuorum::EachRow),
+            Just(GridQuorum::EachColumn)
         ]
     };
     let layout = prop_oneof![
-        (1..=3_u32).prop_map(move |rows| Layout::Size {
+        (1..=3_u32).prop_map(move |rows| GridLayout::Size {
             rows,
             columns: n.div_ceil(rows)
         }),
-        Just(Layout::Regions),
-        Just(Layout::Zones)
+        Just(GridLayout::Regions),
+        Just(GridLayout::Zones)
     ];
     let cell = prop_oneof![4 => (1..=u64::from(n)).prop_map(|node| Some(quorum::NodeId(node))), 1 => Just(None)];
     let wild = proptest::collection::vec(proptest::collection::vec(cell, 0..4), 0..4);
@@ -138,11 +138,11 @@ fn meaning(regions: &[&str], spec: &SystemSpec, phase: Phase, bits: u64) -> Opti
         }
         SystemSpec::GridOf { layout, phase1, phase2 } => {
             let rows: Vec<Vec<usize>> = match layout {
-                Layout::Regions | Layout::Zones => zones,
-                Layout::Size { rows, columns } if rows * columns == n => (0..*rows as usize)
+                GridLayout::Regions | GridLayout::Zones => zones,
+                GridLayout::Size { rows, columns } if rows * columns == n => (0..*rows as usize)
                     .map(|row| (0..*columns as usize).map(|c| row * *columns as usize + c).collect())
                     .collect(),
-                Layout::Size { .. } => return None,
+                GridLayout::Size { .. } => return None,
             };
             let cells: Vec<Vec<Option<usize>>> = rows
                 .into_iter()
@@ -171,7 +171,7 @@ fn by_region(regions: &[&str]) -> Vec<Vec<usize>> {
     first.iter().map(|region| groups[region].clone()).collect()
 }
 
-fn grid_meaning(cells: &[Vec<Option<usize>>], n: usize, line: Line, bits: u64) -> Option<bool> {
+fn grid_meaning(cells: &[Vec<Option<usize>>], n: usize, line: GridQuorum, bits: u64) -> Option<bool> {
     let width = cells.iter().map(Vec::len).max().unwrap_or(0);
     let at = |row: usize, column: usize| cells[row].get(column).copied().flatten();
     let live: Vec<usize> = cells.iter().flatten().filter_map(|cell| *cell).collect();
@@ -191,20 +191,20 @@ fn grid_meaning(cells: &[Vec<Option<usize>>], n: usize, line: Line, bits: u64) -
     let full_row = |row: usize| cells[row].iter().all(Option::is_some);
     let full_column = |column: usize| (0..cells.len()).all(|row| at(row, column).is_some());
     match line {
-        Line::Row => rows.clone().any(full_row).then(|| {
+        GridQuorum::Row => rows.clone().any(full_row).then(|| {
             rows.clone()
                 .any(|row| full_row(row) && cells[row].iter().all(|cell| has(*cell)))
         }),
-        Line::Column => columns.clone().any(full_column).then(|| {
+        GridQuorum::Column => columns.clone().any(full_column).then(|| {
             columns
                 .clone()
                 .any(|column| full_column(column) && rows.clone().all(|row| has(at(row, column))))
         }),
-        Line::EachRow => Some(
+        GridQuorum::EachRow => Some(
             rows.clone()
                 .all(|row| columns.clone().any(|column| has(at(row, column)))),
         ),
-        Line::EachColumn => Some(
+        GridQuorum::EachColumn => Some(
             columns
                 .clone()
                 .all(|column| rows.clone().any(|row| has(at(row, column)))),
@@ -244,7 +244,7 @@ proptest! {
     }
 
     #[test]
-    fn the_dual_holds_for_what_cannot_be_spared((n, rule) in rule_over()) {
+    fn the_dual_holds_for_sets_whose_loss_is_fatal((n, rule) in rule_over()) {
         let dual = rule.dual();
         let simple = rule.simplified();
         prop_assert_eq!(&dual.dual(), &rule);
@@ -274,7 +274,7 @@ proptest! {
     }
 
     #[test]
-    fn every_method_comes_to_the_same_verdict((n, a, b) in prop_oneof![rules_over(), meeting_rules()]) {
+    fn all_intersection_methods_agree((n, a, b) in prop_oneof![rules_over(), meeting_rules()]) {
         check_intersection(n, &a, &b)?;
         check_intersection(n, &b, &a)?;
     }
@@ -311,11 +311,11 @@ proptest! {
                 // Rejections by the other members, and by some members that have already acknowledged.
                 for nacks in [all & !acks, (all & !acks) & 0x0f, all & 0x55, all & 0x0f, 0, all] {
                     let expected = if satisfied(&rule, acks) {
-                        Verdict::Won
+                        VoteResult::Won
                     } else if (0..=all).any(|later| later & nacks & !acks == 0 && satisfied(&rule, acks | later)) {
-                        Verdict::Pending
+                        VoteResult::Pending
                     } else {
-                        Verdict::Lost
+                        VoteResult::Lost
                     };
                     let verdict = system.verdict(phase, NodeSet::from_bits(acks), NodeSet::from_bits(nacks));
                     prop_assert_eq!(verdict, expected);
@@ -358,8 +358,8 @@ proptest! {
         match (answer, one.least_disjoint(&two)) {
             (Ok(configuration), None) => check_configuration(&configuration, &one, &two)?,
             (Err(faults), Some(least)) => {
-                let [Fault::Disjoint { phase1, phase2 }] = faults.as_slice() else { panic!("{faults}") };
-                let bits = |who: &[quorum::Who]| who.iter().fold(0_u64, |set, member| set | 1 << member.position);
+                let [ConfigurationError::Disjoint { phase1, phase2 }] = faults.as_slice() else { panic!("{faults}") };
+                let bits = |who: &[quorum::MemberRef]| who.iter().fold(0_u64, |set, member| set | 1 << member.position);
                 prop_assert!(one.minimal().contains(&bits(phase1)) && two.minimal().contains(&bits(phase2)));
                 prop_assert_eq!(bits(phase1) & bits(phase2), 0);
                 prop_assert_eq!((phase1.len() + phase2.len()) as u32, least);
@@ -369,7 +369,7 @@ proptest! {
     }
 
     #[test]
-    fn a_system_survives_being_written_down((_, spec) in regions_and_spec()) {
+    fn a_system_round_trips((_, spec) in regions_and_spec()) {
         let text = spec.to_string();
         let back: SystemSpec = text.parse().expect("what is displayed can be read");
         // Empty rows and grids without rows do not round-trip exactly, but no valid grid has either.
@@ -396,11 +396,11 @@ fn check_intersection(n: u8, a: &Rule, b: &Rule) -> Result<(), TestCaseError> {
     let universe = NodeSet::first(n);
     let (ours, theirs) = (Oracle::of_rule(n, a), Oracle::of_rule(n, b));
     let least = ours.least_disjoint(&theirs);
-    let all = Limits::default();
+    let all = ProofLimits::default();
     for limits in [
         all,
-        Limits { structure: 0, ..all },
-        Limits {
+        ProofLimits { structure: 0, ..all },
+        ProofLimits {
             structure: 0,
             enumeration: 0,
             ..all
@@ -408,7 +408,7 @@ fn check_intersection(n: u8, a: &Rule, b: &Rule) -> Result<(), TestCaseError> {
     ] {
         match (intersection_within(universe, a, b, limits), least) {
             (Intersection::Always(proof), None) => {
-                prop_assert!(limits.structure > 0 || proof != Proof::Structure);
+                prop_assert!(limits.structure > 0 || proof != ProofMethod::Structure);
             }
             (Intersection::Disjoint { first, second }, Some(least)) => {
                 prop_assert!(first.is_disjoint(second));
@@ -419,7 +419,7 @@ fn check_intersection(n: u8, a: &Rule, b: &Rule) -> Result<(), TestCaseError> {
             (answer, least) => panic!("{answer:?} under {limits:?}, least {least:?}"),
         }
     }
-    let none = Limits {
+    let none = ProofLimits {
         structure: 0,
         enumeration: 0,
         search: 0,
@@ -429,10 +429,10 @@ fn check_intersection(n: u8, a: &Rule, b: &Rule) -> Result<(), TestCaseError> {
         Intersection::Unproven { examined: 0 }
     );
     // With a lower limit the search gives up; with exactly this limit it gives the same answer.
-    let search = |search| intersection_within(universe, a, b, Limits { search, ..none });
-    if let Intersection::Always(Proof::Search { examined }) = search(u64::MAX) {
+    let search = |search| intersection_within(universe, a, b, ProofLimits { search, ..none });
+    if let Intersection::Always(ProofMethod::Search { examined }) = search(u64::MAX) {
         prop_assert_eq!(search(examined - 1), Intersection::Unproven { examined: examined - 1 });
-        prop_assert_eq!(search(examined), Intersection::Always(Proof::Search { examined }));
+        prop_assert_eq!(search(examined), Intersection::Always(ProofMethod::Search { examined }));
     }
     Ok(())
 }
@@ -554,22 +554,22 @@ proptest! {
 
     /// Any client of a node's admin port can send this request, and a panic would stop the node.
     #[test]
-    fn whatever_is_asked_an_outage_says_what_is_true(
+    fn outage_reports_are_correct_for_any_input(
         text in words(), (regions, spec) in regions_and_spec(), gone in any::<u8>(), leader in 0..10_u64, far in any::<u64>(),
     ) {
         let mut places: Vec<String> = regions.iter().map(|region| (*region).to_owned()).collect();
         places.sort_unstable();
         places.dedup();
         let members = members(&regions);
-        let wish = quorum::planner::Wish {
+        let wish = quorum::planner::PlanRequest {
             round_trips: places.iter().map(|_| places.iter().map(|_| far).collect()).collect(),
             regions: places,
             clients: vec![],
             reads: 0,
             leases: false,
             everywhere: None,
-            electing: quorum::planner::Losses::usual(&members),
-            committing: quorum::planner::Losses::default(),
+            electing: quorum::planner::FailureCounts::default_for(&members),
+            committing: quorum::planner::FailureCounts::default(),
             commit_within: None,
             members,
         };

@@ -4,11 +4,11 @@ mod common;
 
 use common::{configuration, proposal};
 use quorum::{
-    Configuration, Epoch, Fault, Incarnation, NodeId, NodeSet, Place, Proposal, QuorumSystem, Role, Rule, RuleFault,
+    Configuration, Epoch, ConfigurationError, Incarnation, NodeId, NodeSet, ErrorLocation, Proposal, QuorumSystem, Role, Rule, RuleError,
     RuleSystem, SystemSpec,
 };
 
-fn refusal(proposal: Proposal) -> String {
+fn error_message(proposal: Proposal) -> String {
     Configuration::new(proposal)
         .expect_err("the proposal is not valid")
         .to_string()
@@ -18,18 +18,18 @@ fn refusal(proposal: Proposal) -> String {
 fn disjoint_quorums_are_named_with_their_regions() {
     let regions = ["us-east-1", "us-east-1", "eu-west-1", "ap"];
     assert_eq!(
-        refusal(proposal(&regions, "counts 2/2")),
+        error_message(proposal(&regions, "counts 2/2")),
         "phase 1 quorum {a (us-east-1), b (us-east-1)} and phase 2 quorum {c (eu-west-1), d (ap)} are disjoint: a leader \
          elected by the first can miss a value chosen by the second"
     );
     // Six nodes in two rows: the sizes 2 and 3 are those of a column and a row, which meet; as counts they do not.
     configuration(&["r"; 6], "grid 2x3 columns/rows");
-    assert!(refusal(proposal(&["r"; 6], "counts 2/3")).contains("are disjoint"));
-    assert!(refusal(proposal(&["r"; 6], "grid 2x3 rows/rows")).starts_with("phase 1 quorum {a (r), b (r), c (r)} and"));
+    assert!(error_message(proposal(&["r"; 6], "counts 2/3")).contains("are disjoint"));
+    assert!(error_message(proposal(&["r"; 6], "grid 2x3 rows/rows")).starts_with("phase 1 quorum {a (r), b (r), c (r)} and"));
 }
 
 #[test]
-fn every_fault_is_reported_at_once_with_its_place() {
+fn all_errors_are_reported_with_their_locations() {
     let mut wrong = proposal(&["x", "x", "y"], "majority");
     wrong.epoch = Epoch(0);
     wrong.alpha = 0;
@@ -54,19 +54,19 @@ fn every_fault_is_reported_at_once_with_its_place() {
             "a phase 2 quorum needs 4 voters, but there are only 3",
         ]
     );
-    let places: Vec<Place> = faults.iter().map(|fault| fault.places()[0]).collect();
-    let member = |position, key| Place::Member { position, key };
+    let places: Vec<ErrorLocation> = faults.iter().map(|fault| fault.locations()[0]).collect();
+    let member = |position, key| ErrorLocation::Member { position, key };
     assert_eq!(
         places,
         [
-            Place::Key("epoch"),
-            Place::Key("alpha"),
+            ErrorLocation::Key("epoch"),
+            ErrorLocation::Key("alpha"),
             member(0, "name"),
             member(1, "incarnation"),
             member(1, "region"),
             member(2, "address"),
-            Place::Key("system"),
-            Place::Key("system"),
+            ErrorLocation::Key("system"),
+            ErrorLocation::Key("system"),
         ]
     );
 }
@@ -79,7 +79,7 @@ fn members_share_no_number_name_or_address() {
     wrong.members[1].name = "c".into();
     wrong.members[1].address = wrong.members[0].address.clone();
     assert_eq!(
-        refusal(wrong),
+        error_message(wrong),
         "2 members have the node 1: a and c\n2 members have the name c: c and c\n2 members have the address \
          10.0.0.1:7400: a and c"
     );
@@ -92,22 +92,22 @@ fn limits_are_enforced() {
     for (port, member) in (1..).zip(&mut wrong.members) {
         member.address = format!("h:{port}");
     }
-    assert_eq!(refusal(wrong.clone()), "there are 65 members, the maximum is 64");
+    assert_eq!(error_message(wrong.clone()), "there are 65 members, the maximum is 64");
     wrong.members.pop();
     let largest = Configuration::new(wrong).expect("64 members are fine");
     assert!(largest.is_phase1_quorum(NodeSet::first(33)) && !largest.is_phase1_quorum(NodeSet::first(32)));
     let mut wrong = proposal(&["r"], "majority");
     wrong.alpha = 65_537;
-    assert_eq!(refusal(wrong.clone()), "alpha is 65537, it must be from 1 to 65536");
+    assert_eq!(error_message(wrong.clone()), "alpha is 65537, it must be from 1 to 65536");
     wrong.alpha = 65_536;
     wrong.members[0].role = Role::Learner;
     assert_eq!(
-        refusal(wrong.clone()),
+        error_message(wrong.clone()),
         "no member is a voter: at least one must be able to lead and vote"
     );
     wrong.members.clear();
     assert_eq!(
-        refusal(wrong),
+        error_message(wrong),
         "no member is a voter: at least one must be able to lead and vote"
     );
     for (region, fault) in [
@@ -124,7 +124,7 @@ fn limits_are_enforced() {
     for address in ["h:0", "h:65536", "h", ":1", "a b:1", "h:+1"] {
         let mut wrong = proposal(&["r"], "majority");
         wrong.members[0].address = address.into();
-        assert!(refusal(wrong).contains("is not of the form host:port"), "{address}");
+        assert!(error_message(wrong).contains("is not of the form host:port"), "{address}");
     }
 }
 
@@ -166,13 +166,13 @@ fn a_grid_must_hold_every_voter_once() {
         ("zones 0x1/1x0", "a phase 1 quorum of 0 zones"),
         ("zones 0x1/1x0", "a phase 2 quorum of 0 voters in each zone"),
     ] {
-        let said = refusal(proposal(&regions, spec));
+        let said = error_message(proposal(&regions, spec));
         assert!(said.contains(reason), "{spec}: {said}");
     }
     let mut learner = proposal(&regions, "grid [1 2 | 3 4] columns/rows");
     learner.members[3].role = Role::Learner;
     let faults = Configuration::new(learner).expect_err("a learner is in the grid");
-    assert!(matches!(faults.as_slice(), [Fault::GridLearner { member }] if member.position == 3));
+    assert!(matches!(faults.as_slice(), [ConfigurationError::GridLearner { member }] if member.position == 3));
 }
 
 #[test]
@@ -182,30 +182,30 @@ fn a_rule_that_is_not_well_formed_is_refused() {
     let deep = (0..40).fold(node.clone(), |rule, _| Rule::all([rule]));
     let wide = Rule::any((0..5000).map(|_| node.clone()));
     for (rule, fault) in [
-        (Rule::Node(3), RuleFault::Foreign(3)),
-        (Rule::any([]), RuleFault::OutOfReach { k: 1, total: 0 }),
-        (Rule::all([]), RuleFault::Zero),
-        (Rule::at_least(0, [node.clone()]), RuleFault::Zero),
+        (Rule::Node(3), RuleError::Foreign(3)),
+        (Rule::any([]), RuleError::OutOfReach { k: 1, total: 0 }),
+        (Rule::all([]), RuleError::Zero),
+        (Rule::at_least(0, [node.clone()]), RuleError::Zero),
         (
             Rule::at_least(3, [node.clone(), Rule::Node(1)]),
-            RuleFault::OutOfReach { k: 3, total: 2 },
+            RuleError::OutOfReach { k: 3, total: 2 },
         ),
         (
             Rule::Threshold {
                 k: 1,
                 of: vec![(0, node.clone())],
             },
-            RuleFault::Zero,
+            RuleError::Zero,
         ),
         (
             Rule::Threshold {
                 k: 1,
                 of: vec![(u32::MAX, node.clone())],
             },
-            RuleFault::TooHeavy(u64::from(u32::MAX)),
+            RuleError::TooHeavy(u64::from(u32::MAX)),
         ),
-        (deep, RuleFault::TooLarge),
-        (wide, RuleFault::TooLarge),
+        (deep, RuleError::TooLarge),
+        (wide, RuleError::TooLarge),
     ] {
         let answer = RuleSystem::new(universe, node.clone(), rule.clone());
         assert_eq!(answer.map(|_| ()).expect_err("malformed"), fault, "{rule}");

@@ -3,7 +3,7 @@
 mod common;
 
 use common::configuration;
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem as _};
 
 const FIVE: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
@@ -22,7 +22,7 @@ fn by_counting(configuration: &Configuration, phase: Phase, units: &[NodeSet], a
 }
 
 #[test]
-fn slack_is_what_counting_says_for_every_set_of_members_that_answer() {
+fn slack_matches_brute_force_for_every_set_of_live_members() {
     let systems: [(&[&str], &str); 8] = [
         (&FIVE, "majority"),
         (&FIVE, "counts 4/2"),
@@ -36,7 +36,7 @@ fn slack_is_what_counting_says_for_every_set_of_members_that_answer() {
     let mut compared = 0;
     for (regions, system) in systems {
         let configuration = configuration(regions, system);
-        for domain in Domain::ALL {
+        for domain in FailureDomain::ALL {
             let units: Vec<NodeSet> = configuration
                 .units(domain)
                 .into_iter()
@@ -76,7 +76,7 @@ fn with_all_members_up_slack_is_the_tolerance() {
                 tolerance.survives
             })
         };
-        assert_eq!((slack(Domain::Node), slack(Domain::Region)), (node, region), "{system}");
+        assert_eq!((slack(FailureDomain::Node), slack(FailureDomain::Region)), (node, region), "{system}");
     }
 }
 
@@ -84,7 +84,7 @@ fn with_all_members_up_slack_is_the_tolerance() {
 fn members_that_do_not_count_change_nothing() {
     let configuration = configuration(&FIVE, "majority");
     let (three, more) = (NodeSet::from_bits(0b00111), NodeSet::from_bits(0b1110_0111));
-    let slack = |alive| configuration.slack(Phase::Two, Domain::Node, alive);
+    let slack = |alive| configuration.slack(Phase::Two, FailureDomain::Node, alive);
     assert_eq!(slack(three), Ok(Some(0)));
     assert_eq!(slack(more), Ok(Some(0)));
     assert_eq!(slack(NodeSet::from_bits(0b00011)), Ok(None));

@@ -5,8 +5,8 @@ mod common;
 use common::{configuration, expression, set, words};
 use quorum::latency::commit_cost;
 use quorum::minimal::{count_minimal_quorums, minimal_quorums};
-use quorum::resilience::{Domain, tolerance};
-use quorum::validity::{Intersection, Limits, intersection, intersection_within};
+use quorum::resilience::{FailureDomain, tolerance};
+use quorum::validity::{Intersection, ProofLimits, intersection, intersection_within};
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem, Rule, RuleSystem};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -113,10 +113,10 @@ fn intersection_checks_agree_with_their_smallest_counterexample() {
         let writes = expression(text(check, "writes_expr"));
         let universe = reads.leaves() | writes.leaves();
         let answer = intersection(universe, &reads, &writes);
-        let search_only = Limits {
+        let search_only = ProofLimits {
             structure: 0,
             enumeration: 0,
-            ..Limits::default()
+            ..ProofLimits::default()
         };
         let searched = intersection_within(universe, &reads, &writes, search_only);
         if check["valid"] == true {
@@ -198,7 +198,7 @@ const EXPRESSIBLE: [(&[&str], &str, &str); 23] = [
 ];
 
 #[test]
-fn systems_as_an_operator_writes_them_are_those_of_the_file() {
+fn parsed_systems_match_the_reference_file() {
     let file = systems();
     let by_name: BTreeMap<&str, &Value> = list(&file, "systems")
         .iter()
@@ -222,7 +222,7 @@ fn systems_as_an_operator_writes_them_are_those_of_the_file() {
                 list(system, quorums).len() as u64,
                 "{name} as {spec}: {phase}"
             );
-            let survives = configuration.tolerance(phase, Domain::Node).expect("small").survives;
+            let survives = configuration.tolerance(phase, FailureDomain::Node).expect("small").survives;
             assert_eq!(
                 u64::from(survives),
                 number(system, resilience),
@@ -233,7 +233,7 @@ fn systems_as_an_operator_writes_them_are_those_of_the_file() {
 }
 
 /// Translates `a*b + choose(2, c, d, e)` to the syntax of clauses: `1 and 2 or 2 of (3, 4, 5)`.
-fn in_words(expression: &str) -> String {
+fn to_clauses(expression: &str) -> String {
     let mut words = String::new();
     let mut letters = expression.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -261,8 +261,8 @@ fn every_system_of_the_file_can_be_written_and_left_to_its_dual() {
         let name = text(system, "name");
         let regions = vec!["r"; list(system, "nodes").len()];
         let (reads, writes) = (
-            in_words(text(system, "reads_expr")),
-            in_words(text(system, "writes_expr")),
+            to_clauses(text(system, "reads_expr")),
+            to_clauses(text(system, "writes_expr")),
         );
         let both = configuration(&regions, &format!("{reads} / {writes}"));
         assert_eq!(
@@ -284,8 +284,8 @@ fn every_system_of_the_file_can_be_written_and_left_to_its_dual() {
     }
     for check in list(&systems(), "intersection_checks") {
         let (reads, writes) = (
-            in_words(text(check, "reads_expr")),
-            in_words(text(check, "writes_expr")),
+            to_clauses(text(check, "reads_expr")),
+            to_clauses(text(check, "writes_expr")),
         );
         let members =
             (expression(text(check, "reads_expr")).leaves() | expression(text(check, "writes_expr")).leaves()).len();
@@ -381,12 +381,12 @@ fn check_quorums_and_tolerance(name: &str, configuration: &Configuration, scenar
         };
         let expected = words(list(scenario, quorums).iter().map(quorum));
         assert_eq!(minimal(&configuration.rule(phase)), expected, "{name}: {phase}");
-        for (domain, key) in [(Domain::Node, nodes), (Domain::Region, regions)] {
+        for (domain, key) in [(FailureDomain::Node, nodes), (FailureDomain::Region, regions)] {
             let survives = configuration.tolerance(phase, domain).expect("small").survives;
             assert_eq!(u64::from(survives), number(scenario, key), "{name}: {phase}, {domain}");
         }
     }
-    for region in configuration.units(Domain::Region) {
+    for region in configuration.units(FailureDomain::Region) {
         let left = configuration.universe().minus(region.members);
         let survives = configuration.is_phase1_quorum(left) && configuration.is_phase2_quorum(left);
         assert_eq!(

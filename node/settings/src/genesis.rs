@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use config::{Map, Value, ValueKind};
-use quorum::{Configuration, Member, NodeId, Place, Proposal};
+use quorum::{Configuration, Member, NodeId, ErrorLocation, Proposal};
 
 use super::document::plain;
 use super::fault::Fault;
@@ -200,9 +200,9 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
     proposal.members.iter_mut().for_each(read);
     Configuration::new(proposal).map_err(|found| {
         let located = found.iter().map(|fault| {
-            let (origin, key) = match fault.places().first() {
-                Some(Place::Member { position, key }) => (origin_in(&members[*position], key), (*key).to_owned()),
-                Some(Place::Key(key)) => (origin(key), (*key).to_owned()),
+            let (origin, key) = match fault.locations().first() {
+                Some(ErrorLocation::Member { position, key }) => (origin_in(&members[*position], key), (*key).to_owned()),
+                Some(ErrorLocation::Key(key)) => (origin(key), (*key).to_owned()),
                 None => (String::new(), String::new()),
             };
             Fault::new(&origin, &key, format!("is invalid: {fault}"))

@@ -70,7 +70,7 @@ pub enum JoinDocumentError {
         /// `first` or `newest`.
         which: &'static str,
         /// The validation errors.
-        faults: quorum::Faults,
+        faults: quorum::ConfigurationErrors,
     },
     /// The node is not a member of the newest configuration.
     #[error("is for node {0}, which is not among its members")]

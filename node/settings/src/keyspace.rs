@@ -77,7 +77,7 @@ pub enum RecordError {
         /// The name of the keyspace.
         keyspace: String,
         /// The validation errors.
-        faults: quorum::Faults,
+        faults: quorum::ConfigurationErrors,
     },
     /// The log ID in the record is not a hexadecimal number.
     #[error("keyspace {keyspace} has an invalid log ID")]

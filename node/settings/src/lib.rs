@@ -60,7 +60,7 @@ use std::time::Duration;
 
 use base::clock::MAX_RATE_PPM;
 use paxos::LeaseOptions;
-use quorum::everywhere::FARTHEST;
+use quorum::everywhere::DEFAULT_MAX_ROUND_TRIP;
 use quorum::{Configuration, NodeId};
 
 pub use compaction::{Compaction, Keep};
@@ -283,7 +283,7 @@ impl Settings {
         let reluctance = keys.or("reluctance", 0, |text| keys::integer(text, 0..=1000));
         let hand_back = keys.or("failback_delay", Duration::from_secs(30), units::duration);
         let lease = read_lease(keys);
-        let farthest_reader = keys.or("reads.max_round_trip", FARTHEST, units::positive_duration);
+        let farthest_reader = keys.or("reads.max_round_trip", DEFAULT_MAX_ROUND_TRIP, units::positive_duration);
         let congestion = keys.or("peers.congestion_control", Congestion::Rate, |text| match text {
             "rate" => Ok(Congestion::Rate),
             "cubic" => Ok(Congestion::Cubic),

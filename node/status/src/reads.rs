@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use paxos::Unlent;
-use quorum::everywhere::{Everywhere, FARTHEST, longest_hidden};
+use quorum::everywhere::{LocalReadModel, DEFAULT_MAX_ROUND_TRIP, max_visibility_delay};
 use serde::{Deserialize, Serialize};
 
 use super::NodeStatus;
@@ -84,10 +84,10 @@ impl fmt::Display for Asking {
 impl ReadsStatus {
     /// Returns the planner's model of local reads at this write rate. `write_within` defaults to the current value.
     #[must_use]
-    pub fn planned(&self, writes_per_second: f64, write_within: Option<Duration>) -> Everywhere {
+    pub fn planned(&self, writes_per_second: f64, write_within: Option<Duration>) -> LocalReadModel {
         let write_within = write_within.unwrap_or(Duration::from_millis(self.write_within_ms));
-        let farthest = self.farthest_ms.map_or(FARTHEST, Duration::from_millis);
-        Everywhere::new(writes_per_second, write_within, farthest)
+        let farthest = self.farthest_ms.map_or(DEFAULT_MAX_ROUND_TRIP, Duration::from_millis);
+        LocalReadModel::new(writes_per_second, write_within, farthest)
     }
 }
 
@@ -99,7 +99,7 @@ impl NodeStatus {
         let mut parts = vec!["at every node".to_owned()];
         if let Some(lent) = reads.lent_ms {
             let [lent, within] = [lent, reads.write_within_ms].map(Duration::from_millis);
-            let longest = longest_hidden(lent, within).as_millis();
+            let longest = max_visibility_delay(lent, within).as_millis();
             parts.push(format!("a write waits up to {longest} ms for that"));
         }
         let mut by_reason: BTreeMap<Asking, Vec<&str>> = BTreeMap::new();

@@ -1,6 +1,6 @@
 //! The errors of parsing and running commands.
 
-use quorum::{Faults, SpecError};
+use quorum::{ConfigurationErrors, SpecError};
 
 use crate::commands::COMMANDS;
 
@@ -45,7 +45,7 @@ pub enum ParseError {
     QuorumSystem(#[from] SpecError),
     /// The members and the quorum system are not a valid configuration.
     #[error(transparent)]
-    Configuration(#[from] Faults),
+    Configuration(#[from] ConfigurationErrors),
 }
 
 // TEMPORARY

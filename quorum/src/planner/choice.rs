@@ -1,11 +1,11 @@
 //! The latency and fault tolerance of a quorum system under a given leader.
 
-use super::field::{Field, Judge, Seat};
-use super::load::{Capacity, capacity};
-use super::wish::{Losses, Wish};
-use crate::everywhere::{Everywhere, Trade};
+use super::field::{Topology, QuorumCheck, LeaderCandidate};
+use super::load::{NodeCapacity, capacity};
+use super::wish::{FailureCounts, PlanRequest};
+use crate::everywhere::{LocalReadModel, ReadModeComparison};
 use crate::latency::RoundTrips;
-use crate::resilience::Domain;
+use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Plan {
     /// The recommended choice, then others.
-    pub choices: Vec<Choice>,
+    pub choices: Vec<PlanChoice>,
     /// Number of compared systems.
     pub examined: u64,
 }
@@ -25,7 +25,7 @@ pub struct Plan {
 /// Why a choice is in a plan.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Reason {
+pub enum ChoiceReason {
     /// The best choice for the request.
     Recommended,
     /// The best choice with the leader in this region.
@@ -38,17 +38,17 @@ pub enum Reason {
     /// The best choice that tolerates these failures.
     Survives {
         /// The failures that elections tolerate.
-        electing: Losses,
+        electing: FailureCounts,
         /// The failures that commits tolerate.
-        committing: Losses,
+        committing: FailureCounts,
     },
 }
 
 /// A quorum system and a leader. Times are microseconds.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Choice {
+pub struct PlanChoice {
     /// Why the plan includes this choice.
-    pub reason: Reason,
+    pub reason: ChoiceReason,
     /// The system.
     pub system: SystemSpec,
     /// The member that should lead.
@@ -65,13 +65,13 @@ pub struct Choice {
     /// The commit latency after the worst-case loss of one region.
     pub commit_without_region: Option<u64>,
     /// The latency of the clients in each region.
-    pub clients: Vec<Wait>,
+    pub clients: Vec<ClientLatency>,
     /// The average latency of a request over all clients, reads and writes.
     pub mean: u64,
     /// The failures, of arbitrary members, after which a leader can still be elected.
-    pub electing: Losses,
+    pub electing: FailureCounts,
     /// The failures after which the current leader can still commit.
-    pub committing: Losses,
+    pub committing: FailureCounts,
     /// The capacity of the quorums in commits a second, as a multiple of one node's, with the best distribution of work. `None` if
     /// there are too many quorums.
     pub capacity: Option<f64>,
@@ -85,7 +85,7 @@ pub struct Choice {
 
 /// The latency of a region's clients.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Wait {
+pub struct ClientLatency {
     /// The region.
     pub region: String,
     /// The latency of a write.
@@ -102,9 +102,9 @@ pub(super) fn millis(micros: u64) -> String {
 
 /// Returns the write and read latency of a client in region `from` with the leader in region `to`: the round trip to
 /// the leader plus the leader's wait for a quorum.
-pub(super) fn waits(wish: &Wish, from: usize, to: usize, commit: u64) -> (u64, u64) {
+pub(super) fn client_latency(wish: &PlanRequest, from: usize, to: usize, commit: u64) -> (u64, u64) {
     if let Some(everywhere) = wish.everywhere {
-        return waits_everywhere(wish, &everywhere, from, to, commit);
+        return client_latency_with_local_reads(wish, &everywhere, from, to, commit);
     }
     let way = wish.round_trips[from][to];
     let write = way.saturating_add(commit);
@@ -112,33 +112,33 @@ pub(super) fn waits(wish: &Wish, from: usize, to: usize, commit: u64) -> (u64, u
 }
 
 /// Returns the write and read latency of a client in region `from` with local reads. The client uses the nearest node.
-fn waits_everywhere(wish: &Wish, everywhere: &Everywhere, from: usize, to: usize, commit: u64) -> (u64, u64) {
-    let places = || wish.members.iter().map(|member| wish.place(&member.region));
+fn client_latency_with_local_reads(wish: &PlanRequest, everywhere: &LocalReadModel, from: usize, to: usize, commit: u64) -> (u64, u64) {
+    let places = || wish.members.iter().map(|member| wish.region_index(&member.region));
     let way = |one: usize, other: usize| if one == other { 0 } else { wish.round_trips[one][other] };
     let node = places().min_by_key(|place| way(from, *place)).unwrap_or(to);
-    let waits = everywhere.waits(way(to, node), commit, places().map(|place| way(to, place)));
+    let client_latency = everywhere.latency(way(to, node), commit, places().map(|place| way(to, place)));
     let hop = way(from, node);
-    (hop.saturating_add(waits.write), hop.saturating_add(waits.read))
+    (hop.saturating_add(client_latency.write), hop.saturating_add(client_latency.read))
 }
 
-impl Choice {
+impl PlanChoice {
     /// Compares the latency with and without local reads. Returns `None` unless the request has local reads.
     #[must_use]
-    pub fn trades(&self, wish: &Wish) -> Option<Vec<Trade>> {
-        let (everywhere, configuration) = (wish.everywhere?, super::checked(wish, self.system.clone()).ok()?);
+    pub fn compare_read_modes(&self, wish: &PlanRequest) -> Option<Vec<ReadModeComparison>> {
+        let (everywhere, configuration) = (wish.everywhere?, super::build_configuration(wish, self.system.clone()).ok()?);
         let (members, mut trips) = (configuration.members(), RoundTrips::default());
         for (from, to) in members.iter().flat_map(|from| members.iter().map(move |to| (from, to))) {
-            trips.note(
+            trips.record(
                 from,
                 to,
-                wish.round_trips[wish.place(&from.region)][wish.place(&to.region)],
+                wish.round_trips[wish.region_index(&from.region)][wish.region_index(&to.region)],
             );
         }
-        Some(everywhere.trades(&configuration, configuration.member(self.leader)?, &trips, wish.leases))
+        Some(everywhere.compare_read_modes(&configuration, configuration.member(self.leader)?, &trips, wish.leases))
     }
 }
 
-pub(super) fn survived(configuration: &Configuration, phase: Phase) -> Losses {
+pub(super) fn tolerated_failures(configuration: &Configuration, phase: Phase) -> FailureCounts {
     let of = |domain| {
         configuration
             .slack(phase, domain, configuration.universe())
@@ -146,54 +146,54 @@ pub(super) fn survived(configuration: &Configuration, phase: Phase) -> Losses {
             .flatten()
             .unwrap_or(0)
     };
-    Losses {
-        nodes: of(Domain::Node),
-        zones: of(Domain::Zone),
-        regions: of(Domain::Region),
+    FailureCounts {
+        nodes: of(FailureDomain::Node),
+        zones: of(FailureDomain::Zone),
+        regions: of(FailureDomain::Region),
     }
 }
 
 /// Returns the throughput in commits per second, if each member handles one request per second.
 pub(super) fn capacity_of(configuration: &Configuration) -> Option<f64> {
-    let one = Capacity {
+    let one = NodeCapacity {
         phase1: 1.0,
         phase2: 1.0,
     };
-    let each: Vec<Capacity> = configuration.members().iter().map(|_| one).collect();
+    let each: Vec<NodeCapacity> = configuration.members().iter().map(|_| one).collect();
     // Round to four decimal places, so that the number survives serialization unchanged.
     let rounded = |capacity: f64| (capacity * 1e4 + 0.5) as u64 as f64 / 1e4;
     capacity(configuration, &each, 0.0).ok().map(rounded)
 }
 
 /// Computes the fields of a [`PlanChoice`].
-pub(super) struct Told<'a> {
-    pub(super) wish: &'a Wish,
-    pub(super) field: &'a Field,
+pub(super) struct ChoiceBuilder<'a> {
+    pub(super) wish: &'a PlanRequest,
+    pub(super) topology: &'a Topology,
     pub(super) demand: &'a [(usize, u64)],
 }
 
-impl Told<'_> {
-    pub(super) fn choice(&self, configuration: &Configuration, seat: &Seat, reason: Reason) -> Choice {
-        let costs = self.field.costs(&Judge::Rules(configuration), seat);
+impl ChoiceBuilder<'_> {
+    pub(super) fn build(&self, configuration: &Configuration, seat: &LeaderCandidate, reason: ChoiceReason) -> PlanChoice {
+        let costs = self.topology.costs(&QuorumCheck::Rules(configuration), seat);
         let leader = &configuration.members()[usize::from(seat.leader)];
         let ever = |micros: u64| (micros != u64::MAX).then_some(micros);
         let mut clients = Vec::new();
         let (mut sum, mut requests) = (0, 0);
         for (region, share) in self.demand {
-            let (write, read) = waits(self.wish, *region, seat.region, costs.commit);
+            let (write, read) = client_latency(self.wish, *region, seat.region, costs.commit);
             let reads = u64::from(self.wish.reads);
             sum += share * (write * (100 - reads) + read * reads);
             requests += share * 100;
             let region = self.wish.regions[*region].clone();
-            clients.push(Wait { region, write, read });
+            clients.push(ClientLatency { region, write, read });
         }
         let hazards = configuration.hazards_with_regions();
         let risk = hazards.first().map(|hazard| match hazard.domain {
-            Domain::Node => "one-disk",
-            Domain::Zone => "one-zone",
-            Domain::Region => "one-region",
+            FailureDomain::Node => "one-disk",
+            FailureDomain::Zone => "one-zone",
+            FailureDomain::Region => "one-region",
         });
-        Choice {
+        PlanChoice {
             reason,
             system: configuration.spec().clone(),
             leader: leader.node,
@@ -204,22 +204,22 @@ impl Told<'_> {
             commit_without_region: ever(costs.region_down),
             clients,
             mean: sum / requests.max(1),
-            electing: survived(configuration, Phase::One),
-            committing: survived(configuration, Phase::Two),
+            electing: tolerated_failures(configuration, Phase::One),
+            committing: tolerated_failures(configuration, Phase::Two),
             capacity: capacity_of(configuration),
             hazards: hazards.iter().map(ToString::to_string).collect(),
             risk: risk.map(ToString::to_string),
-            why: self.why(configuration, seat),
+            why: self.explain_commit(configuration, seat),
         }
     }
 
     /// Explains the commit latency, as in `a commit waits for eu-west-1-1, 70.5 ms`.
-    fn why(&self, configuration: &Configuration, seat: &Seat) -> String {
+    fn explain_commit(&self, configuration: &Configuration, seat: &LeaderCandidate) -> String {
         let away = |member: &crate::Member| {
             if member.node == configuration.members()[usize::from(seat.leader)].node {
                 0
             } else {
-                self.wish.round_trips[seat.region][self.wish.place(&member.region)]
+                self.wish.round_trips[seat.region][self.wish.region_index(&member.region)]
             }
         };
         let cost: Vec<u64> = configuration.members().iter().map(away).collect();

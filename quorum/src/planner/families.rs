@@ -1,19 +1,19 @@
 //! The families of quorum systems that have a short notation: counts, zones, grids, weights by region, and a number of
 //! regions with a number of nodes in each.
 
-use crate::resilience::Domain;
+use crate::resilience::FailureDomain;
 use crate::{
-    Area, Clause, Configuration, Count, Layout, Line, NodeId, NodeSet, Proposal, QuorumSystem, SystemSpec, ZoneCount,
+    Area, Clause, Configuration, Count, GridLayout, GridQuorum, NodeId, NodeSet, Proposal, QuorumSystem, SystemSpec, ZoneCount,
 };
 use alloc::vec;
 use alloc::vec::Vec;
 use core::iter::once;
 
 /// Maximum number of combinations of weights or counts for one family.
-const COMBINATIONS: usize = 512;
+const MAX_COMBINATIONS: usize = 512;
 /// Maximum number of combinations of weights with counts: enough for every cluster in seven regions.
-const PAIRS: usize = 1 << 16;
-const LINES: [Line; 4] = [Line::Row, Line::Column, Line::EachRow, Line::EachColumn];
+const MAX_WEIGHT_COUNT_PAIRS: usize = 1 << 16;
+const LINES: [GridQuorum; 4] = [GridQuorum::Row, GridQuorum::Column, GridQuorum::EachRow, GridQuorum::EachColumn];
 
 /// Returns every safe system of these families for the given members, the simplest first. The systems are built lazily,
 /// because they may not all fit into memory.
@@ -42,7 +42,7 @@ fn counts(members: &Configuration) -> impl Iterator<Item = SystemSpec> + use<> {
 }
 
 fn zones(members: &Configuration) -> Vec<SystemSpec> {
-    let units = members.units(Domain::Zone);
+    let units = members.units(FailureDomain::Zone);
     let most = units.iter().map(|unit| unit.members.len()).max().unwrap_or(0) as u32;
     let counts =
         || (1..=units.len() as u32).flat_map(move |zones| (1..=most).map(move |members| ZoneCount { zones, members }));
@@ -56,15 +56,15 @@ fn grids(members: &Configuration) -> Vec<SystemSpec> {
     let mut specs = Vec::new();
     for (phase1, phase2) in LINES.iter().flat_map(|one| LINES.iter().map(move |two| (*one, *two))) {
         let sizes = (2..voters).filter(|rows| voters.is_multiple_of(*rows));
-        let sizes = sizes.map(|rows| Layout::Size {
+        let sizes = sizes.map(|rows| GridLayout::Size {
             rows,
             columns: voters / rows,
         });
-        for layout in sizes.chain([Layout::Regions, Layout::Zones]) {
+        for layout in sizes.chain([GridLayout::Regions, GridLayout::Zones]) {
             specs.push(SystemSpec::GridOf { layout, phase1, phase2 });
         }
         specs.push(SystemSpec::Grid {
-            cells: across(members),
+            cells: region_columns(members),
             phase1,
             phase2,
         });
@@ -73,8 +73,8 @@ fn grids(members: &Configuration) -> Vec<SystemSpec> {
 }
 
 /// A grid with a column for each region.
-fn across(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
-    let regions = members.units(Domain::Region);
+fn region_columns(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
+    let regions = members.units(FailureDomain::Region);
     let rows = regions.iter().map(|region| region.members.len()).max().unwrap_or(0);
     let cell = |region: NodeSet, row| {
         region
@@ -89,9 +89,9 @@ fn across(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
 
 /// Returns the weighted systems with a weight of 1 to 3 for each region, shared by all its nodes.
 fn weights(members: &Configuration) -> Vec<SystemSpec> {
-    let regions = members.units(Domain::Region);
+    let regions = members.units(FailureDomain::Region);
     let mut specs = Vec::new();
-    for weights in choices(&vec![3; regions.len()]) {
+    for weights in combinations(&vec![3; regions.len()]) {
         if weights.iter().all(|weight| *weight == weights[0]) {
             continue;
         }
@@ -118,14 +118,14 @@ fn weights(members: &Configuration) -> Vec<SystemSpec> {
 
 /// Returns the systems that need a number of regions, optionally weighted, with a number of nodes in each.
 fn nested(members: &Configuration) -> impl Iterator<Item = SystemSpec> + use<> {
-    let regions = members.units(Domain::Region);
+    let regions = members.units(FailureDomain::Region);
     let sizes: Vec<u32> = regions.iter().map(|region| region.members.len() as u32).collect();
     let most = sizes.iter().copied().max().unwrap_or(0);
     let alike = (1..=most).map(|count| sizes.iter().map(|size| count.min(*size)).collect());
     let mut counts: Vec<Vec<u32>> = alike.collect();
-    let weightings = choices(&vec![2; regions.len()]);
-    let each = choices(&sizes);
-    if weightings.len() * each.len() <= PAIRS {
+    let weightings = combinations(&vec![2; regions.len()]);
+    let each = combinations(&sizes);
+    if weightings.len() * each.len() <= MAX_WEIGHT_COUNT_PAIRS {
         counts.extend(each);
     }
     weightings.into_iter().flat_map(move |weights| {
@@ -160,19 +160,19 @@ fn nested(members: &Configuration) -> impl Iterator<Item = SystemSpec> + use<> {
 }
 
 /// All combinations of numbers from 1 to each of `most`; none if there are too many.
-fn choices(most: &[u32]) -> Vec<Vec<u32>> {
+fn combinations(most: &[u32]) -> Vec<Vec<u32>> {
     let count = most
         .iter()
         .try_fold(1_usize, |count, most| count.checked_mul(*most as usize));
-    if count.is_none_or(|count| count > COMBINATIONS) {
+    if count.is_none_or(|count| count > MAX_COMBINATIONS) {
         return Vec::new();
     }
-    let longer = |choices: Vec<Vec<u32>>, most: &u32| {
+    let longer = |combinations: Vec<Vec<u32>>, most: &u32| {
         let with = |choice: &Vec<u32>| {
             let choice = choice.clone();
             (1..=*most).map(move |next| choice.iter().copied().chain([next]).collect())
         };
-        choices.iter().flat_map(with).collect()
+        combinations.iter().flat_map(with).collect()
     };
     most.iter().fold(vec![Vec::new()], longer)
 }

@@ -4,9 +4,9 @@
 //! directly, only the order of the regions by their distance from the home region, quantized to steps that a user would
 //! notice.
 
-use super::{Choice, Clients, Impossible, Losses, Wish, appraise, plan};
+use super::{PlanChoice, ClientShare, PlanError, FailureCounts, PlanRequest, evaluate, plan};
 use crate::latency::RoundTrips;
-use crate::resilience::Domain;
+use crate::resilience::FailureDomain;
 use crate::{Configuration, SystemSpec};
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -14,11 +14,11 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// A round trip is noticeably longer if it is longer by at least this many microseconds and by at least a fifth.
-const NOTICEABLE: u64 = 5_000;
+const NOTICEABLE_MICROS: u64 = 5_000;
 
 /// The round trip that the search assumes within a region. Each step of distance adds `STEP_MICROS`.
-const NEAR: u64 = 1_000;
-const STEP: u64 = 10_000;
+const LOCAL_ROUND_TRIP_MICROS: u64 = 1_000;
+const STEP_MICROS: u64 = 10_000;
 
 /// Returns the quorum system with the fastest commits in `home` among those that tolerate the [default
 /// failures](FailureCounts::default_for). Among systems that are about equally fast, it prefers the cluster's own, and
@@ -26,28 +26,28 @@ const STEP: u64 = 10_000;
 ///
 /// # Errors
 /// [`PlanError`] if a round trip from `home` is unknown, or no system tolerates the default failures.
-pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, Impossible> {
+pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<SystemSpec, PlanError> {
     let usual = wish(cluster, home, measured)?;
-    let from_home = |choices: Vec<Choice>| choices.into_iter().find(|choice| choice.region == home);
-    let nobody = || Impossible(format!("no member in {home} may lead"));
-    let own = from_home(appraise(&usual, cluster.spec())?).ok_or_else(nobody)?;
+    let from_home = |choices: Vec<PlanChoice>| choices.into_iter().find(|choice| choice.region == home);
+    let nobody = || PlanError(format!("no member in {home} may lead"));
+    let own = from_home(evaluate(&usual, cluster.spec())?).ok_or_else(nobody)?;
     // With two voters, the fastest quorum would be a single disk.
     if usual.electing.nodes == 0 {
         return Ok(own.system);
     }
     let fastest = from_home(plan(&usual)?.choices).ok_or_else(nobody)?;
-    let is_as_fast = |choice: &Choice| choice.commit / STEP <= fastest.commit / STEP;
+    let is_as_fast = |choice: &PlanChoice| choice.commit / STEP_MICROS <= fastest.commit / STEP_MICROS;
     if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
         return Ok(own.system);
     }
     // The cluster tolerates only the failures that both phases tolerate.
     let most = |domain| (own.electing.of(domain).min(own.committing.of(domain))).max(usual.electing.of(domain));
-    let losses = Losses {
-        nodes: most(Domain::Node),
-        zones: most(Domain::Zone),
-        regions: most(Domain::Region),
+    let losses = FailureCounts {
+        nodes: most(FailureDomain::Node),
+        zones: most(FailureDomain::Zone),
+        regions: most(FailureDomain::Region),
     };
-    let strong = plan(&Wish {
+    let strong = plan(&PlanRequest {
         electing: losses,
         committing: losses,
         ..usual
@@ -57,12 +57,12 @@ pub fn at_home(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Re
 }
 
 /// Builds the default request for clients in the home region, with quantized distances.
-fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<Wish, Impossible> {
+fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<PlanRequest, PlanError> {
     let mut regions: Vec<String> = cluster.members().iter().map(|member| member.region.clone()).collect();
     regions.sort_unstable();
     regions.dedup();
     let Some(place) = regions.iter().position(|region| region == home) else {
-        return Err(Impossible(format!("no member is in {home}")));
+        return Err(PlanError(format!("no member is in {home}")));
     };
     let distances = regions.iter().map(|region| distance(cluster, home, region, measured));
     let steps = steps(&distances.collect::<Result<Vec<u64>, _>>()?);
@@ -73,22 +73,22 @@ fn wish(cluster: &Configuration, home: &str, measured: &RoundTrips) -> Result<Wi
             (one, other) | (other, one) if one == place => steps[other],
             _ => farthest,
         };
-        NEAR + steps * STEP
+        LOCAL_ROUND_TRIP_MICROS + steps * STEP_MICROS
     };
     let all = || 0..regions.len();
     let round_trips = all().map(|from| all().map(|to| trip(from, to)).collect()).collect();
-    Ok(Wish {
-        clients: vec![Clients {
+    Ok(PlanRequest {
+        clients: vec![ClientShare {
             region: home.to_string(),
             share: 1,
         }],
-        ..Wish::usual(cluster.members().to_vec(), regions, round_trips)
+        ..PlanRequest::with_defaults(cluster.members().to_vec(), regions, round_trips)
     })
 }
 
 /// Returns the shortest measured round trip between the home region and `region`. It is 0 for the home region itself
 /// and for a region without voters.
-fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundTrips) -> Result<u64, Impossible> {
+fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundTrips) -> Result<u64, PlanError> {
     let members = || cluster.members().iter();
     let theirs = || members().filter(|member| member.region == region && member.role.votes());
     if region == home || theirs().next().is_none() {
@@ -97,7 +97,7 @@ fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundT
     let ours = members().filter(|member| member.region == home);
     let pairs = ours.flat_map(|one| theirs().flat_map(move |other| [(one, other), (other, one)]));
     let known = pairs.filter_map(|(from, to)| measured.between(from, to)).min();
-    known.ok_or_else(|| Impossible(format!("the round trip between {home} and {region} is not known")))
+    known.ok_or_else(|| PlanError(format!("the round trip between {home} and {region} is not known")))
 }
 
 /// For each distance, the number of noticeable steps that lead to it from 0.
@@ -107,7 +107,7 @@ fn steps(distances: &[u64]) -> Vec<u64> {
     let mut edges: Vec<u64> = Vec::new();
     for distance in sorted {
         let last = edges.last().copied().unwrap_or(0);
-        if distance - last >= NOTICEABLE.max(last / 5) {
+        if distance - last >= NOTICEABLE_MICROS.max(last / 5) {
             edges.push(distance);
         }
     }

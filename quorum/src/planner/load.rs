@@ -3,8 +3,8 @@
 //! Quorums are not listed, because a grid of six by six has 46 656 of one kind. The linear program gets only useful ones
 //! (column generation): each is the cheapest quorum at the present prices of its nodes.
 
-use super::simplex::{Column, most};
-use crate::minimal::{TooMany, minimal_quorums};
+use super::simplex::{Column, maximize};
+use crate::minimal::{TooManySetsError, minimal_quorums};
 use crate::rule::total_weight;
 use crate::{NodeSet, Phase, QuorumSystem, Rule};
 use alloc::vec;
@@ -12,7 +12,7 @@ use alloc::vec::Vec;
 
 /// A member's capacity, in requests a second.
 #[derive(Copy, Clone, PartialEq, Debug)]
-pub struct Capacity {
+pub struct NodeCapacity {
     /// The requests per second that the member can handle in phase 1 quorums.
     pub phase1: f64,
     /// The requests per second that the member can handle in phase 2 quorums.
@@ -24,11 +24,11 @@ pub struct Capacity {
 /// request a second.
 ///
 /// # Errors
-/// [`TooMany`] if members repeat in a rule and its quorums cannot be listed.
+/// [`TooManySetsError`] if members repeat in a rule and its quorums cannot be listed.
 ///
 /// # Panics
 /// If a member of the system has no capacity.
-pub fn capacity(system: &dyn QuorumSystem, capacity: &[Capacity], phase1: f64) -> Result<f64, TooMany> {
+pub fn capacity(system: &dyn QuorumSystem, capacity: &[NodeCapacity], phase1: f64) -> Result<f64, TooManySetsError> {
     let members = system.universe();
     let rows = members.iter().map(usize::from).max().map_or(0, |last| last + 1);
     assert!(
@@ -37,7 +37,7 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[Capacity], phase1: f64) -
         capacity.len()
     );
     let rules = Phase::BOTH.map(|phase| system.rule(phase));
-    let quorums = [Quorums::new(&rules[0])?, Quorums::new(&rules[1])?];
+    let quorums = [QuorumFinder::new(&rules[0])?, QuorumFinder::new(&rules[1])?];
     let share = [phase1, 1.0 - phase1];
     // A row for each member, and one for each phase: each request uses one quorum.
     let mut limits = vec![1.0; rows];
@@ -51,7 +51,7 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[Capacity], phase1: f64) -
         requests[rows..].copy_from_slice(&share);
         let mut columns = vec![Column {
             gain: 1.0,
-            takes: requests,
+            coefficients: requests,
         }];
         for phase in (0..2).filter(|phase| share[*phase] > 0.0) {
             let cost: Vec<f64> = (0..rows)
@@ -63,11 +63,11 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[Capacity], phase1: f64) -
                 takes[index] = work(index, phase);
             }
             takes[rows + phase] = -1.0;
-            columns.push(Column { gain: 0.0, takes });
+            columns.push(Column { gain: 0.0, coefficients: takes });
         }
         let worth = |column: &Column| {
             let cost: f64 = column
-                .takes
+                .coefficients
                 .iter()
                 .zip(prices)
                 .map(|(takes, price)| takes * price)
@@ -76,28 +76,28 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[Capacity], phase1: f64) -
         };
         columns.into_iter().max_by(|a, b| worth(a).total_cmp(&worth(b)))
     };
-    most(&limits, &mut offer).ok_or(TooMany { count: u64::MAX })
+    maximize(&limits, &mut offer).ok_or(TooManySetsError { count: u64::MAX })
 }
 
 /// Finds the cheapest quorum of a rule.
-enum Quorums<'a> {
+enum QuorumFinder<'a> {
     /// A rule whose children share no member, so the cheapest children form the cheapest quorum.
     ReadOnce(&'a Rule),
     Listed(Vec<NodeSet>),
 }
 
-impl Quorums<'_> {
-    fn new(rule: &Rule) -> Result<Quorums<'_>, TooMany> {
+impl QuorumFinder<'_> {
+    fn new(rule: &Rule) -> Result<QuorumFinder<'_>, TooManySetsError> {
         if rule.is_read_once() {
-            return Ok(Quorums::ReadOnce(rule));
+            return Ok(QuorumFinder::ReadOnce(rule));
         }
-        Ok(Quorums::Listed(minimal_quorums(rule, 1 << 16)?))
+        Ok(QuorumFinder::Listed(minimal_quorums(rule, 1 << 16)?))
     }
 
     fn cheapest(&self, cost: &[f64]) -> NodeSet {
         match self {
-            Quorums::ReadOnce(rule) => cheapest(rule, cost).1,
-            Quorums::Listed(quorums) => {
+            QuorumFinder::ReadOnce(rule) => cheapest(rule, cost).1,
+            QuorumFinder::Listed(quorums) => {
                 let sum = |quorum: &NodeSet| quorum.iter().map(|member| cost[usize::from(member)]).sum::<f64>();
                 let best = quorums.iter().min_by(|a, b| sum(a).total_cmp(&sum(b)));
                 best.copied().unwrap_or_default()

@@ -21,77 +21,77 @@ mod shapes;
 mod simplex;
 mod wish;
 
-pub use choice::{Choice, Plan, Reason, Wait};
-pub use home::at_home;
-pub use load::{Capacity, capacity};
-pub use outage::{Outage, outage};
-pub use wish::{Clients, Losses, Wish};
+pub use choice::{PlanChoice, Plan, ChoiceReason, ClientLatency};
+pub use home::plan_for_home;
+pub use load::{NodeCapacity, capacity};
+pub use outage::{OutageReport, outage};
+pub use wish::{ClientShare, FailureCounts, PlanRequest};
 
 //ALIAS pub use crate::deprecated::in_planner::*;
 
-use crate::resilience::Domain;
+use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
-use choice::Told;
+use choice::ChoiceBuilder;
 use core::fmt;
-use field::{Costs, Field, Judge, Seat};
-use shapes::Remains;
+use field::{SystemCosts, Topology, QuorumCheck, LeaderCandidate};
+use shapes::SurvivingCells;
 use wish::counted;
 
 /// The error for a request that has no plan, with an explanation for the user.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Impossible(String);
+pub struct PlanError(String);
 
-impl fmt::Display for Impossible {
+impl fmt::Display for PlanError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl core::error::Error for Impossible {}
+impl core::error::Error for PlanError {}
 
 /// Returns the best quorum systems and leaders for a request. The recommended choice comes first, followed by
 /// alternatives with other leaders and other fault tolerance.
 ///
 /// # Errors
 /// [`PlanError`] if the request is invalid or cannot be satisfied.
-pub fn plan(wish: &Wish) -> Result<Plan, Impossible> {
-    let members = checked(wish, SystemSpec::Majority)?;
-    if let Some(conflict) = conflict(wish, &members) {
-        return Err(Impossible(conflict));
+pub fn plan(wish: &PlanRequest) -> Result<Plan, PlanError> {
+    let members = build_configuration(wish, SystemSpec::Majority)?;
+    if let Some(find_conflict) = find_conflict(wish, &members) {
+        return Err(PlanError(find_conflict));
     }
-    let field = Field::new(wish, &members);
-    let mut search = Search::new(wish, &members, &field);
+    let field = Topology::new(wish, &members);
+    let mut search = PlanSearch::new(wish, &members, &field);
     search.run();
-    let told = Told {
+    let told = ChoiceBuilder {
         wish,
-        field: &field,
+        topology: &field,
         demand: &search.demand,
     };
-    let mut choices: Vec<Choice> = Vec::new();
+    let mut choices: Vec<PlanChoice> = Vec::new();
     for goal in &search.goals {
         let Some(best) = search.best(goal) else { continue };
-        let next = told.choice(&best.configuration, best.seat, goal.reason.clone());
+        let next = told.build(&best.configuration, best.seat, goal.reason.clone());
         if let Some(allowed) = wish.commit_within.filter(|allowed| next.commit > *allowed) {
-            if goal.reason == Reason::Recommended {
-                return Err(Impossible(too_slow(wish, &members, &field, &next, allowed)));
+            if goal.reason == ChoiceReason::Recommended {
+                return Err(PlanError(explain_latency_limit(wish, &members, &field, &next, allowed)));
             }
             continue;
         }
-        let known = |choice: &Choice| (choice.leader, &choice.system) == (next.leader, &next.system);
+        let known = |choice: &PlanChoice| (choice.leader, &choice.system) == (next.leader, &next.system);
         if !choices.iter().any(known) {
             choices.push(next);
         }
     }
     if choices
         .first()
-        .is_none_or(|choice| choice.reason != Reason::Recommended)
+        .is_none_or(|choice| choice.reason != ChoiceReason::Recommended)
     {
-        return Err(Impossible(format!(
+        return Err(PlanError(format!(
             "no system was found that survives the loss of {} while electing and of {} while committing",
             wish.electing, wish.committing
         )));
@@ -107,17 +107,17 @@ pub fn plan(wish: &Wish) -> Result<Plan, Impossible> {
 ///
 /// # Errors
 /// [`PlanError`] if the request or the system is invalid.
-pub fn appraise(wish: &Wish, system: &SystemSpec) -> Result<Vec<Choice>, Impossible> {
-    let configuration = checked(wish, system.clone())?;
-    let field = Field::new(wish, &configuration);
-    let told = Told {
+pub fn evaluate(wish: &PlanRequest, system: &SystemSpec) -> Result<Vec<PlanChoice>, PlanError> {
+    let configuration = build_configuration(wish, system.clone())?;
+    let field = Topology::new(wish, &configuration);
+    let told = ChoiceBuilder {
         wish,
-        field: &field,
+        topology: &field,
         demand: &wish.demand(&configuration),
     };
-    let judge = Judge::Rules(&configuration);
-    let mut seats: Vec<(&Seat, Costs)> = Vec::new();
-    for seat in field.seats() {
+    let judge = QuorumCheck::Rules(&configuration);
+    let mut seats: Vec<(&LeaderCandidate, SystemCosts)> = Vec::new();
+    for seat in field.candidates() {
         let costs = field.costs(&judge, seat);
         match seats.iter_mut().find(|(known, _)| known.region == seat.region) {
             Some(known) if (costs.commit, costs.election) < (known.1.commit, known.1.election) => {
@@ -127,14 +127,14 @@ pub fn appraise(wish: &Wish, system: &SystemSpec) -> Result<Vec<Choice>, Impossi
             None => seats.push((seat, costs)),
         }
     }
-    let choice = |(seat, _): &(&Seat, Costs)| told.choice(&configuration, seat, Reason::Asked);
+    let choice = |(seat, _): &(&LeaderCandidate, SystemCosts)| told.build(&configuration, seat, ChoiceReason::Asked);
     Ok(seats.iter().map(choice).collect())
 }
 
 /// Validates the request, and builds a configuration of its members with `system`.
-fn checked(wish: &Wish, system: SystemSpec) -> Result<Configuration, Impossible> {
-    if let Some(fault) = wish.fault() {
-        return Err(Impossible(fault));
+fn build_configuration(wish: &PlanRequest, system: SystemSpec) -> Result<Configuration, PlanError> {
+    if let Some(fault) = wish.validation_error() {
+        return Err(PlanError(fault));
     }
     let mut members = wish.members.clone();
     members.sort_by_key(|member| member.node);
@@ -144,18 +144,18 @@ fn checked(wish: &Wish, system: SystemSpec) -> Result<Configuration, Impossible>
         system,
         members,
     };
-    Configuration::new(proposal).map_err(|faults| Impossible(faults.to_string()))
+    Configuration::new(proposal).map_err(|faults| PlanError(faults.to_string()))
 }
 
 /// Explains why no system can tolerate the requested failures, if an election after one failure and a commit after
 /// another would have no node in common.
-fn conflict(wish: &Wish, members: &Configuration) -> Option<String> {
-    for domain in Domain::ALL.into_iter().rev() {
+fn find_conflict(wish: &PlanRequest, members: &Configuration) -> Option<String> {
+    for domain in FailureDomain::ALL.into_iter().rev() {
         let (electing, committing) = (wish.electing.of(domain), wish.committing.of(domain));
         let there = members.units(domain).len();
         let needed = electing as usize + committing as usize + 1;
         if needed > there {
-            let place = if domain == Domain::Node { "" } else { " with voters" };
+            let place = if domain == FailureDomain::Node { "" } else { " with voters" };
             return Some(format!(
                 "to survive the loss of {} while electing and of {} while committing takes {needed} {domain}s{place}, and there are \
                  {there}: with fewer, an election and a commit could go on without a node in common",
@@ -164,8 +164,8 @@ fn conflict(wish: &Wish, members: &Configuration) -> Option<String> {
             ));
         }
     }
-    for one in Domain::ALL {
-        for two in Domain::ALL.into_iter().filter(|two| *two != one) {
+    for one in FailureDomain::ALL {
+        for two in FailureDomain::ALL.into_iter().filter(|two| *two != one) {
             for away in losses(members, one, wish.electing.of(one)) {
                 let rest = members.universe().minus(away);
                 let other = losses(members, two, wish.committing.of(two))
@@ -192,7 +192,7 @@ fn conflict(wish: &Wish, members: &Configuration) -> Option<String> {
 }
 
 /// Returns every set of members that the failure of `count` units removes, or nothing if there are too many.
-fn losses(members: &Configuration, domain: Domain, count: u32) -> Vec<NodeSet> {
+fn losses(members: &Configuration, domain: FailureDomain, count: u32) -> Vec<NodeSet> {
     let units = members.units(domain);
     if count == 0 || units.len() > 16 {
         return Vec::new();
@@ -206,14 +206,14 @@ fn losses(members: &Configuration, domain: Domain, count: u32) -> Vec<NodeSet> {
 }
 
 /// Explains why commits cannot be as fast as required. `quickest` is the choice with the fastest commits.
-fn too_slow(wish: &Wish, members: &Configuration, field: &Field, quickest: &Choice, allowed: u64) -> String {
+fn explain_latency_limit(wish: &PlanRequest, members: &Configuration, field: &Topology, quickest: &PlanChoice, allowed: u64) -> String {
     let allowed = choice::millis(allowed);
-    for domain in Domain::ALL.into_iter().rev() {
+    for domain in FailureDomain::ALL.into_iter().rev() {
         let fatal = losses(members, domain, wish.electing.of(domain));
         let floor = field
-            .seats()
+            .candidates()
             .iter()
-            .filter_map(|seat| Some((Field::floor(seat, &fatal)?, seat)))
+            .filter_map(|seat| Some((Topology::min_commit_latency(seat, &fatal)?, seat)))
             .min_by_key(|(floor, _)| *floor);
         if let Some((floor, seat)) =
             floor.filter(|(floor, _)| !fatal.is_empty() && *floor > wish.commit_within.unwrap_or(0))
@@ -240,60 +240,60 @@ fn too_slow(wish: &Wish, members: &Configuration, field: &Field, quickest: &Choi
 }
 
 /// The constraints under which one choice of a plan is the best.
-struct Goal {
-    reason: Reason,
-    electing: Losses,
-    committing: Losses,
+struct SearchGoal {
+    reason: ChoiceReason,
+    electing: FailureCounts,
+    committing: FailureCounts,
     /// The leader's required region, by its index in the request.
     region: Option<usize>,
 }
 
 /// The sort key of a quorum system, compared lexicographically. Lower is better.
-type Rank = [u64; 18];
+type SortKey = [u64; 18];
 
-struct Found {
-    rank: Rank,
+struct BestCandidates {
+    rank: SortKey,
     seat: usize,
-    systems: Vec<Candidate>,
+    systems: Vec<CandidateSystem>,
 }
 
 #[derive(Clone)]
-enum Candidate {
+enum CandidateSystem {
     Named(Configuration),
     Shaped(u64),
 }
 
-struct Best<'a> {
+struct BestChoice<'a> {
     configuration: Configuration,
-    seat: &'a Seat,
+    seat: &'a LeaderCandidate,
 }
 
 /// The maximum number of systems that are kept when they tie on every criterion.
-const EQUALS: usize = 64;
+const MAX_TIES: usize = 64;
 
-struct Search<'a> {
-    wish: &'a Wish,
+struct PlanSearch<'a> {
+    wish: &'a PlanRequest,
     members: &'a Configuration,
-    field: &'a Field,
+    topology: &'a Topology,
     demand: Vec<(usize, u64)>,
     /// The phase 2 cells of each system from a named family, so that it is not examined twice.
     named: BTreeSet<u64>,
-    goals: Vec<Goal>,
-    found: Vec<Option<Found>>,
+    goals: Vec<SearchGoal>,
+    found: Vec<Option<BestCandidates>>,
     examined: u64,
 }
 
-impl<'a> Search<'a> {
-    fn new(wish: &'a Wish, members: &'a Configuration, field: &'a Field) -> Search<'a> {
-        let mut goals = vec![Goal {
-            reason: Reason::Recommended,
+impl<'a> PlanSearch<'a> {
+    fn new(wish: &'a PlanRequest, members: &'a Configuration, topology: &'a Topology) -> PlanSearch<'a> {
+        let mut goals = vec![SearchGoal {
+            reason: ChoiceReason::Recommended,
             electing: wish.electing,
             committing: wish.committing,
             region: None,
         }];
-        let firsts = field.seats().iter().filter(|seat| seat.first);
-        goals.extend(firsts.map(|seat| Goal {
-            reason: Reason::Led {
+        let firsts = topology.candidates().iter().filter(|seat| seat.is_representative);
+        goals.extend(firsts.map(|seat| SearchGoal {
+            reason: ChoiceReason::Led {
                 region: wish.regions[seat.region].clone(),
             },
             electing: wish.electing,
@@ -301,28 +301,28 @@ impl<'a> Search<'a> {
             region: Some(seat.region),
         }));
         let (node, region) = (
-            Losses {
+            FailureCounts {
                 nodes: 1,
-                ..Losses::default()
+                ..FailureCounts::default()
             },
-            Losses {
+            FailureCounts {
                 nodes: 1,
                 zones: 0,
                 regions: 1,
             },
         );
         for (electing, committing) in [(node, node), (region, node), (region, region)] {
-            goals.push(Goal {
-                reason: Reason::Survives { electing, committing },
+            goals.push(SearchGoal {
+                reason: ChoiceReason::Survives { electing, committing },
                 electing,
                 committing,
                 region: None,
             });
         }
-        Search {
+        PlanSearch {
             wish,
             members,
-            field,
+            topology,
             demand: wish.demand(members),
             named: BTreeSet::new(),
             found: goals.iter().map(|_| None).collect(),
@@ -332,11 +332,11 @@ impl<'a> Search<'a> {
     }
 
     fn run(&mut self) {
-        let (field, members) = (self.field, self.members);
-        let remains = field
+        let (topology, members) = (self.topology, self.members);
+        let remains = topology
             .shape
             .as_ref()
-            .and_then(|shape| Some((shape, Remains::new(shape, members)?)));
+            .and_then(|shape| Some((shape, SurvivingCells::new(shape, members)?)));
         for configuration in families::all(members) {
             if let Some((shape, _)) = &remains
                 && let Some(cells) = cells(shape, &configuration)
@@ -344,36 +344,36 @@ impl<'a> Search<'a> {
             {
                 continue;
             }
-            let survived = Phase::BOTH.map(|phase| choice::survived(&configuration, phase));
-            let candidate = Candidate::Named(configuration.clone());
-            self.consider(&candidate, &Judge::Rules(&configuration), survived);
+            let survived = Phase::BOTH.map(|phase| choice::tolerated_failures(&configuration, phase));
+            let candidate = CandidateSystem::Named(configuration.clone());
+            self.consider(&candidate, &QuorumCheck::Rules(&configuration), survived);
         }
         let Some((shape, remains)) = remains else { return };
-        shapes::each(shape, &mut |phase2| {
+        shapes::for_each_system(shape, &mut |phase2| {
             if !self.named.contains(&phase2) {
                 let both = shapes::with_dual(shape, phase2);
-                let survived = both.map(|cells| remains.survived(cells));
-                self.consider(&Candidate::Shaped(phase2), &Judge::Cells(both), survived);
+                let survived = both.map(|cells| remains.tolerated_failures(cells));
+                self.consider(&CandidateSystem::Shaped(phase2), &QuorumCheck::Cells(both), survived);
             }
         });
     }
 
-    fn consider(&mut self, candidate: &Candidate, judge: &Judge<'_>, survived: [Losses; 2]) {
+    fn consider(&mut self, candidate: &CandidateSystem, judge: &QuorumCheck<'_>, survived: [FailureCounts; 2]) {
         self.examined += 1;
-        let suits = |goal: &Goal| survived[0].covers(goal.electing) && survived[1].covers(goal.committing);
+        let suits = |goal: &SearchGoal| survived[0].covers(goal.electing) && survived[1].covers(goal.committing);
         if !self.goals.iter().any(suits) {
             return;
         }
         let class = match candidate {
-            Candidate::Named(configuration) if configuration.spec().is_known_of_old() => 0,
-            Candidate::Named(_) => 1,
-            Candidate::Shaped(_) => 2,
+            CandidateSystem::Named(configuration) if configuration.spec().is_legacy_compatible() => 0,
+            CandidateSystem::Named(_) => 1,
+            CandidateSystem::Shaped(_) => 2,
         };
-        for (number, seat) in self.field.seats().iter().enumerate() {
-            if !seat.first && matches!(judge, Judge::Cells(_)) {
+        for (number, seat) in self.topology.candidates().iter().enumerate() {
+            if !seat.is_representative && matches!(judge, QuorumCheck::Cells(_)) {
                 continue;
             }
-            let rank = self.rank(&self.field.costs(judge, seat), seat, survived, class);
+            let rank = self.rank(&self.topology.costs(judge, seat), seat, survived, class);
             for (goal, found) in self.goals.iter().zip(&mut self.found) {
                 if !suits(goal) || goal.region.is_some_and(|region| region != seat.region) {
                     continue;
@@ -381,13 +381,13 @@ impl<'a> Search<'a> {
                 match found {
                     Some(known) if known.rank < rank => {}
                     Some(known) if known.rank == rank && known.seat == number => {
-                        if known.systems.len() < EQUALS {
+                        if known.systems.len() < MAX_TIES {
                             known.systems.push(candidate.clone());
                         }
                     }
                     Some(known) if known.rank == rank => {}
                     _ => {
-                        *found = Some(Found {
+                        *found = Some(BestCandidates {
                             rank,
                             seat: number,
                             systems: vec![candidate.clone()],
@@ -398,10 +398,10 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn rank(&self, costs: &Costs, seat: &Seat, [electing, committing]: [Losses; 2], class: u64) -> Rank {
+    fn rank(&self, costs: &SystemCosts, seat: &LeaderCandidate, [electing, committing]: [FailureCounts; 2], class: u64) -> SortKey {
         let requests: u64 = self.demand.iter().map(|(_, share)| share).sum();
         let waits = self.demand.iter().map(|(region, share)| {
-            let (write, read) = choice::waits(self.wish, *region, seat.region, costs.commit);
+            let (write, read) = choice::client_latency(self.wish, *region, seat.region, costs.commit);
             let reads = u64::from(self.wish.reads);
             share * (write * (100 - reads) + read * reads)
         });
@@ -431,14 +431,14 @@ impl<'a> Search<'a> {
     }
 
     /// Returns the best choice for a goal. Ties go to the system with the lowest load, then to the simplest.
-    fn best(&self, goal: &Goal) -> Option<Best<'a>> {
+    fn best(&self, goal: &SearchGoal) -> Option<BestChoice<'a>> {
         let position = self.goals.iter().position(|known| core::ptr::eq(known, goal))?;
         let found = self.found[position].as_ref()?;
         let mut best: Option<(f64, Configuration)> = None;
         for candidate in &found.systems {
             let configuration = match candidate {
-                Candidate::Named(configuration) => configuration.clone(),
-                Candidate::Shaped(cells) => self.shaped(*cells)?,
+                CandidateSystem::Named(configuration) => configuration.clone(),
+                CandidateSystem::Shaped(cells) => self.shaped(*cells)?,
             };
             let capacity = choice::capacity_of(&configuration).unwrap_or(0.0);
             if best.as_ref().is_none_or(|(known, _)| capacity > known + 1e-6) {
@@ -446,15 +446,15 @@ impl<'a> Search<'a> {
             }
         }
         let (_, configuration) = best?;
-        let seat = &self.field.seats()[found.seat];
-        Some(Best { configuration, seat })
+        let seat = &self.topology.candidates()[found.seat];
+        Some(BestChoice { configuration, seat })
     }
 
     fn shaped(&self, cells: u64) -> Option<Configuration> {
-        let shape = self.field.shape.as_ref()?;
+        let shape = self.topology.shape.as_ref()?;
         let names: Vec<String> = self
             .members
-            .units(Domain::Region)
+            .units(FailureDomain::Region)
             .into_iter()
             .map(|unit| unit.name)
             .collect();
@@ -469,13 +469,13 @@ impl<'a> Search<'a> {
 
 /// Returns the cells that hold a phase 2 quorum, if the system treats the nodes of a region alike and phase 1 is the
 /// dual.
-fn cells(shape: &field::Shape, configuration: &Configuration) -> Option<u64> {
+fn cells(shape: &field::RegionShape, configuration: &Configuration) -> Option<u64> {
     let alike = match configuration.spec() {
         SystemSpec::Majority | SystemSpec::Counts { .. } | SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => {
             true
         }
-        SystemSpec::GridOf { layout, .. } => *layout == crate::Layout::Regions,
-        SystemSpec::Zones { .. } => configuration.units(Domain::Zone).len() == shape.regions.len(),
+        SystemSpec::GridOf { layout, .. } => *layout == crate::GridLayout::Regions,
+        SystemSpec::Zones { .. } => configuration.units(FailureDomain::Zone).len() == shape.regions.len(),
         SystemSpec::Grid { .. } => false,
     };
     let mut cells = [0_u64; 2];

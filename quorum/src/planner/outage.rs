@@ -1,9 +1,9 @@
 //! Which operations still work when some members are down, and at what latency.
 
-use super::choice::waits;
-use super::{Impossible, Losses, Wait, Wish, checked};
+use super::choice::client_latency;
+use super::{PlanError, FailureCounts, ClientLatency, PlanRequest, build_configuration};
 use crate::latency::commit_cost;
-use crate::resilience::Domain;
+use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeId, NodeSet, Phase, QuorumSystem, SystemSpec};
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// The availability and latency of a cluster with some members down. Times are in microseconds.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Outage {
+pub struct OutageReport {
     /// Whether writes can be committed, under the present leader or the next one.
     pub writes: bool,
     /// Whether a new leader can be elected.
@@ -25,12 +25,12 @@ pub struct Outage {
     /// The phase 2 quorum that answers the leader first.
     pub quorum: Vec<NodeId>,
     /// The clients' latency, in each region with a remaining voter.
-    pub clients: Vec<Wait>,
+    pub clients: Vec<ClientLatency>,
     /// The further failures, of arbitrary members, after which a leader can still be elected. `None` if no leader can
     /// be elected now.
-    pub electing: Option<Losses>,
+    pub electing: Option<FailureCounts>,
     /// The further failures after which the current leader can still commit.
-    pub committing: Option<Losses>,
+    pub committing: Option<FailureCounts>,
     /// Single disks, zones or regions that can lose acknowledged writes, because they hold a phase 2 quorum.
     pub hazards: Vec<String>,
 }
@@ -39,8 +39,8 @@ pub struct Outage {
 ///
 /// # Errors
 /// [`PlanError`] if the request or the system is invalid.
-pub fn outage(wish: &Wish, system: &SystemSpec, leader: Option<NodeId>, gone: &[NodeId]) -> Result<Outage, Impossible> {
-    let configuration = checked(wish, system.clone())?;
+pub fn outage(wish: &PlanRequest, system: &SystemSpec, leader: Option<NodeId>, gone: &[NodeId]) -> Result<OutageReport, PlanError> {
+    let configuration = build_configuration(wish, system.clone())?;
     let members = configuration.members();
     let index = |node: NodeId| {
         let found = members.iter().position(|member| member.node == node)?;
@@ -67,27 +67,27 @@ pub fn outage(wish: &Wish, system: &SystemSpec, leader: Option<NodeId>, gone: &[
         })
         .min_by_key(|(commit, leader, _)| (*commit, *leader));
     let Some((commit, leader, costs)) = led else {
-        return Ok(Outage {
+        return Ok(OutageReport {
             leader: there.map(|leader| members[usize::from(leader)].node),
             ..stopped(&configuration, elections, left)
         });
     };
-    let home = wish.place(&members[usize::from(leader)].region);
+    let home = wish.region_index(&members[usize::from(leader)].region);
     let quorum = configuration.pick(Phase::Two, &costs).unwrap_or_default();
     let phase1 = commit_cost(&configuration, Phase::One, leader, &costs);
     let clients = configuration
-        .units(Domain::Region)
+        .units(FailureDomain::Region)
         .into_iter()
         .filter(|region| !(region.members & left).is_empty());
     let clients = clients.map(|region| {
-        let (write, read) = waits(wish, wish.place(&region.name), home, commit);
-        Wait {
+        let (write, read) = client_latency(wish, wish.region_index(&region.name), home, commit);
+        ClientLatency {
             region: region.name,
             write,
             read,
         }
     });
-    Ok(Outage {
+    Ok(OutageReport {
         writes: true,
         leader: Some(members[usize::from(leader)].node),
         commit: Some(commit),
@@ -99,16 +99,16 @@ pub fn outage(wish: &Wish, system: &SystemSpec, leader: Option<NodeId>, gone: &[
 }
 
 /// Returns the report for a cluster that cannot commit.
-fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> Outage {
+fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> OutageReport {
     let more = |phase| {
         let of = |domain| configuration.slack(phase, domain, left).ok().flatten();
-        Some(Losses {
-            nodes: of(Domain::Node)?,
-            zones: of(Domain::Zone)?,
-            regions: of(Domain::Region)?,
+        Some(FailureCounts {
+            nodes: of(FailureDomain::Node)?,
+            zones: of(FailureDomain::Zone)?,
+            regions: of(FailureDomain::Region)?,
         })
     };
-    Outage {
+    OutageReport {
         writes: false,
         elections,
         leader: None,
@@ -127,13 +127,13 @@ fn stopped(configuration: &Configuration, elections: bool, left: NodeSet) -> Out
 }
 
 /// Returns the response time of each member to `leader`, which is `u64::MAX` for members that are down.
-fn costs(wish: &Wish, configuration: &Configuration, leader: u8, gone: NodeSet) -> Vec<u64> {
+fn costs(wish: &PlanRequest, configuration: &Configuration, leader: u8, gone: NodeSet) -> Vec<u64> {
     let members = configuration.members();
-    let home = wish.place(&members[usize::from(leader)].region);
+    let home = wish.region_index(&members[usize::from(leader)].region);
     let cost = |(index, member): (u8, &crate::Member)| match index {
         gone_one if gone.contains(gone_one) => u64::MAX,
         itself if itself == leader => 0,
-        _ => wish.round_trips[home][wish.place(&member.region)],
+        _ => wish.round_trips[home][wish.region_index(&member.region)],
     };
     (0..).zip(members).map(cost).collect()
 }

@@ -2,31 +2,31 @@
 //! if cell `c` of the shape holds a phase 2 quorum. Phase 1 is the dual. Three regions of three nodes have 232 846 such
 //! systems.
 
-use super::field::Shape;
-use super::wish::Losses;
-use crate::resilience::Domain;
+use super::field::RegionShape;
+use super::wish::FailureCounts;
+use crate::resilience::FailureDomain;
 use crate::{Area, Clause, Configuration, Count, NodeSet, SystemSpec};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
 /// Maximum number of systems to enumerate; for shapes with more, only the families are searched.
-const MOST: usize = 300_000;
+const MAX_SYSTEMS: usize = 300_000;
 /// Maximum number of units for which all losses are enumerated.
-const UNITS: usize = 12;
+const MAX_UNITS: usize = 12;
 
 /// For each failure domain and each number of failed units, the cells that the surviving members can form.
-pub(super) struct Remains([Vec<u64>; 3]);
+pub(super) struct SurvivingCells([Vec<u64>; 3]);
 
-impl Remains {
+impl SurvivingCells {
     /// `None` if there are too many combinations.
-    pub(super) fn new(shape: &Shape, members: &Configuration) -> Option<Remains> {
+    pub(super) fn new(shape: &RegionShape, members: &Configuration) -> Option<SurvivingCells> {
         use crate::QuorumSystem;
         let universe = members.universe();
-        let of = |domain: Domain| {
+        let of = |domain: FailureDomain| {
             let units: Vec<NodeSet> = members.units(domain).into_iter().map(|unit| unit.members).collect();
             let mut left = vec![0_u64; units.len() + 1];
-            if units.len() > UNITS {
+            if units.len() > MAX_UNITS {
                 return None;
             }
             for lost in 0..1_u32 << units.len() {
@@ -36,22 +36,22 @@ impl Remains {
             }
             Some(left)
         };
-        let [node, zone, region] = Domain::ALL.map(of);
-        Some(Remains([node?, zone?, region?]))
+        let [node, zone, region] = FailureDomain::ALL.map(of);
+        Some(SurvivingCells([node?, zone?, region?]))
     }
 
     /// Returns the losses that a phase survives if these cells are its quorums.
-    pub(super) fn survived(&self, cells: u64) -> Losses {
+    pub(super) fn tolerated_failures(&self, cells: u64) -> FailureCounts {
         let [nodes, zones, regions] = [0, 1, 2].map(|domain: usize| {
             let whole = self.0[domain].iter().take_while(|left| *left & !cells == 0);
             whole.count().saturating_sub(1) as u32
         });
-        Losses { nodes, zones, regions }
+        FailureCounts { nodes, zones, regions }
     }
 }
 
 /// Both phases of the system whose phase 2 quorums are these cells.
-pub(super) fn with_dual(shape: &Shape, phase2: u64) -> [u64; 2] {
+pub(super) fn with_dual(shape: &RegionShape, phase2: u64) -> [u64; 2] {
     // The complement of a cell is the cell counted from the other end.
     let cells = shape.cells() as u32;
     let all = u64::MAX >> (64 - cells);
@@ -59,7 +59,7 @@ pub(super) fn with_dual(shape: &Shape, phase2: u64) -> [u64; 2] {
 }
 
 /// Calls `visit` with every system of the shape in which each phase has a quorum and none is empty. `false` if there are too many.
-pub(super) fn each(shape: &Shape, visit: &mut dyn FnMut(u64)) -> bool {
+pub(super) fn for_each_system(shape: &RegionShape, visit: &mut dyn FnMut(u64)) -> bool {
     let cells = shape.cells();
     // The cells with one more member, which hold a quorum if this one does.
     let mut steps = vec![1; shape.regions.len()];
@@ -87,7 +87,7 @@ pub(super) fn each(shape: &Shape, visit: &mut dyn FnMut(u64)) -> bool {
 fn grow(above: &[u64], cell: usize, chosen: u64, found: &mut Vec<u64>) -> bool {
     if cell <= 1 {
         found.push(chosen);
-        return found.len() <= MOST;
+        return found.len() <= MAX_SYSTEMS;
     }
     let next = cell - 1;
     let may = above[next] & !chosen == 0;
@@ -95,7 +95,7 @@ fn grow(above: &[u64], cell: usize, chosen: u64, found: &mut Vec<u64>) -> bool {
 }
 
 /// Returns the system as a clause: any of its minimal cells.
-pub(super) fn spec(shape: &Shape, names: &[String], phase2: u64) -> SystemSpec {
+pub(super) fn spec(shape: &RegionShape, names: &[String], phase2: u64) -> SystemSpec {
     let holds = |cell: usize| phase2 >> cell & 1 == 1;
     let counts: Vec<Vec<usize>> = (0..shape.cells())
         .filter(|cell| holds(*cell))

@@ -4,7 +4,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 
 /// Prices below this count as 0.
-const NOTHING: f64 = 1e-10;
+const EPSILON: f64 = 1e-10;
 /// Maximum number of changes of the basis. The largest cluster needs a few thousand.
 const MAX_PIVOTS: usize = 100_000;
 
@@ -12,19 +12,19 @@ const MAX_PIVOTS: usize = 100_000;
 #[derive(Clone, Debug)]
 pub(super) struct Column {
     pub(super) gain: f64,
-    pub(super) takes: Vec<f64>,
+    pub(super) coefficients: Vec<f64>,
 }
 
 impl Column {
-    fn worth(&self, prices: &[f64]) -> f64 {
-        let cost: f64 = self.takes.iter().zip(prices).map(|(takes, price)| takes * price).sum();
+    fn reduced_gain(&self, prices: &[f64]) -> f64 {
+        let cost: f64 = self.coefficients.iter().zip(prices).map(|(coefficients, price)| coefficients * price).sum();
         self.gain - cost
     }
 }
 
 /// Returns the maximum gain within `limits`, none of which is negative. `offer` returns the most valuable column at
 /// given prices of the rows. `None` if rounding errors prevent a result.
-pub(super) fn most(limits: &[f64], offer: &mut dyn FnMut(&[f64]) -> Option<Column>) -> Option<f64> {
+pub(super) fn maximize(limits: &[f64], offer: &mut dyn FnMut(&[f64]) -> Option<Column>) -> Option<f64> {
     let rows = limits.len();
     // The limits differ slightly, so that no two rows are exhausted at once and the search cannot cycle.
     let mut amount: Vec<f64> = limits
@@ -40,20 +40,20 @@ pub(super) fn most(limits: &[f64], offer: &mut dyn FnMut(&[f64]) -> Option<Colum
             .collect();
         let slack = (0..rows).map(|row| Column {
             gain: 0.0,
-            takes: unit(row, rows),
+            coefficients: unit(row, rows),
         });
         let columns = offer(&prices).into_iter().chain(slack);
-        let best = columns.max_by(|a, b| a.worth(&prices).total_cmp(&b.worth(&prices)))?;
-        if best.worth(&prices) <= NOTHING {
+        let best = columns.max_by(|a, b| a.reduced_gain(&prices).total_cmp(&b.reduced_gain(&prices)))?;
+        if best.reduced_gain(&prices) <= EPSILON {
             return Some(prices.iter().zip(limits).map(|(price, limit)| price * limit).sum());
         }
         let change: Vec<f64> = inverse
             .iter()
-            .map(|row| row.iter().zip(&best.takes).map(|(a, b)| a * b).sum())
+            .map(|row| row.iter().zip(&best.coefficients).map(|(a, b)| a * b).sum())
             .collect();
         let room = |row: &usize| amount[*row] / change[*row];
         let leaving = (0..rows)
-            .filter(|row| change[*row] > NOTHING)
+            .filter(|row| change[*row] > EPSILON)
             .min_by(|a, b| room(a).total_cmp(&room(b)))?;
         let step = room(&leaving);
         for row in (0..rows).filter(|row| *row != leaving) {

@@ -1,7 +1,7 @@
 //! The planner's input: nodes, round trips, clients, and the failures to tolerate.
 
-use crate::everywhere::Everywhere;
-use crate::resilience::Domain;
+use crate::everywhere::LocalReadModel;
+use crate::resilience::FailureDomain;
 use crate::{Configuration, Member};
 use alloc::format;
 use alloc::string::String;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 /// The nodes, round trips and requirements to plan for. Times are in microseconds.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Wish {
+pub struct PlanRequest {
     /// The members, with their regions, zones and roles.
     pub members: Vec<Member>,
     /// Every region that has members or clients.
@@ -22,7 +22,7 @@ pub struct Wish {
     pub round_trips: Vec<Vec<u64>>,
     /// The clients' regions. Empty: equal shares in all regions with voters.
     #[serde(default)]
-    pub clients: Vec<Clients>,
+    pub clients: Vec<ClientShare>,
     /// Percentage of reads among the requests.
     #[serde(default)]
     pub reads: u32,
@@ -31,11 +31,11 @@ pub struct Wish {
     pub leases: bool,
     /// The write load and the settings for local reads, if every node serves reads.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub everywhere: Option<Everywhere>,
+    pub everywhere: Option<LocalReadModel>,
     /// The failures after which it must still be possible to elect a leader.
-    pub electing: Losses,
+    pub electing: FailureCounts,
     /// The failures after which commits must still be possible.
-    pub committing: Losses,
+    pub committing: FailureCounts,
     /// Maximum duration of a commit.
     #[serde(default)]
     pub commit_within: Option<u64>,
@@ -44,7 +44,7 @@ pub struct Wish {
 /// The clients of one region, and their share of the load.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Clients {
+pub struct ClientShare {
     /// The region.
     pub region: String,
     /// Their share of all requests, in any unit.
@@ -54,7 +54,7 @@ pub struct Clients {
 /// Numbers of arbitrary nodes, zones or regions that fail.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Losses {
+pub struct FailureCounts {
     /// Nodes.
     pub nodes: u32,
     /// Zones.
@@ -63,15 +63,15 @@ pub struct Losses {
     pub regions: u32,
 }
 
-impl Losses {
+impl FailureCounts {
     /// Returns the failures to tolerate by default: one node given three voters, and one region given three regions.
     #[must_use]
-    pub fn usual(members: &[Member]) -> Losses {
+    pub fn default_for(members: &[Member]) -> FailureCounts {
         let voters: Vec<&Member> = members.iter().filter(|member| member.role.votes()).collect();
         let mut regions: Vec<&str> = voters.iter().map(|member| member.region.as_str()).collect();
         regions.sort_unstable();
         regions.dedup();
-        Losses {
+        FailureCounts {
             nodes: u32::from(voters.len() >= 3),
             zones: 0,
             regions: u32::from(regions.len() >= 3),
@@ -80,42 +80,42 @@ impl Losses {
 
     /// Returns the number of failed units in a failure domain.
     #[must_use]
-    pub fn of(self, domain: Domain) -> u32 {
+    pub fn of(self, domain: FailureDomain) -> u32 {
         match domain {
-            Domain::Node => self.nodes,
-            Domain::Zone => self.zones,
-            Domain::Region => self.regions,
+            FailureDomain::Node => self.nodes,
+            FailureDomain::Zone => self.zones,
+            FailureDomain::Region => self.regions,
         }
     }
 
     /// Returns whether a system that survives `self` also survives `other`.
     #[must_use]
-    pub fn covers(self, other: Losses) -> bool {
-        Domain::ALL.iter().all(|domain| self.of(*domain) >= other.of(*domain))
+    pub fn covers(self, other: FailureCounts) -> bool {
+        FailureDomain::ALL.iter().all(|domain| self.of(*domain) >= other.of(*domain))
     }
 }
 
-pub(super) fn counted(count: u32, domain: Domain) -> String {
+pub(super) fn counted(count: u32, domain: FailureDomain) -> String {
     let plural = if count == 1 { "" } else { "s" };
     format!("{count} {domain}{plural}")
 }
 
-impl fmt::Display for Losses {
+impl fmt::Display for FailureCounts {
     /// `1 region and 2 nodes`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let there = Domain::ALL.into_iter().rev().filter(|domain| self.of(*domain) > 0);
+        let there = FailureDomain::ALL.into_iter().rev().filter(|domain| self.of(*domain) > 0);
         let parts: Vec<String> = there.map(|domain| counted(self.of(domain), domain)).collect();
         f.write_str(if parts.is_empty() { "nothing" } else { "" })?;
         f.write_str(&parts.join(" and "))
     }
 }
 
-impl FromStr for Losses {
+impl FromStr for FailureCounts {
     type Err = String;
 
     /// Reads `region`, `2 nodes`, `1 region, 2 nodes` and `nothing`.
-    fn from_str(text: &str) -> Result<Losses, String> {
-        let mut losses = Losses::default();
+    fn from_str(text: &str) -> Result<FailureCounts, String> {
+        let mut losses = FailureCounts::default();
         if text.trim() == "nothing" {
             return Ok(losses);
         }
@@ -141,13 +141,13 @@ impl FromStr for Losses {
     }
 }
 
-impl Wish {
+impl PlanRequest {
     /// Creates a request with the [default failures](FailureCounts::default_for) and write-only clients, spread evenly
     /// over the regions with voters.
     #[must_use]
-    pub fn usual(members: Vec<Member>, regions: Vec<String>, round_trips: Vec<Vec<u64>>) -> Wish {
-        let survive = Losses::usual(&members);
-        Wish {
+    pub fn with_defaults(members: Vec<Member>, regions: Vec<String>, round_trips: Vec<Vec<u64>>) -> PlanRequest {
+        let survive = FailureCounts::default_for(&members);
+        PlanRequest {
             members,
             regions,
             round_trips,
@@ -162,7 +162,7 @@ impl Wish {
     }
 
     /// Returns why the request itself is invalid, if it is.
-    pub(super) fn fault(&self) -> Option<String> {
+    pub(super) fn validation_error(&self) -> Option<String> {
         let regions = self.regions.len();
         if self.round_trips.len() != regions || self.round_trips.iter().any(|row| row.len() != regions) {
             return Some(format!(
@@ -185,7 +185,7 @@ impl Wish {
     }
 
     /// Returns the index of a region in the table of round trips.
-    pub(super) fn place(&self, region: &str) -> usize {
+    pub(super) fn region_index(&self, region: &str) -> usize {
         let found = self.regions.iter().position(|known| known == region);
         found.expect("the request's regions were validated")
     }
@@ -193,12 +193,12 @@ impl Wish {
     /// Returns the index of each region with clients, and its share of the load.
     pub(super) fn demand(&self, configuration: &Configuration) -> Vec<(usize, u64)> {
         if self.clients.is_empty() {
-            let units = configuration.units(Domain::Region);
-            return units.iter().map(|unit| (self.place(&unit.name), 1)).collect();
+            let units = configuration.units(FailureDomain::Region);
+            return units.iter().map(|unit| (self.region_index(&unit.name), 1)).collect();
         }
         let there = self.clients.iter().filter(|clients| clients.share > 0);
         there
-            .map(|clients| (self.place(&clients.region), u64::from(clients.share)))
+            .map(|clients| (self.region_index(&clients.region), u64::from(clients.share)))
             .collect()
     }
 }

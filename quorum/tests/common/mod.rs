@@ -40,7 +40,7 @@ pub(crate) fn configuration(regions: &[&str], spec: &str) -> Configuration {
 }
 
 /// Builds a configuration of valid members, so that only `system` can make it fail.
-pub(crate) fn try_spec(regions: &[&str], system: SystemSpec) -> Result<Configuration, quorum::Faults> {
+pub(crate) fn try_spec(regions: &[&str], system: SystemSpec) -> Result<Configuration, quorum::ConfigurationErrors> {
     Configuration::new(Proposal {
         epoch: Epoch(1),
         alpha: 16,

@@ -1,6 +1,6 @@
 //! The bounds of an exploration.
 
-use quorum::{Configuration, Epoch, Faults, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
+use quorum::{Configuration, Epoch, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
 use crate::judge::checker::Property;
 use crate::mutant::Mutant;
@@ -61,7 +61,7 @@ pub enum BoundsError {
     TooManySlots(u64),
     /// The quorum system does not fit the nodes.
     #[error("{0}")]
-    InvalidConfiguration(Faults),
+    InvalidConfiguration(ConfigurationErrors),
 }
 
 impl Bounds {

@@ -1,7 +1,7 @@
 //! Generates the configuration of a simulated cluster: members spread over regions and zones, and a random quorum
 //! system.
 
-use quorum::{Configuration, Epoch, Layout, Line, Member, Proposal, Role, SystemSpec, ZoneCount};
+use quorum::{Configuration, Epoch, GridLayout, GridQuorum, Member, Proposal, Role, SystemSpec, ZoneCount};
 
 use crate::node_index::NodeIndex;
 use crate::random::Random;
@@ -59,18 +59,18 @@ pub(crate) fn system(random: &mut Random, nodes: u32) -> SystemSpec {
         4 => {
             let rows = random.between(2, 3) as u32;
             let layout = if random.chance(500) {
-                Layout::Regions
+                GridLayout::Regions
             } else {
-                Layout::Size {
+                GridLayout::Size {
                     rows,
                     columns: nodes / rows,
                 }
             };
             let (phase1, phase2) = *random.pick(&[
-                (Line::Column, Line::Row),
-                (Line::EachRow, Line::Row),
-                (Line::Row, Line::EachRow),
-                (Line::EachColumn, Line::Column),
+                (GridQuorum::Column, GridQuorum::Row),
+                (GridQuorum::EachRow, GridQuorum::Row),
+                (GridQuorum::Row, GridQuorum::EachRow),
+                (GridQuorum::EachColumn, GridQuorum::Column),
             ]);
             SystemSpec::GridOf { layout, phase1, phase2 }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use client::survey::get::{Operator, get, post};
-use quorum::everywhere::{Everywhere, FARTHEST};
+use quorum::everywhere::{LocalReadModel, DEFAULT_MAX_ROUND_TRIP};
 use status::NodeStatus;
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
@@ -79,8 +79,8 @@ pub(super) async fn play(
     let way = |node: &PlannedNode| micros(plan.round_trip(leader, node));
     let commit = micros(plan.commit_cost(system, leader));
     let predict = |node, writes_per_second: usize| {
-        let planned = Everywhere::new(writes_per_second as f64, Duration::ZERO, FARTHEST);
-        planned.waits(way(node), commit, plan.nodes.iter().map(way))
+        let planned = LocalReadModel::new(writes_per_second as f64, Duration::ZERO, DEFAULT_MAX_ROUND_TRIP);
+        planned.latency(way(node), commit, plan.nodes.iter().map(way))
     };
     let figures = nodes.iter().zip(quiet).zip(busy).map(|((node, mut quiet), busy)| {
         let predicted = predict(node, nodes.len());

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use quorum::{
     Configuration, NodeId, Phase, Proposal, SystemSpec,
     latency::{commit_cost, quorum_cost},
-    planner::{self, Wish},
+    planner::{self, PlanRequest},
 };
 use relay::rtt::RttTable;
 use transport::Identity;
@@ -166,7 +166,7 @@ impl Plan {
         };
         let row = |from: &String| self.regions.iter().map(|to| trip(from, to)).collect();
         let round_trips: Result<Vec<Vec<u64>>> = self.regions.iter().map(row).collect();
-        let wish = Wish::usual(members, self.regions.clone(), round_trips?);
+        let wish = PlanRequest::with_defaults(members, self.regions.clone(), round_trips?);
         let planned = planner::plan(&wish)?;
         let systems = planned.choices.into_iter().map(|choice| {
             Ok(PlannedSystem {

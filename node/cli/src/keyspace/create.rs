@@ -4,7 +4,7 @@ use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use client::survey::live::Live;
 use client::survey::now::Now;
-use quorum::planner::at_home;
+use quorum::planner::plan_for_home;
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::DEFAULT;
@@ -166,7 +166,7 @@ impl Wanted<'_> {
                 anyhow!(faults.join("\n"))
             });
         }
-        let system = at_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
+        let system = plan_for_home(now, home, &live.round_trips()).unwrap_or_else(|reason| {
             self.print("info", &format!("using the quorum system of default, because {reason}"));
             now.spec().clone()
         });
@@ -196,7 +196,7 @@ impl Wanted<'_> {
                 writes.writes_per_second.unwrap_or(ASSUMED_WRITES),
             );
             let planned = known.planned(rate, Some(writes.write_within.unwrap_or_default()));
-            let trades = planned.trades(wanted, leader, &round_trips, known.leases);
+            let trades = planned.compare_read_modes(wanted, leader, &round_trips, known.leases);
             self.print("info", &reads::table(&trades, &planned));
         }
         // The dry run of a migration must reject everything that the real run would reject.

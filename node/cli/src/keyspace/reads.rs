@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use clap::Args;
 use client::survey::live::Live;
 use client::survey::reads::{trades, writes_per_second};
-use quorum::everywhere::{Everywhere, Trade, Waits};
+use quorum::everywhere::{LocalReadModel, ReadModeComparison, MeanLatency};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::parse_duration;
 use status::{Asking, NodeStatus};
@@ -138,7 +138,7 @@ fn sentence(name: &str, status: &NodeStatus) -> String {
 }
 
 /// Formats the latencies of both read modes side by side.
-pub(crate) fn table(trades: &[Trade], planned: &Everywhere) -> String {
+pub(crate) fn table(trades: &[ReadModeComparison], planned: &LocalReadModel) -> String {
     let mut table = Builder::default();
     table.push_record([
         "clients in",
@@ -148,7 +148,7 @@ pub(crate) fn table(trades: &[Trade], planned: &Everywhere) -> String {
         "write, if read\nlocally",
     ]);
     for trade in trades {
-        let both = |wait: fn(Waits) -> u64| {
+        let both = |wait: fn(MeanLatency) -> u64| {
             [trade.at_leader, trade.everywhere]
                 .map(|waits| waits.map_or("not known".to_owned(), |waits| millis(wait(waits))))
         };

@@ -1,7 +1,7 @@
 //! Computes the configuration that results from changing one member.
 
 use anyhow::{Context, Result, anyhow};
-use quorum::{Configuration, Fault, Incarnation, Member, NodeId, Place, Proposal, Role};
+use quorum::{Configuration, ConfigurationError, Incarnation, Member, NodeId, ErrorLocation, Proposal, Role};
 use settings::spelling::{host_and_port, tidy, trimmed};
 
 /// Derives new configurations from the current one, changing one member at a time.
@@ -91,7 +91,7 @@ impl Goal<'_> {
 
     fn checked(&self, proposal: Proposal) -> Result<Configuration> {
         self.now.followed_by(proposal).map_err(|faults| {
-            let is_of_member = |fault: &&Fault| !fault.places().contains(&Place::Key("system"));
+            let is_of_member = |fault: &&ConfigurationError| !fault.locations().contains(&ErrorLocation::Key("system"));
             let mistakes: Vec<String> = faults.iter().filter(is_of_member).map(ToString::to_string).collect();
             if !mistakes.is_empty() {
                 return anyhow!(mistakes.join("\n")); }

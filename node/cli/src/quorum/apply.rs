@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use client::survey::get::Operator;
 use client::survey::one_log::OneLog;
-use quorum::{Configuration, Obstacle};
+use quorum::{Configuration, ChangeObstacle};
 
 use settings::{parse_duration, text};
 
@@ -136,7 +136,7 @@ pub(crate) fn walk(live: &Live, after: &Configuration, common: &Going, dry_run: 
 /// join as learners first.
 pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool) -> Result<()> {
     for obstacle in change.after.obstacles(change.before) {
-        if !matches!(obstacle, Obstacle::Risk { .. } | Obstacle::Unready { .. }) {
+        if !matches!(obstacle, ChangeObstacle::Risk { .. } | ChangeObstacle::Unready { .. }) {
             bail!("rejected: {obstacle}");
         }
     }

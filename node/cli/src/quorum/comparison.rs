@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use quorum::latency::{Prediction, RoundTrips};
-use quorum::resilience::Domain;
-use quorum::{Configuration, NodeId, Obstacle, Phase, QuorumSystem};
+use quorum::latency::{LatencyPrediction, RoundTrips};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, NodeId, ChangeObstacle, Phase, QuorumSystem};
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -56,7 +56,7 @@ impl Comparison<'_> {
             row(format!("{phase} ({purpose}): smallest quorum"), &|it| {
                 smallest(it, phase)
             });
-            for domain in Domain::ALL {
+            for domain in FailureDomain::ALL {
                 row(format!("  any {domain}s that may be lost"), &|it| {
                     survives(it, phase, domain)
                 });
@@ -65,7 +65,7 @@ impl Comparison<'_> {
         for (name, time) in [
             (
                 "commit, leader in",
-                (|it: &Prediction| it.commit) as fn(&Prediction) -> Option<u64>,
+                (|it: &LatencyPrediction| it.commit) as fn(&LatencyPrediction) -> Option<u64>,
             ),
             ("election, next leader in", |it| it.election),
         ] {
@@ -74,7 +74,7 @@ impl Comparison<'_> {
             }
         }
         writeln!(out, "{}", table.build().with(Style::sharp()))?;
-        for (member, fates) in self.after.fates(self.before) {
+        for (member, fates) in self.after.member_changes(self.before) {
             for fate in fates {
                 writeln!(out, "{} (node {}) {fate}", member.name, member.node)?;
             }
@@ -95,9 +95,9 @@ impl Comparison<'_> {
 
     /// Returns the obstacles that `--accept-risk` cannot override. New voters are not among them, because they join as
     /// learners first.
-    fn refusals(&self) -> Vec<Obstacle> {
+    fn refusals(&self) -> Vec<ChangeObstacle> {
         let mut obstacles = self.after.obstacles(self.before);
-        obstacles.retain(|obstacle| !matches!(obstacle, Obstacle::Risk { .. } | Obstacle::Unready { .. }));
+        obstacles.retain(|obstacle| !matches!(obstacle, ChangeObstacle::Risk { .. } | ChangeObstacle::Unready { .. }));
         obstacles
     }
 
@@ -115,7 +115,7 @@ impl Comparison<'_> {
     fn regions(&self) -> Vec<String> {
         let mut regions: Vec<String> = Vec::new();
         for configuration in [self.before, self.after] {
-            for unit in configuration.units(Domain::Region) {
+            for unit in configuration.units(FailureDomain::Region) {
                 if !regions.contains(&unit.name) {
                     regions.push(unit.name);
                 }
@@ -124,7 +124,7 @@ impl Comparison<'_> {
         regions
     }
 
-    fn predicted(&self, of: &Configuration, region: &str, time: fn(&Prediction) -> Option<u64>) -> String {
+    fn predicted(&self, of: &Configuration, region: &str, time: fn(&LatencyPrediction) -> Option<u64>) -> String {
         let predictions = predict(of, self.round_trips);
         match predictions.iter().find(|prediction| prediction.region == region) {
             Some(prediction) => time(prediction).map_or_else(|| "not known".to_owned(), millis),
@@ -134,7 +134,7 @@ impl Comparison<'_> {
 
     /// Returns the comparison as JSON.
     pub(crate) fn json(&self) -> Value {
-        let fates = self.after.fates(self.before).into_iter().map(|(member, fates)| {
+        let fates = self.after.member_changes(self.before).into_iter().map(|(member, fates)| {
             let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
             json!({ "node": member.node, "name": member.name, "fates": fates })
         });
@@ -166,7 +166,7 @@ fn smallest(configuration: &Configuration, phase: Phase) -> String {
     }
 }
 
-fn survives(configuration: &Configuration, phase: Phase, domain: Domain) -> String {
+fn survives(configuration: &Configuration, phase: Phase, domain: FailureDomain) -> String {
     match configuration.tolerance(phase, domain) {
         Ok(tolerance) => tolerance.survives.to_string(),
         Err(_) => "too many to count".to_owned(),
@@ -179,7 +179,7 @@ pub(crate) fn millis(micros: u64) -> String {
 }
 
 /// Returns the predictions as JSON, with times in milliseconds.
-pub(super) fn predictions_json(predictions: &[Prediction]) -> Value {
+pub(super) fn predictions_json(predictions: &[LatencyPrediction]) -> Value {
     let to_ms = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
     let entries = predictions.iter().map(|prediction| {
         json!({
@@ -214,9 +214,9 @@ mod tests {
         let (before, after) = (configuration(1, "majority"), configuration(2, "counts 4/2"));
         let mut round_trips = RoundTrips::default();
         let members = before.members();
-        round_trips.note(&members[0], &members[1], 900);
+        round_trips.record(&members[0], &members[1], 900);
         for far in &members[2..] {
-            round_trips.note(&members[0], far, 80_000);
+            round_trips.record(&members[0], far, 80_000);
         }
         let comparison = Comparison {
             before: &before,

@@ -7,8 +7,8 @@
 
 use clap::ValueEnum;
 use client::survey::region::newly_decisive;
-use quorum::resilience::Domain;
-use quorum::{Configuration, NodeId, NodeSet, Obstacle, Phase, QuorumSystem};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, NodeId, NodeSet, ChangeObstacle, Phase, QuorumSystem};
 use server::http::reconfigure::Risk;
 
 /// A value of `--accept-risk`.
@@ -48,32 +48,32 @@ impl Accepted {
         value.map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    fn loses(domain: Domain) -> Accepted {
+    fn loses(domain: FailureDomain) -> Accepted {
         match domain {
-            Domain::Node => Accepted::OneDisk,
-            Domain::Zone => Accepted::OneZone,
-            Domain::Region => Accepted::OneRegion,
+            FailureDomain::Node => Accepted::OneDisk,
+            FailureDomain::Zone => Accepted::OneZone,
+            FailureDomain::Region => Accepted::OneRegion,
         }
     }
 
-    fn stops(domain: Domain) -> Accepted {
+    fn stops(domain: FailureDomain) -> Accepted {
         match domain {
-            Domain::Node => Accepted::OneNodeStops,
-            Domain::Zone => Accepted::OneZoneStops,
-            Domain::Region => Accepted::OneRegionStops,
+            FailureDomain::Node => Accepted::OneNodeStops,
+            FailureDomain::Zone => Accepted::OneZoneStops,
+            FailureDomain::Region => Accepted::OneRegionStops,
         }
     }
 
     /// Returns the failure domain of the risk, and whether the risk is data loss.
-    fn meaning(self) -> Option<(Domain, bool)> {
+    fn meaning(self) -> Option<(FailureDomain, bool)> {
         Some(match self {
             Accepted::Behind => return None,
-            Accepted::OneDisk => (Domain::Node, true),
-            Accepted::OneZone => (Domain::Zone, true),
-            Accepted::OneRegion => (Domain::Region, true),
-            Accepted::OneNodeStops => (Domain::Node, false),
-            Accepted::OneZoneStops => (Domain::Zone, false),
-            Accepted::OneRegionStops => (Domain::Region, false),
+            Accepted::OneDisk => (FailureDomain::Node, true),
+            Accepted::OneZone => (FailureDomain::Zone, true),
+            Accepted::OneRegion => (FailureDomain::Region, true),
+            Accepted::OneNodeStops => (FailureDomain::Node, false),
+            Accepted::OneZoneStops => (FailureDomain::Zone, false),
+            Accepted::OneRegionStops => (FailureDomain::Region, false),
         })
     }
 
@@ -121,7 +121,7 @@ impl Danger {
 pub(crate) fn dangers(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<Danger> {
     let mut dangers = Vec::new();
     for obstacle in after.obstacles(before) {
-        if let Obstacle::Risk { domain, .. } = &obstacle {
+        if let ChangeObstacle::Risk { domain, .. } = &obstacle {
             dangers.push(Danger {
                 sentence: obstacle.to_string(),
                 name: Accepted::loses(*domain),
@@ -149,7 +149,7 @@ fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Optio
         .zip(0_u8..)
         .filter(|(member, _)| !leaves(&member.node));
     let there: NodeSet = there.map(|(_, index)| index).collect();
-    let stops = |domain: Domain| {
+    let stops = |domain: FailureDomain| {
         let phases = [(Phase::One, "elections"), (Phase::Two, "writes")].into_iter();
         let worse: Vec<&str> = phases
             .filter(|(phase, _)| {
@@ -161,7 +161,7 @@ fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Optio
             .collect();
         (!worse.is_empty()).then(|| (domain, worse.join(" and ")))
     };
-    let (domain, what) = Domain::ALL.into_iter().find_map(stops)?;
+    let (domain, what) = FailureDomain::ALL.into_iter().find_map(stops)?;
     Some(Danger {
         sentence: format!(
             "the loss of one {domain}{} would stop {what}; now it would not",
@@ -173,7 +173,7 @@ fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Optio
 
 /// Lists the units of `domain` whose loss alone stops the cluster. Returns an empty string if they are unknown, or if
 /// that is true of every unit.
-fn named(configuration: &Configuration, domain: Domain) -> String {
+fn named(configuration: &Configuration, domain: FailureDomain) -> String {
     let units = configuration.units(domain);
     let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
     let mut fatal: Vec<usize> = Vec::new();

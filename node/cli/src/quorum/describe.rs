@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
-use quorum::resilience::{Domain, Unit};
-use quorum::{Configuration, Phase, QuorumSystem, TooMany};
+use quorum::resilience::{FailureDomain, FailureUnit};
+use quorum::{Configuration, Phase, QuorumSystem, TooManySetsError};
 use serde_json::{Value, json};
 use settings::spelling::trimmed;
 
@@ -35,7 +35,7 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
         write!(out, " and {learners} learners")?;
     }
     let regions: Vec<String> = configuration
-        .units(Domain::Region)
+        .units(FailureDomain::Region)
         .iter()
         .map(|unit| unit.name.clone())
         .collect();
@@ -48,7 +48,7 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
             )?,
             Err(_) => writeln!(out, "\n{phase} ({role}): too many quorums to list")?,
         }
-        for domain in Domain::ALL {
+        for domain in FailureDomain::ALL {
             report_tolerance(configuration, phase, domain, out)?;
         }
     }
@@ -64,10 +64,10 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-fn report_tolerance(configuration: &Configuration, phase: Phase, domain: Domain, out: &mut String) -> std::fmt::Result {
+fn report_tolerance(configuration: &Configuration, phase: Phase, domain: FailureDomain, out: &mut String) -> std::fmt::Result {
     let tolerance = match configuration.tolerance(phase, domain) {
         Ok(tolerance) => tolerance,
-        Err(TooMany { .. }) => return writeln!(out, "  {domain}s: too many combinations to count"),
+        Err(TooManySetsError { .. }) => return writeln!(out, "  {domain}s: too many combinations to count"),
     };
     match tolerance.survives {
         0 => write!(out, "  does not survive the loss of one {domain}")?,
@@ -92,10 +92,10 @@ fn report_tolerance(configuration: &Configuration, phase: Phase, domain: Domain,
 
 /// Returns the pairs of region names that differ only in case or white space.
 fn lookalikes(configuration: &Configuration) -> Vec<String> {
-    let regions = configuration.units(Domain::Region);
+    let regions = configuration.units(FailureDomain::Region);
     let mut found = Vec::new();
     for (position, region) in regions.iter().enumerate() {
-        let alike = |other: &&Unit| trimmed(&other.name).to_lowercase() == trimmed(&region.name).to_lowercase();
+        let alike = |other: &&FailureUnit| trimmed(&other.name).to_lowercase() == trimmed(&region.name).to_lowercase();
         if let Some(other) = regions[..position].iter().find(alike) {
             found.push(format!("\"{}\" and \"{}\"", other.name, region.name));
         }
@@ -106,7 +106,7 @@ fn lookalikes(configuration: &Configuration) -> Vec<String> {
 /// Returns the description of a configuration as JSON.
 pub(super) fn to_json(configuration: &Configuration) -> Value {
     let phases = [("phase1", Phase::One), ("phase2", Phase::Two)].map(|(key, phase)| {
-        let tolerances = Domain::ALL.map(|domain| {
+        let tolerances = FailureDomain::ALL.map(|domain| {
             let units = configuration.units(domain);
             let value = match configuration.tolerance(phase, domain) {
                 Ok(tolerance) => json!({

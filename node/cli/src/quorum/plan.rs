@@ -10,7 +10,7 @@ use client::survey::get::keyspace_of;
 use client::survey::one_log::OneLog;
 use client::survey::reads::writes_per_second;
 use quorum::latency::RoundTrips;
-use quorum::planner::{Choice, Clients, Losses, Plan as Planned, Wish, appraise, plan};
+use quorum::planner::{PlanChoice, ClientShare, FailureCounts, Plan as Planned, PlanRequest, evaluate, plan};
 use quorum::{Configuration, Incarnation, Member, NodeId, Role, SystemSpec};
 use relay::rtt::RttTable;
 use serde_json::json;
@@ -56,7 +56,7 @@ pub(super) struct Plan {
     rtt: Option<String>,
     /// Regions of the clients, with their shares of the requests [default: all regions, equal shares]
     #[arg(long, value_delimiter = ',', value_name = "REGION=PART,…", value_parser = clients)]
-    clients: Vec<Clients>,
+    clients: Vec<ClientShare>,
     /// The percentage of requests that are reads. It matters only with --leases or --local-reads; otherwise a read
     /// takes as long as a write
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = clap::value_parser!(u32).range(0..=100))]
@@ -72,13 +72,13 @@ pub(super) struct Plan {
     /// The failures that elections and commits must survive [default: a region and a node if there are three regions,
     /// otherwise a node]
     #[arg(long, value_name = "FAILURES")]
-    survive: Option<Losses>,
+    survive: Option<FailureCounts>,
     /// The failures that elections must survive; overrides --survive
     #[arg(long = "elections-survive", alias = "electing", value_name = "FAILURES")]
-    electing: Option<Losses>,
+    electing: Option<FailureCounts>,
     /// The failures that commits must survive; overrides --survive
     #[arg(long = "commits-survive", alias = "committing", value_name = "FAILURES")]
-    committing: Option<Losses>,
+    committing: Option<FailureCounts>,
     /// The maximum commit latency
     #[arg(long = "max-commit-latency", alias = "commit-within", value_name = "TIME", value_parser = parse_duration)]
     commit_within: Option<Duration>,
@@ -145,7 +145,7 @@ pub(super) fn run(plan: &Plan) -> ExitCode {
 }
 
 impl Plan {
-    fn make(&self) -> Result<(Ground, Wish, Planned)> {
+    fn make(&self) -> Result<(Ground, PlanRequest, Planned)> {
         let ground = self.ground()?;
         let wish = self.wish(&ground)?;
         let mut planned = plan(&wish)?;
@@ -155,7 +155,7 @@ impl Plan {
             .map(|now| (now.spec().to_string(), ground.led_from.as_ref()));
         for (text, region) in now.chain(self.systems.iter().map(|text| (text.clone(), None))) {
             let choice = appraised(&wish, &text, region).with_context(|| text.clone())?;
-            let known = |known: &Choice| (&known.system, &known.region) == (&choice.system, &choice.region);
+            let known = |known: &PlanChoice| (&known.system, &known.region) == (&choice.system, &choice.region);
             if !planned.choices.iter().any(known) {
                 planned.choices.push(choice);
             }
@@ -190,7 +190,7 @@ impl Plan {
         })
     }
 
-    fn wish(&self, ground: &Ground) -> Result<Wish> {
+    fn wish(&self, ground: &Ground) -> Result<PlanRequest> {
         let mut regions: Vec<String> = Vec::new();
         let homes = ground.members.iter().map(|member| &member.region);
         for region in homes.chain(self.clients.iter().map(|clients| &clients.region)) {
@@ -202,10 +202,10 @@ impl Plan {
             (None, Some(measured)) => trips_measured(&regions, &ground.members, measured)?,
             (named, _) => trips_of_table(named.as_deref().unwrap_or("aws"), &regions)?,
         };
-        let survive = self.survive.unwrap_or_else(|| Losses::usual(&ground.members));
+        let survive = self.survive.unwrap_or_else(|| FailureCounts::default_for(&ground.members));
         let rate = self.writes.writes_per_second.unwrap_or(ground.writes_per_second);
         let everywhere = self.everywhere || ground.reads.everywhere;
-        Ok(Wish {
+        Ok(PlanRequest {
             members: ground.members.clone(),
             regions,
             round_trips,
@@ -223,21 +223,21 @@ impl Plan {
 }
 
 /// Evaluates a quorum system with its leader in `region`, or else in the best region.
-fn appraised(wish: &Wish, text: &str, region: Option<&String>) -> Result<Choice> {
+fn appraised(wish: &PlanRequest, text: &str, region: Option<&String>) -> Result<PlanChoice> {
     let system = SystemSpec::read(text, &wish.members)?;
-    let choices = appraise(wish, &system)?;
-    let elsewhere = |choice: &Choice| region.is_some_and(|region| *region != choice.region);
+    let choices = evaluate(wish, &system)?;
+    let elsewhere = |choice: &PlanChoice| region.is_some_and(|region| *region != choice.region);
     let best = choices
         .into_iter()
         .min_by_key(|choice| (elsewhere(choice), choice.mean));
     best.context("no member may lead")
 }
 
-fn clients(text: &str) -> Result<Clients> {
+fn clients(text: &str) -> Result<ClientShare> {
     let (region, share) = text.rsplit_once('=').unwrap_or((text, "1"));
     let region = region.trim().to_owned();
     match share.trim().parse() {
-        Ok(share) if !region.is_empty() && share <= 1_000_000 => Ok(Clients { region, share }),
+        Ok(share) if !region.is_empty() && share <= 1_000_000 => Ok(ClientShare { region, share }),
         _ => Err(anyhow!("\"{text}\" is not of the form REGION=PART, as in us-east-1=3")),
     }
 }
@@ -363,7 +363,7 @@ mod tests {
         plan: Plan,
     }
 
-    fn planned(line: &[&str]) -> Result<(Ground, Wish, Planned)> {
+    fn planned(line: &[&str]) -> Result<(Ground, PlanRequest, Planned)> {
         let cli = Cli::try_parse_from([&["plan"], line].concat());
         cli?.plan.make()
     }
@@ -494,9 +494,9 @@ mod tests {
         let regions = ["us", "us", "eu", "ap"].map(str::to_owned);
         let members = on_paper(&["us", "eu", "ap"].map(str::to_owned), &[2, 1, 1]).expect("members");
         let mut measured = RoundTrips::default();
-        measured.note(&members[0], &members[1], 300);
-        measured.note(&members[0], &members[2], 70_000);
-        measured.note(&members[1], &members[3], 150_000);
+        measured.record(&members[0], &members[1], 300);
+        measured.record(&members[0], &members[2], 70_000);
+        measured.record(&members[1], &members[3], 150_000);
         let unknown = trips_measured(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
         assert!(
             unknown
@@ -504,7 +504,7 @@ mod tests {
                 .starts_with("the round trip between eu and ap is not known"),
             "{unknown}"
         );
-        measured.note(&members[3], &members[2], 210_000);
+        measured.record(&members[3], &members[2], 210_000);
         let trips = trips_measured(&regions[1..], &members, &measured).expect("all known");
         assert_eq!(
             trips,

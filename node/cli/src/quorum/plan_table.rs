@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use quorum::Proposal;
-use quorum::planner::{Choice, Losses, Plan, Reason, Wish};
-use quorum::resilience::Domain;
+use quorum::planner::{PlanChoice, FailureCounts, Plan, ChoiceReason, PlanRequest};
+use quorum::resilience::FailureDomain;
 use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -15,17 +15,17 @@ use super::plan::Ground;
 use crate::keyspace::reads;
 
 /// The failure domains, in the order in which they are printed.
-const KINDS: [Domain; 3] = [Domain::Region, Domain::Zone, Domain::Node];
+const KINDS: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::Zone, FailureDomain::Node];
 
 /// Formats the plan as text and tables.
-pub(super) fn table(ground: &Ground, wish: &Wish, plan: &Plan) -> String {
+pub(super) fn table(ground: &Ground, wish: &PlanRequest, plan: &Plan) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
     let _ = write(ground, wish, plan, &mut text);
     text
 }
 
-fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fmt::Result {
+fn write(ground: &Ground, wish: &PlanRequest, plan: &Plan, out: &mut String) -> std::fmt::Result {
     let best = &plan.choices[0];
     writeln!(out, "{}", places(wish))?;
     if wish.electing == wish.committing {
@@ -56,7 +56,7 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
         "a write, or a linearizable read"
     };
     writeln!(out, "\nclients wait for {what}:\n{}", waits(wish, plan))?;
-    if let Some((planned, trades)) = wish.everywhere.zip(best.trades(wish)) {
+    if let Some((planned, trades)) = wish.everywhere.zip(best.compare_read_modes(wish)) {
         writeln!(
             out,
             "\nchoice 1 in both read modes:\n{}",
@@ -86,12 +86,12 @@ fn write(ground: &Ground, wish: &Wish, plan: &Plan, out: &mut String) -> std::fm
     Ok(())
 }
 
-fn tells_reads_apart(wish: &Wish) -> bool {
+fn tells_reads_apart(wish: &PlanRequest) -> bool {
     wish.leases || wish.everywhere.is_some()
 }
 
 /// Formats the voters per region, such as `nodes: 2 in us-east-1, 1 in eu-west-1`.
-fn places(wish: &Wish) -> String {
+fn places(wish: &PlanRequest) -> String {
     let count = |region: &String| {
         let voters = wish
             .members
@@ -142,7 +142,7 @@ fn costs(plan: &Plan) -> String {
     table.build().with(Style::sharp()).to_string()
 }
 
-fn waits(wish: &Wish, plan: &Plan) -> String {
+fn waits(wish: &PlanRequest, plan: &Plan) -> String {
     let mut table = Builder::default();
     let clients = &plan.choices[0].clients;
     let regions = clients.iter().map(|wait| wait.region.clone());
@@ -172,7 +172,7 @@ fn waits(wish: &Wish, plan: &Plan) -> String {
 }
 
 /// Formats tolerated failures with the largest domain first. Zones appear only if they differ from regions.
-fn short(losses: Losses) -> String {
+fn short(losses: FailureCounts) -> String {
     let there = KINDS.into_iter().filter(|domain| losses.of(*domain) > 0);
     let mut last = 0;
     let parts = there.filter_map(|domain| {
@@ -189,25 +189,25 @@ fn short(losses: Losses) -> String {
     }
 }
 
-fn reason(ground: &Ground, choice: &Choice) -> String {
+fn reason(ground: &Ground, choice: &PlanChoice) -> String {
     match &choice.reason {
-        Reason::Recommended => "recommended".to_owned(),
-        Reason::Led { region } => format!("the best with the leader in {region}"),
-        Reason::Asked if ground.now.as_ref().is_some_and(|now| *now.spec() == choice.system) => {
+        ChoiceReason::Recommended => "recommended".to_owned(),
+        ChoiceReason::Led { region } => format!("the best with the leader in {region}"),
+        ChoiceReason::Asked if ground.now.as_ref().is_some_and(|now| *now.spec() == choice.system) => {
             "as it is now".to_owned()
         }
-        Reason::Asked => "as you asked".to_owned(),
-        Reason::Survives { electing, committing } if electing == committing => {
+        ChoiceReason::Asked => "as you asked".to_owned(),
+        ChoiceReason::Survives { electing, committing } if electing == committing => {
             format!("the best that survives the loss of {electing}")
         }
-        Reason::Survives { electing, committing } => {
+        ChoiceReason::Survives { electing, committing } => {
             format!("the best that survives the loss of {electing} electing and of {committing} committing")
         }
     }
 }
 
 /// Returns the commands that change a running cluster to the recommended choice.
-pub(super) fn commands(ground: &Ground, wish: &Wish, plan: &Plan) -> Vec<String> {
+pub(super) fn commands(ground: &Ground, wish: &PlanRequest, plan: &Plan) -> Vec<String> {
     let best = &plan.choices[0];
     let mut commands = Vec::new();
     let keyspace = ground.keyspace.as_ref();
@@ -244,7 +244,7 @@ pub(super) fn commands(ground: &Ground, wish: &Wish, plan: &Plan) -> Vec<String>
 
 /// Returns the risks that `synod quorum apply` will ask to accept: those that the change adds or, without a current
 /// configuration, all risks of the system.
-fn risks(ground: &Ground, best: &Choice) -> Vec<String> {
+fn risks(ground: &Ground, best: &PlanChoice) -> Vec<String> {
     let Some(now) = &ground.now else {
         return best.risk.iter().cloned().collect();
     };

@@ -371,7 +371,7 @@ fn is_changing(live: &Live) -> bool {
 /// Returns the next configuration on the way to `goal`, or the condition to wait for first.
 fn next(live: &Live, goal: &Configuration) -> Result<Next> {
     let newest = live.newest();
-    let next = newest.towards(goal)?;
+    let next = newest.next_step_towards(goal)?;
     if let Some(leader) = live.leader() {
         let voters = next.new_voters(newest).into_iter();
         let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();

@@ -4,7 +4,7 @@
 //! for the unknown round trips, and is reported only if both results agree. Latency grows monotonically with round
 //! trips, so the true value lies between the two.
 
-use quorum::latency::{Prediction, RoundTrips, commit_cost};
+use quorum::latency::{LatencyPrediction, RoundTrips, commit_cost};
 use quorum::{Configuration, Phase};
 
 /// The lower and upper bounds of a leader's commit and election latency, in microseconds.
@@ -14,7 +14,7 @@ struct Costs {
 }
 
 /// Returns a prediction for each region that has a possible leader, ordered by the first such node.
-pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<Prediction> {
+pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<LatencyPrediction> {
     let members = configuration.members();
     let mut regions: Vec<(&str, Vec<(u8, Costs)>)> = Vec::new();
     for leader in configuration.leaders() {
@@ -37,7 +37,7 @@ pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<P
         // Another node in the region may be closer to a quorum than the best known one.
         let least = leaders.iter().filter_map(|(_, costs)| costs.commit[0]).min();
         let sure = |cost: [Option<u64>; 2]| cost[1].filter(|most| cost[0] == Some(*most));
-        Prediction {
+        LatencyPrediction {
             region: region.to_owned(),
             leader: members[usize::from(*leader)].node,
             commit: sure([least, best.commit[1]]),
@@ -93,16 +93,16 @@ mod tests {
         let members = configuration.members();
         let mut round_trips = RoundTrips::default();
         for (to, micros) in [(1, 1_500), (2, 75_000), (3, 75_000), (4, 150_000)] {
-            round_trips.note(&members[0], &members[to], micros);
+            round_trips.record(&members[0], &members[to], micros);
         }
         // The round trip between the two nodes in "eu" is unknown, and could have any length.
         assert_eq!(commits(&configuration, &round_trips), [Some(1_500), None, None]);
         let predicted = predict(&configuration, &round_trips);
         assert_eq!(predicted[0].election, Some(150_000), "the second farthest, twice");
         assert_eq!(predicted[1].election, None);
-        round_trips.note(&members[2], &members[3], 1_200);
-        round_trips.note(&members[4], &members[2], 230_000);
-        round_trips.note(&members[4], &members[3], 230_000);
+        round_trips.record(&members[2], &members[3], 1_200);
+        round_trips.record(&members[4], &members[2], 230_000);
+        round_trips.record(&members[4], &members[3], 230_000);
         assert_eq!(
             commits(&configuration, &round_trips),
             [Some(1_500), Some(1_200), Some(150_000)]

@@ -100,7 +100,7 @@ pub enum SurveyError {
         /// The first endpoint that responded.
         endpoint: String,
         /// The validation errors.
-        faults: quorum::Faults,
+        faults: quorum::ConfigurationErrors,
     },
 }
 
@@ -260,7 +260,7 @@ impl Live {
             let Some(from) = find(status.node) else { continue };
             for measured in &status.members {
                 if let (Some(to), Some(millis)) = (find(measured.node), measured.round_trip_ms) {
-                    round_trips.note(from, to, (millis * 1000.0) as u64);
+                    round_trips.record(from, to, (millis * 1000.0) as u64);
                 }
             }
         }

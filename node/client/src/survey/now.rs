@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use serde_json::{Value, json};
 use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, TakeOver, short_of_votes};
@@ -136,7 +136,7 @@ impl Now {
     /// Returns how many more nodes, zones or regions the phase can lose in the worst case. With `everybody`, all
     /// members are assumed to vote. The result is `None` if the phase has no quorum, and an error if the computation
     /// takes too long.
-    fn slack(&self, phase: Phase, domain: Domain, everybody: bool) -> Result<Option<u32>, ()> {
+    fn slack(&self, phase: Phase, domain: FailureDomain, everybody: bool) -> Result<Option<u32>, ()> {
         let away = self.away();
         let voters = if everybody {
             Voters::all(&self.configurations)
@@ -151,7 +151,7 @@ impl Now {
     pub fn rows(&self) -> Vec<[String; 3]> {
         let mut rows = Vec::new();
         for (phase, purpose) in [(Phase::One, "electing"), (Phase::Two, "committing")] {
-            for domain in Domain::ALL {
+            for domain in FailureDomain::ALL {
                 let told = |everybody| match self.slack(phase, domain, everybody) {
                     Ok(Some(slack)) => slack.to_string(),
                     Ok(None) => "no quorum".to_owned(),
@@ -185,7 +185,7 @@ impl Now {
     }
 
     fn can_elect(&self) -> bool {
-        !matches!(self.slack(Phase::One, Domain::Node, false), Ok(None))
+        !matches!(self.slack(Phase::One, FailureDomain::Node, false), Ok(None))
     }
 
     /// Returns a short summary: whether writes work, whether a new leader can be elected, and which reachable members
@@ -231,7 +231,7 @@ impl Now {
             let [one, two] = Phase::BOTH.map(|phase| self.slack(phase, domain, false));
             Some(one.ok()?.unwrap_or(0).min(two.ok()?.unwrap_or(0)))
         };
-        Some((least(Domain::Node)?, least(Domain::Region)?))
+        Some((least(FailureDomain::Node)?, least(FailureDomain::Region)?))
     }
 
     /// Describes the remaining fault tolerance for the summary line.
@@ -262,7 +262,7 @@ impl Now {
     /// no quorum.
     pub fn json(&self) -> Value {
         let slack = |phase| {
-            let told = Domain::ALL.map(|domain| {
+            let told = FailureDomain::ALL.map(|domain| {
                 let slack = self.slack(phase, domain, false).ok();
                 (
                     domain.to_string(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorum::everywhere::{Everywhere, Trade};
+use quorum::everywhere::{LocalReadModel, ReadModeComparison};
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeId};
 use status::{NodeStatus, Summary};
@@ -12,10 +12,10 @@ use super::live::Live;
 
 /// Returns the trade-off for each region with the current members and leader, or `None` without a leader.
 #[must_use]
-pub fn trades(status: &NodeStatus, planned: &Everywhere, round_trips: &RoundTrips) -> Option<Vec<Trade>> {
+pub fn trades(status: &NodeStatus, planned: &LocalReadModel, round_trips: &RoundTrips) -> Option<Vec<ReadModeComparison>> {
     let configuration = Configuration::new(status.newest()?.configuration.clone()).ok()?;
     let leader = configuration.member(NodeId(status.leader?))?;
-    Some(planned.trades(&configuration, leader, round_trips, status.reads.leases))
+    Some(planned.compare_read_modes(&configuration, leader, round_trips, status.reads.leases))
 }
 
 /// Returns the write rate of all clients over the last minute, as counted by the first node that responds.

@@ -1,18 +1,18 @@
 //! Detects regions that hold a phase-2 quorum on their own.
 
 use quorum::Configuration;
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 
 /// Returns a warning if, after the change, losing one region could lose acknowledged writes. Returns `None` if there is
 /// no such risk or if it existed before. Also returns `None` if losing a node or a zone would be enough, because the
 /// nodes reject such a change themselves (R7).
 pub fn newly_decisive(before: &Configuration, after: &Configuration) -> Option<String> {
-    let had_it = !before.hazards_of(Domain::Region).is_empty() || !before.hazards().is_empty();
+    let had_it = !before.hazards_of(FailureDomain::Region).is_empty() || !before.hazards().is_empty();
     if had_it || !after.hazards().is_empty() {
         return None;
     }
     let hazards: Vec<String> = after
-        .hazards_of(Domain::Region)
+        .hazards_of(FailureDomain::Region)
         .iter()
         .map(ToString::to_string)
         .collect();
@@ -22,6 +22,6 @@ pub fn newly_decisive(before: &Configuration, after: &Configuration) -> Option<S
 /// Returns whether `region` holds a phase-2 quorum on its own, so that a leader there needs no vote from another
 /// region.
 pub fn decides(configuration: &Configuration, region: &str) -> bool {
-    let deciding = configuration.hazards_of(Domain::Region);
+    let deciding = configuration.hazards_of(FailureDomain::Region);
     deciding.iter().any(|hazard| hazard.unit.name == region)
 }

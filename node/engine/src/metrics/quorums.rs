@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use prometheus::{GaugeVec, IntGauge, IntGaugeVec, Opts, Registry};
 use quorum::latency::commit_cost;
-use quorum::resilience::Domain;
+use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use serde::Serialize;
 use status::{ConfigurationStatus, NodeStatus};
@@ -37,9 +37,9 @@ impl Slack {
     fn new(voters: &Voters, phase: Phase) -> Slack {
         let of = |domain| Some(voters.slack(phase, domain).ok()?.map_or(-1, i64::from));
         Slack {
-            node: of(Domain::Node),
-            zone: of(Domain::Zone),
-            region: of(Domain::Region),
+            node: of(FailureDomain::Node),
+            zone: of(FailureDomain::Zone),
+            region: of(FailureDomain::Region),
         }
     }
 

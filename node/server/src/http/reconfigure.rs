@@ -150,8 +150,8 @@ const KNOWS_ALL_SYSTEMS: u16 = 6;
 fn unread(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
     // If the log already has such a system, the check protects nobody, and it would keep a dead member from being
     // replaced.
-    let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_known_of_old();
-    if wanted.spec().is_known_of_old() || status.newest().is_some_and(is_in_log) {
+    let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_legacy_compatible();
+    if wanted.spec().is_legacy_compatible() || status.newest().is_some_and(is_in_log) {
         return None;
     }
     let what = format!("systems such as \"{}\"", wanted.spec());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use engine::drain::leave_to_another;
 use engine::requests::{Failure, Requests};
 use paxos::{MemberId, Waivers};
-use quorum::{Configuration, Faults, Member, NodeId, Voters};
+use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Voters};
 use status::{NodeStatus, Role};
 use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
 use tokio::time::{MissedTickBehavior, interval};
@@ -41,10 +41,10 @@ enum MemberSyncError {
     SystemMismatch {
         keyspace: String,
         system: String,
-        faults: Faults,
+        faults: ConfigurationErrors,
     },
     #[error("{0}")]
-    InvalidConfiguration(Faults),
+    InvalidConfiguration(ConfigurationErrors),
     #[error("this node is no longer the leader")]
     NotLeader,
     #[error("after the change, {0}")]
@@ -125,7 +125,7 @@ impl Follower {
             return Ok(true);
         }
         let next = present
-            .towards(&wanted)
+            .next_step_towards(&wanted)
             .map_err(MemberSyncError::InvalidConfiguration)?;
         let (epoch, members) = (next.epoch(), next.members().len());
         self.check_quorums(&row.name, &present, &next).await?;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use client::survey::region::newly_decisive;
 use engine::requests::Failure;
 use paxos::Waivers;
-use quorum::resilience::Domain;
-use quorum::{Configuration, Faults, NodeId, Phase, QuorumSystem as _, Role, Voters};
+use quorum::resilience::FailureDomain;
+use quorum::{Configuration, ConfigurationErrors, NodeId, Phase, QuorumSystem as _, Role, Voters};
 use settings::Settings;
 use settings::join::keep_text;
 use storage::machine::Hearing;
@@ -47,9 +47,9 @@ enum PromotionError {
 #[derive(Debug, thiserror::Error)]
 enum Harm {
     #[error("the quorum system {system} has no place for it: {faults}")]
-    NoPlace { system: String, faults: Faults },
+    NoPlace { system: String, faults: ConfigurationErrors },
     #[error("with its vote, {0} would survive the loss of fewer {1}s")]
-    LessSlack(Phase, Domain),
+    LessSlack(Phase, FailureDomain),
     #[error("{0}")]
     DecisiveRegion(String),
 }
@@ -151,7 +151,7 @@ fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configu
         faults,
     })?;
     let slack = |of: &Configuration, phase, domain| of.slack(phase, domain, of.universe()).ok();
-    for (domain, phase) in Domain::ALL
+    for (domain, phase) in FailureDomain::ALL
         .into_iter()
         .flat_map(|domain| Phase::BOTH.map(|phase| (domain, phase)))
     {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use engine::requests::Failure;
 use paxos::{MemberId, Waivers};
-use quorum::{Configuration, Faults, Member, NodeId, Role};
+use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 use status::NodeStatus;
 use storage::machine::Hearing;
 use tokio::time::{sleep, timeout};
@@ -67,7 +67,7 @@ enum Rejection {
     #[error("{0} is not a member yet, and does not know its address: set self_join.address")]
     NoAddress(String),
     #[error("{0}")]
-    InvalidMembers(Faults),
+    InvalidMembers(ConfigurationErrors),
     #[error("{0}")]
     HostNameTaken(String),
     #[error(

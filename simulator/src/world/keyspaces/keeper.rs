@@ -152,7 +152,7 @@ impl World {
         else {
             return Ok(());
         };
-        let Ok(next) = own.newest.towards(&wanted) else {
+        let Ok(next) = own.newest.next_step_towards(&wanted) else {
             return Ok(());
         };
         self.numbers += 1;

@@ -89,7 +89,7 @@ impl World {
         let Some(goal) = self.goal(log, &view.newest) else {
             return Ok(());
         };
-        let Ok(next) = view.newest.towards(&goal) else {
+        let Ok(next) = view.newest.next_step_towards(&goal) else {
             return Ok(());
         };
         if next.is_same(&view.newest) {

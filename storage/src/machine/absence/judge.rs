@@ -123,7 +123,7 @@ impl Leaves {
         }
         let on_leave = members()
             .filter(|(_, member)| self.nodes.contains_key(&member.node) && !mutated(StorageMutant::LeavesIgnored));
-        let Some(shortage) = configuration.shortage(going, voting, on_leave.map(|(index, _)| index).collect()) else {
+        let Some(shortage) = configuration.shortfall_without(going, voting, on_leave.map(|(index, _)| index).collect()) else {
             return Ok(());
         };
         let away = members().filter(|(index, _)| shortage.away.contains(*index));

@@ -4,7 +4,7 @@
 //! `default` it follows. The log rejects a configuration that is older than the last one recorded. A leader that lags
 //! in the log of `default` therefore cannot bring back a removed member.
 
-use quorum::{Configuration, Faults, Incarnation, Member, Proposal, QuorumSystem, Role, SystemSpec};
+use quorum::{Configuration, ConfigurationErrors, Incarnation, Member, Proposal, QuorumSystem, Role, SystemSpec};
 
 use super::Keyspace;
 
@@ -14,7 +14,7 @@ impl Keyspace {
     ///
     /// # Errors
     /// Fails if the quorum system does not fit the remaining members. An administrator must then choose another one.
-    pub fn following(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, Faults> {
+    pub fn following(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, ConfigurationErrors> {
         let members = cluster
             .members()
             .iter()

@@ -1,6 +1,6 @@
 //! The trade-off of local reads for each keyspace and region: how much faster reads get, and how much slower writes.
 
-use quorum::everywhere::Trade;
+use quorum::everywhere::ReadModeComparison;
 use quorum::latency::RoundTrips;
 use serde::Serialize;
 use settings::keyspace::DEFAULT;
@@ -16,7 +16,7 @@ pub(super) struct Reads {
     /// The write rate of all clients, for which the latencies are predicted.
     writes_per_second: f64,
     /// The latencies by region in microseconds; empty without a leader.
-    regions: Vec<Trade>,
+    regions: Vec<ReadModeComparison>,
 }
 
 /// Returns the predictions for all keyspaces that this node serves, `default` first.

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Response};
 use client::survey::live::Live;
 use client::survey::now::Now;
 use engine::metrics::LastCommit;
-use quorum::everywhere::Everywhere;
+use quorum::everywhere::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
@@ -143,7 +143,7 @@ impl Scene {
     }
 
     /// Returns the planner's model of local reads, if they are enabled for `default`.
-    pub(super) fn everywhere(&self) -> Option<Everywhere> {
+    pub(super) fn everywhere(&self) -> Option<LocalReadModel> {
         let Page { status, recent, .. } = &self.pages[0];
         let planned = status.reads.planned(recent.writes_per_second, None);
         status.reads.everywhere.then_some(planned)

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorum::planner::{Impossible, Losses, Outage, Wish, outage, plan};
+use quorum::planner::{PlanError, FailureCounts, OutageReport, PlanRequest, outage, plan};
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +60,7 @@ struct Row {
     best_leader: Option<u64>,
 }
 
-/// An [`Outage`] whose latencies may be unknown. All times are in microseconds.
+/// An [`OutageReport`] whose latencies may be unknown. All times are in microseconds.
 #[derive(Serialize)]
 struct OutageTimes {
     writes: bool,
@@ -70,8 +70,8 @@ struct OutageTimes {
     election: Option<u64>,
     quorum: Vec<NodeId>,
     clients: Vec<Wait>,
-    electing: Option<Losses>,
-    committing: Option<Losses>,
+    electing: Option<FailureCounts>,
+    committing: Option<FailureCounts>,
     hazards: Vec<String>,
 }
 
@@ -146,8 +146,8 @@ fn answered(scene: &Scene, question: &WhatIf) -> Comparison {
 /// The cluster as two inputs for the planner: one with the minimum and one with the maximum for unknown round-trip
 /// times.
 struct Layout {
-    least: Wish,
-    most: Wish,
+    least: PlanRequest,
+    most: PlanRequest,
     leader: Option<NodeId>,
     /// A pair of regions without a measured round-trip time, if any.
     unknown: Option<(String, String)>,
@@ -161,7 +161,7 @@ enum PlanError {
     #[error("planning for more than {PLANNED} voters takes too long here: run `synod quorum plan`")]
     TooManyVoters,
     #[error("{0}")]
-    Impossible(Impossible),
+    Impossible(PlanError),
 }
 
 impl Layout {
@@ -173,11 +173,11 @@ impl Layout {
             let row = |row: &Vec<Option<u64>>| row.iter().map(|trip| trip.unwrap_or(unknown)).collect();
             measured.iter().map(row).collect::<Vec<Vec<u64>>>()
         };
-        let least = Wish {
+        let least = PlanRequest {
             everywhere: scene.everywhere(),
-            ..Wish::usual(members, regions.clone(), filled(0))
+            ..PlanRequest::with_defaults(members, regions.clone(), filled(0))
         };
-        let most = Wish {
+        let most = PlanRequest {
             round_trips: filled(FOR_EVER),
             ..least.clone()
         };
@@ -226,7 +226,7 @@ impl Layout {
 }
 
 impl OutageTimes {
-    fn of(least: Outage, most: &Outage) -> OutageTimes {
+    fn of(least: OutageReport, most: &OutageReport) -> OutageTimes {
         let sure = |least: Option<u64>, most: Option<u64>| least.filter(|_| least == most);
         let same_leader = least.leader == most.leader;
         let clients = least.clients.iter().map(|wait| {
@@ -269,7 +269,7 @@ mod tests {
             toml::from_str(&text).expect("a member")
         };
         let members: Vec<Member> = (1..).zip(["us", "us", "eu", "eu", "ap"]).map(member).collect();
-        let wish = |unknown: u64| Wish {
+        let wish = |unknown: u64| PlanRequest {
             members: members.clone(),
             regions: regions.clone(),
             round_trips: vec![
@@ -281,8 +281,8 @@ mod tests {
             reads: 0,
             leases: false,
             everywhere: None,
-            electing: Losses::default(),
-            committing: Losses::default(),
+            electing: FailureCounts::default(),
+            committing: FailureCounts::default(),
             commit_within: None,
         };
         Layout {

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use base::clock::since_1970;
-use quorum::resilience::{Domain, Hazard};
+use quorum::resilience::{FailureDomain, DurabilityHazard};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
 use storage::machine::{Keyspace, KeyspaceChange};
@@ -130,7 +130,7 @@ fn lost_with_region(row: &Keyspace, cluster: &NodeStatus) -> Option<String> {
         let known = cluster.member(member.node.0);
         known.is_none_or(|known| !known.connected)
     };
-    let is_lost = |hazard: &Hazard| hazard.unit.members.iter().all(is_away);
-    let lost = newest.hazards_of(Domain::Region).into_iter().find(is_lost);
+    let is_lost = |hazard: &DurabilityHazard| hazard.unit.members.iter().all(is_away);
+    let lost = newest.hazards_of(FailureDomain::Region).into_iter().find(is_lost);
     lost.map(|hazard| hazard.unit.name)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use quorum::{Configuration, Obstacle};
+use quorum::{Configuration, ChangeObstacle};
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 use storage::machine::Keyspace;
@@ -68,7 +68,7 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
         .obstacles(newest)
         .into_iter()
         .find_map(|obstacle| match obstacle {
-            Obstacle::Risk { domain, .. } if cluster.risk().is_none_or(|taken| domain < taken) => Some(domain),
+            ChangeObstacle::Risk { domain, .. } if cluster.risk().is_none_or(|taken| domain < taken) => Some(domain),
             _ => None,
         });
     if let Some(domain) = new_risk {
@@ -80,7 +80,7 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
         is_replaced_voter || newest.index_of(member.node, member.incarnation).is_some()
     });
     shown.awaited = awaited.map(|member| member.node.0).collect();
-    let told = wanted.fates(newest).into_iter().map(|(member, fates)| {
+    let told = wanted.member_changes(newest).into_iter().map(|(member, fates)| {
         let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
         format!("{} {}", member.name, fates.join(" and "))
     });
