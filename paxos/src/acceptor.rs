@@ -6,16 +6,16 @@ use core::hash::{Hash, Hasher};
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
-use crate::effect::{Logged, Record, WriteId};
+use crate::effect::{JournalEntry, Record, WriteId};
 use crate::event::Event;
-use crate::lease::Release;
+use crate::lease::LeaseRelease;
 use crate::message::{self, Envelope, MemberId, Message, Vote};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::value::Value;
 
 /// An acceptor votes at most this many windows ahead of its chosen prefix. Beyond that, it must catch up first.
-const WINDOWS_AHEAD: u64 = 2;
+const MAX_WINDOWS_AHEAD: u64 = 2;
 
 /// This node's promise. Its votes are in the log.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct Acceptor {
     /// The highest promised ballot. It may be ahead of the disk, but other nodes learn of it only once it is durable.
     promised: Ballot,
     /// The last promise page that was reported, and the write that releases it (L9).
-    reporting: Option<((MemberId, Ballot, Slot), WriteId)>,
+    pending_page: Option<((MemberId, Ballot, Slot), WriteId)>,
 }
 
 impl Acceptor {
@@ -31,7 +31,7 @@ impl Acceptor {
     pub(crate) fn new(promised: Ballot) -> Acceptor {
         Acceptor {
             promised,
-            reporting: None,
+            pending_page: None,
         }
     }
 
@@ -49,20 +49,20 @@ impl Acceptor {
 
     /// Hashes the state for [`Replica::fingerprint`]. A page that was already sent no longer affects behaviour.
     pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
-        let Acceptor { promised, reporting } = self;
-        let waiting = reporting.filter(|(_, write)| *write > persisted);
+        let Acceptor { promised, pending_page } = self;
+        let waiting = pending_page.filter(|(_, write)| *write > persisted);
         (promised, waiting.map(|(page, write)| (page, write.0 - persisted.0))).hash(into);
     }
 
     /// A1, A2: returns whether a higher ballot than this one is promised.
-    fn is_outbid(&self, ballot: Ballot) -> bool {
+    fn is_superseded(&self, ballot: Ballot) -> bool {
         ballot < self.promised && !(ballot.round == self.promised.round && mutated(Mutant::RoundsOnly))
     }
 
     /// A2: returns whether an `Accept` must be rejected.
-    fn refuses(&self, cx: &Context, ballot: Ballot, slot: Slot) -> bool {
-        let outvoted = || matches!(cx.log.at(slot), Some(Logged::Voted(voted, _)) if ballot < *voted);
-        if self.is_outbid(ballot) {
+    fn rejects(&self, cx: &Context, ballot: Ballot, slot: Slot) -> bool {
+        let outvoted = || matches!(cx.log.at(slot), Some(JournalEntry::Voted(voted, _)) if ballot < *voted);
+        if self.is_superseded(ballot) {
             return !mutated(Mutant::AcceptUnchecked) && (!mutated(Mutant::VoteCompared) || outvoted());
         }
         (ballot == self.promised && mutated(Mutant::AcceptStrict)) || (outvoted() && mutated(Mutant::VoteKept))
@@ -71,23 +71,23 @@ impl Acceptor {
 
 impl Context {
     /// Builds the `Accepted` messages for this node's vote, addressed to the leader and the witnesses.
-    pub(crate) fn accepted(
+    pub(crate) fn accepted_messages(
         &self,
         leader: MemberId,
         witnesses: &[MemberId],
         ballot: Ballot,
         slot: Slot,
     ) -> Vec<Envelope> {
-        let accepted = Message::Accepted(message::Accepted { ballot, slot });
+        let accepted_messages = Message::Accepted(message::Accepted { ballot, slot });
         let everybody = [leader].into_iter().chain(witnesses.iter().copied());
-        everybody.map(|to| self.envelope(to, accepted.clone())).collect()
+        everybody.map(|to| self.envelope(to, accepted_messages.clone())).collect()
     }
 }
 
 impl Replica {
     /// A1: promises `ballot` unless a higher one was promised, and reports the votes from `first` on.
-    pub(crate) fn on_prepare(&mut self, from: MemberId, ballot: Ballot, first: Slot, release: Option<Release>) {
-        if self.acceptor.is_outbid(ballot) && !mutated(Mutant::PromiseLowered) {
+    pub(crate) fn on_prepare(&mut self, from: MemberId, ballot: Ballot, first: Slot, release: Option<LeaseRelease>) {
+        if self.acceptor.is_superseded(ballot) && !mutated(Mutant::PromiseLowered) {
             return self.reject(from, ballot);
         }
         if !self.may_vote() || self.cannot_serve(first) {
@@ -95,9 +95,9 @@ impl Replica {
         }
         let mut records = Vec::new();
         if ballot != self.acceptor.promised {
-            let wait = self.leases.withholds(&self.cx, ballot, release);
+            let wait = self.leases.promise_delay(&self.cx, ballot, release);
             if !wait.is_zero() {
-                return self.withhold(ballot, wait);
+                return self.report_withheld(ballot, wait);
             }
             self.observe(ballot);
             if release.is_some() {
@@ -107,20 +107,20 @@ impl Replica {
             records.push(self.acceptor.promise(ballot));
         }
         if from == self.cx.me() {
-            self.note_begun(ballot);
+            self.mark_prepares_sent(ballot);
         } else {
-            self.grant_time();
+            self.yield_to_candidate();
         }
         let page = (from, ballot, first);
         if self
             .acceptor
-            .reporting
+            .pending_page
             .is_some_and(|(said, write)| said == page && write > self.cx.persisted())
         {
             // L9: the same page is already waiting for the disk, and is sent when that write is durable (A3).
             return;
         }
-        self.acceptor.reporting = Some((page, self.cx.next_write()));
+        self.acceptor.pending_page = Some((page, self.cx.next_write()));
         let promise = self.promise_page(ballot, first);
         let reply = self.cx.envelope(from, promise);
         // A3: the promise is sent only once it is durable.
@@ -130,13 +130,13 @@ impl Replica {
     /// L6: rejects `ballot`, and informs its owner of the higher promise.
     pub(crate) fn reject(&mut self, to: MemberId, ballot: Ballot) {
         let promised = self.acceptor.promised;
-        self.answer(to, Message::Reject(message::Reject { ballot, promised }));
+        self.respond_after_writes(to, Message::Reject(message::Reject { ballot, promised }));
     }
 
     /// Returns whether this acceptor may promise and vote: its disk has space for records (E5), and is confirmed not to
     /// be a stale copy (A10).
     pub(crate) fn may_vote(&self) -> bool {
-        self.cx.has_space() && self.extents.is_trusted(&self.cx)
+        self.cx.has_space() && self.watermarks.is_trusted(&self.cx)
     }
 
     /// C3: returns whether this node has the slot neither in its journal nor in its state. If it promised, the
@@ -162,7 +162,7 @@ impl Replica {
                 break;
             }
             match self.cx.log.at(slot) {
-                Some(Logged::Voted(ballot, value)) => {
+                Some(JournalEntry::Voted(ballot, value)) => {
                     bytes += value.size();
                     votes.push(Vote {
                         slot,
@@ -172,7 +172,7 @@ impl Replica {
                 }
                 // The value is chosen but lies above a gap. No vote outranks it, and it is safe in every ballot up to
                 // the promised one.
-                Some(Logged::Learned(value)) => {
+                Some(JournalEntry::Learned(value)) => {
                     bytes += value.size();
                     let outranked = mutated(Mutant::LearnedOutranked);
                     votes.push(Vote {
@@ -206,17 +206,17 @@ impl Replica {
             value,
             chosen,
         } = accept;
-        if self.acceptor.refuses(&self.cx, ballot, slot) {
+        if self.acceptor.rejects(&self.cx, ballot, slot) {
             return self.reject(from, ballot);
         }
         self.follow(from, ballot);
-        if !self.may_vote() || self.cx.is_behind() || self.withholds_vote(ballot) {
+        if !self.may_vote() || self.cx.is_backlogged() || self.withholds_vote(ballot) {
             return self.on_commit(from, ballot, chosen);
         }
         if !self.cx.has_memory(ballot, slot) {
             // E6: apply the message's chosen prefix first. That may make this slot the next one, which is always
             // accepted.
-            self.note_commit(ballot, chosen);
+            self.record_commit(ballot, chosen);
         }
         let mut records = Vec::new();
         if ballot > self.acceptor.promised && !mutated(Mutant::VoteUnpromised) && !mutated(Mutant::VoteKept) {
@@ -243,10 +243,10 @@ impl Replica {
             if self.must_record(slot, ballot, &value) {
                 self.cx
                     .log
-                    .put(slot, Logged::Voted(ballot, value.clone()), self.cx.next_write());
+                    .put(slot, JournalEntry::Voted(ballot, value.clone()), self.cx.next_write());
                 records.push(Record::Voted { slot, ballot, value });
             }
-            let replies = self.cx.accepted(from, witnesses, ballot, slot);
+            let replies = self.cx.accepted_messages(from, witnesses, ballot, slot);
             // A3: the vote counts only once it is durable.
             self.write(records, replies);
         } else if !records.is_empty() {
@@ -258,7 +258,7 @@ impl Replica {
     /// Returns whether the vote must be written. A repeated `Accept` is acknowledged again without a new record.
     fn must_record(&self, slot: Slot, ballot: Ballot, value: &Value) -> bool {
         match self.cx.log.at(slot) {
-            Some(Logged::Voted(earlier, voted)) if *earlier == ballot => {
+            Some(JournalEntry::Voted(earlier, voted)) if *earlier == ballot => {
                 // L4: one value for each ballot and slot.
                 assert!(
                     voted == value,
@@ -267,7 +267,7 @@ impl Replica {
                 false
             }
             // A9: the value is already recorded as chosen, which supersedes any vote.
-            Some(Logged::Learned(_)) => mutated(Mutant::ChosenOverwritten),
+            Some(JournalEntry::Learned(_)) => mutated(Mutant::ChosenOverwritten),
             _ => true,
         }
     }
@@ -275,7 +275,7 @@ impl Replica {
     /// A9: returns whether a different value was learned as chosen in this slot, above a gap. The proposer was then
     /// deposed without knowing it. It gets no response, as if its message had been lost.
     fn contradicts(&self, slot: Slot, value: &Value) -> bool {
-        matches!(self.cx.log.at(slot), Some(Logged::Learned(known)) if known != value)
+        matches!(self.cx.log.at(slot), Some(JournalEntry::Learned(known)) if known != value)
             && !mutated(Mutant::LearnedContradicted)
             && !mutated(Mutant::ChosenOverwritten)
     }
@@ -287,7 +287,7 @@ impl Replica {
             .cx
             .log
             .chosen()
-            .plus(WINDOWS_AHEAD * self.cx.configurations.alpha())
+            .plus(MAX_WINDOWS_AHEAD * self.cx.configurations.alpha())
             && self.cx.has_memory(ballot, slot)
     }
 }

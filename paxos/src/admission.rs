@@ -15,7 +15,7 @@ use quorum::{Configuration, NodeId};
 
 use crate::configurations::index_of;
 use crate::context::Context;
-use crate::extent::Extents;
+use crate::extent::Watermarks;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 
@@ -27,13 +27,13 @@ impl Context {
     }
 }
 
-impl Extents {
+impl Watermarks {
     /// R9: returns a node that `next` adds under an identity that may have been a member before.
-    pub(crate) fn returning(&self, cx: &Context, next: &Configuration) -> Option<NodeId> {
+    pub(crate) fn find_returning_member(&self, cx: &Context, next: &Configuration) -> Option<NodeId> {
         let members = next.members().iter().map(MemberId::of);
         let mut new = members.filter(|member| !cx.configurations.knows_newest(*member));
-        let returning = new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
-        returning.map(|member| member.node)
+        let find_returning_member = new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
+        find_returning_member.map(|member| member.node)
     }
 
     fn may_have_left(&self, cx: &Context, member: MemberId) -> bool {

@@ -54,12 +54,12 @@ impl Write {
 
 impl Context {
     /// E6: returns whether the write backlog has reached its limit, so that this node takes no more values.
-    pub(crate) fn is_behind(&self) -> bool {
+    pub(crate) fn is_backlogged(&self) -> bool {
         self.backlog.bytes >= self.options.max_backlog_bytes && !mutated(Mutant::BacklogIgnored)
     }
 
     /// E6: returns whether the values in memory have reached their limit.
-    pub(crate) fn is_full(&self) -> bool {
+    pub(crate) fn is_memory_full(&self) -> bool {
         self.log.bytes() >= self.memory_limit()
     }
 
@@ -67,7 +67,7 @@ impl Context {
     /// before it count towards the limit, because the others cannot leave memory until this slot is chosen. The next
     /// slot is always accepted.
     pub(crate) fn has_memory(&self, ballot: Ballot, slot: Slot) -> bool {
-        !self.is_full() || slot == self.log.chosen().next() || self.log.bytes_before(ballot, slot) < self.memory_limit()
+        !self.is_memory_full() || slot == self.log.chosen().next() || self.log.bytes_before(ballot, slot) < self.memory_limit()
     }
 
     fn memory_limit(&self) -> usize {

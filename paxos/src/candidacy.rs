@@ -9,7 +9,7 @@ use core::time::Duration;
 use crate::ballot::{Ballot, Slot};
 use crate::election::Role;
 use crate::event::Event;
-use crate::lease::Release;
+use crate::lease::LeaseRelease;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::phase_one::PhaseOne;
@@ -17,7 +17,7 @@ use crate::replica::Replica;
 use crate::time::Time;
 
 /// The maximum backoff between `Prepare`s, as a multiple of the initial one.
-const LONGEST_PAUSE: u32 = 8;
+const MAX_BACKOFF_FACTOR: u32 = 8;
 
 /// The state of a candidate during phase 1.
 #[derive(Clone, Hash, Debug)]
@@ -25,10 +25,10 @@ pub(crate) struct Candidacy {
     phase_one: PhaseOne,
     started: Time,
     /// L1: whether this node's own promise is durable, so that the first `Prepare`s were sent.
-    begun: bool,
+    prepares_sent: bool,
     resend_at: Time,
     /// The delay before the next retransmission.
-    pause: Duration,
+    backoff: Duration,
     /// How long phase 1 took, once it is done.
     done: Option<Duration>,
 }
@@ -47,34 +47,34 @@ impl Candidacy {
 impl Replica {
     /// L1: starts phase 1 with a round above all that were seen, and requests promises once this node's own is durable.
     /// `release` is set if the previous leader released its leases to transfer leadership to this node (E4).
-    pub(crate) fn stand(&mut self, release: Option<Release>) {
+    pub(crate) fn campaign(&mut self, release: Option<LeaseRelease>) {
         let mut ballot = self.election.next_ballot(&self.cx, self.acceptor.promised());
         let inherited =
-            self.acceptor.promised().leader == self.cx.me().node && !self.election.began(self.acceptor.promised());
+            self.acceptor.promised().leader == self.cx.me().node && !self.election.is_from_this_process(self.acceptor.promised());
         wrong!(BallotReused if inherited => ballot = self.acceptor.promised());
-        let wait = self.leases.withholds(&self.cx, ballot, release);
+        let wait = self.leases.promise_delay(&self.cx, ballot, release);
         if !wait.is_zero() {
             // D3, D4: a candidate must promise its own ballot, which a granted lease forbids for now.
             self.role = Role::Follower;
-            self.election.await_leader(&mut self.cx);
-            return self.withhold(ballot, wait);
+            self.election.reset_timeout(&mut self.cx);
+            return self.report_withheld(ballot, wait);
         }
         self.leases.forget_grant(ballot);
-        self.extents.note_unasked();
-        self.election.note_stood(ballot);
+        self.watermarks.confirm_self();
+        self.election.record_campaign(ballot);
         let promise = self.acceptor.promise(ballot);
         let mut from = self.cx.log.chosen().next();
         wrong!(PreparedFromLast => from = self.cx.log.last().next());
         let phase_one = PhaseOne::new(ballot, from, self.cx.log.chosen(), release);
-        self.role = Role::Preparing(Candidacy {
+        self.role = Role::Candidate(Candidacy {
             phase_one,
             started: self.cx.now,
-            begun: false,
-            resend_at: self.cx.now + self.cx.silence(),
-            pause: self.cx.silence(),
+            prepares_sent: false,
+            resend_at: self.cx.now + self.cx.effective_timeout(),
+            backoff: self.cx.effective_timeout(),
             done: None,
         });
-        self.election.await_promises(&self.cx);
+        self.election.reset_campaign_timeout(&self.cx);
         self.cx.event(Event::Preparing(ballot));
         if release.is_some() {
             self.cx.event(Event::Called(ballot));
@@ -89,40 +89,40 @@ impl Replica {
         self.write(alloc::vec![promise], prepares);
     }
 
-    fn prepare(&self, to: MemberId, ballot: Ballot, from: Slot, release: Option<Release>) -> Message {
+    fn prepare(&self, to: MemberId, ballot: Ballot, from: Slot, release: Option<LeaseRelease>) -> Message {
         Message::Prepare(message::Prepare {
             ballot,
             from,
             release,
-            remembered: self.extents.remembered(to),
+            remembered: self.watermarks.remembered(to),
         })
     }
 
     /// L2: requests a promise from `to`, or the next page of one (L9).
-    pub(crate) fn send_prepare(&mut self, to: MemberId, ballot: Ballot, from: Slot, release: Option<Release>) {
+    pub(crate) fn send_prepare(&mut self, to: MemberId, ballot: Ballot, from: Slot, release: Option<LeaseRelease>) {
         let prepare = self.prepare(to, ballot, from, release);
         self.cx.send(to, prepare);
     }
 
     /// L1: records that the write which held back the first `Prepare`s is durable.
-    pub(crate) fn note_begun(&mut self, ballot: Ballot) {
-        if let Role::Preparing(candidacy) = &mut self.role
+    pub(crate) fn mark_prepares_sent(&mut self, ballot: Ballot) {
+        if let Role::Candidate(candidacy) = &mut self.role
             && candidacy.ballot() == ballot
         {
-            candidacy.begun = true;
+            candidacy.prepares_sent = true;
         }
     }
 
     /// L9: requests the missing page from each peer whose promise is incomplete. The backoff doubles each time, because
     /// every response waits for the peer's disk, which may be slow (A3).
     pub(crate) fn resend_prepares(&mut self) {
-        let (now, peers, longest) = (self.cx.now, self.cx.peers(), self.cx.silence() * LONGEST_PAUSE);
-        let Role::Preparing(candidacy) = &mut self.role else {
+        let (now, peers, longest) = (self.cx.now, self.cx.peers(), self.cx.effective_timeout() * MAX_BACKOFF_FACTOR);
+        let Role::Candidate(candidacy) = &mut self.role else {
             return;
         };
-        candidacy.pause = (candidacy.pause * 2).min(longest);
-        candidacy.resend_at = now + candidacy.pause;
-        if !candidacy.begun {
+        candidacy.backoff = (candidacy.backoff * 2).min(longest);
+        candidacy.resend_at = now + candidacy.backoff;
+        if !candidacy.prepares_sent {
             // L1: the first `Prepare`s still wait for this node's disk.
             return;
         }
@@ -144,13 +144,13 @@ impl Replica {
         } = promise;
         let members = self.cx.configurations.newest().members();
         let phase_one = match &mut self.role {
-            Role::Preparing(candidacy) => &mut candidacy.phase_one,
+            Role::Candidate(candidacy) => &mut candidacy.phase_one,
             // R3: a leader also collects promises, from the members of a new configuration.
-            Role::Leading(leading) if !leading.opening.is_whole() => &mut leading.phase_one,
+            Role::Leader(leading) if !leading.open_slots.are_all_open() => &mut leading.phase_one,
             _ => return,
         };
         wrong!(PromiseCountedTwice if phase_one.promised().contains(&from) => phase_one.invent_promise(members));
-        let Some(missing) = phase_one.take(from, ballot, (first, to), votes, chosen.max(trimmed)) else {
+        let Some(missing) = phase_one.add_page(from, ballot, (first, to), votes, chosen.max(trimmed)) else {
             return;
         };
         let (decided, release) = (phase_one.decided(), phase_one.release());
@@ -163,9 +163,9 @@ impl Replica {
             }
         }
         self.cx.log.raise_known(decided);
-        if matches!(self.role, Role::Preparing(_)) {
-            self.election.await_promises(&self.cx);
-            self.settle_candidacy();
+        if matches!(self.role, Role::Candidate(_)) {
+            self.election.reset_campaign_timeout(&self.cx);
+            self.advance_candidacy();
         } else if let Some(leading) = self.role.leading_mut() {
             leading.open_configurations(&mut self.cx, &mut self.election);
         }
@@ -176,9 +176,9 @@ impl Replica {
     ///
     /// L3 ii, R3: the quorum must belong to the configuration of the first open slot. Configurations that govern later
     /// slots of the window can promise after this node has become leader; each is opened separately.
-    pub(crate) fn settle_candidacy(&mut self) {
+    pub(crate) fn advance_candidacy(&mut self) {
         let (now, chosen) = (self.cx.now, self.cx.log.chosen());
-        let Role::Preparing(candidacy) = &mut self.role else {
+        let Role::Candidate(candidacy) = &mut self.role else {
             return;
         };
         let first = chosen.next();
@@ -197,20 +197,20 @@ impl Replica {
             &mut candidacy.phase_one,
             PhaseOne::new(Ballot::ZERO, chosen, chosen, None),
         );
-        self.lead(phase_one);
+        self.become_leader(phase_one);
     }
 
     /// L2: sends `Prepare`s to the members of a newer configuration that the candidate has just learned.
     pub(crate) fn prepare_newcomers(&mut self) {
         for peer in self.cx.peers() {
-            self.repeat_prepare(peer);
+            self.resend_prepare(peer);
         }
     }
 
     /// N1: requests the missing part of a peer's promise, unless the first `Prepare`s still wait for the disk (L1).
-    pub(crate) fn repeat_prepare(&mut self, peer: MemberId) {
-        let Role::Preparing(Candidacy {
-            phase_one, begun: true, ..
+    pub(crate) fn resend_prepare(&mut self, peer: MemberId) {
+        let Role::Candidate(Candidacy {
+            phase_one, prepares_sent: true, ..
         }) = &self.role
         else {
             return;

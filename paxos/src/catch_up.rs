@@ -11,7 +11,7 @@ use quorum::NodeId;
 
 use crate::ballot::Slot;
 use crate::context::Context;
-use crate::effect::{Logged, Output, Record};
+use crate::effect::{JournalEntry, Output, Record};
 use crate::election::Role;
 use crate::event::Event;
 use crate::message::{self, MemberId, Message};
@@ -21,13 +21,13 @@ use crate::time::Time;
 use crate::value::Value;
 
 /// The maximum number of slots in one request.
-const FETCH_SLOTS: u64 = 1024;
+const MAX_FETCH_SLOTS: u64 = 1024;
 
 /// How many times the size of a request may be halved.
-const MOST_HALVED: u32 = 10;
+const MAX_HALVINGS: u32 = 10;
 
 /// The maximum size of the values in one response, in bytes.
-const FETCH_BYTES: usize = 4 << 20;
+const MAX_FETCH_BYTES: usize = 4 << 20;
 
 /// The state of this node's catch-up.
 #[derive(Clone, Hash, Debug, Default)]
@@ -35,33 +35,33 @@ pub(crate) struct CatchUp {
     /// When to send the next request, possibly to another peer.
     due: Option<Time>,
     /// N5: whether the missing slots may still be in flight from the leader.
-    awaited: bool,
+    maybe_in_flight: bool,
     /// The peer with the outstanding request.
     asked: Option<MemberId>,
     /// A peer that supplied slots which another peer had trimmed or did not send. It probably has the following slots
     /// too.
-    server: Option<MemberId>,
+    preferred_peer: Option<MemberId>,
     /// Peers that could not help since the chosen prefix last grew.
     tried: Vec<NodeId>,
     /// Peers that have trimmed the next slot, since the chosen prefix last grew, with their trimmed prefixes.
     trimmed: Vec<(MemberId, Slot)>,
     /// Whether the unresponsive peers are being tried a second time since the chosen prefix last grew.
-    again: bool,
+    second_pass: bool,
     /// The chosen prefix at the time of the last request.
     since: Slot,
     /// A node that knows of later slots. It may be a member that this node does not know yet.
-    informant: Option<MemberId>,
+    ahead_peer: Option<MemberId>,
     /// How many times the size of a request is currently halved. On a slow link, a large response arrives too late and
     /// delays the next one.
-    halved: u32,
+    halvings: u32,
 }
 
 impl CatchUp {
     /// Makes every peer eligible again after the chosen prefix has grown.
-    fn renew(&mut self) {
+    fn reset_attempts(&mut self) {
         self.tried.clear();
         self.trimmed.clear();
-        self.again = false;
+        self.second_pass = false;
     }
 
     pub(crate) fn catch_up_deadline(&self, cx: &Context) -> Time {
@@ -80,53 +80,53 @@ impl CatchUp {
     }
 
     /// Remembers the sender of a pre-vote as a source, if its chosen prefix is ahead of this node's.
-    pub(crate) fn note_informant(&mut self, cx: &Context, node: MemberId, chosen: Slot) {
+    pub(crate) fn record_ahead_peer(&mut self, cx: &Context, node: MemberId, chosen: Slot) {
         if chosen > cx.log.chosen() {
-            self.informant = Some(node);
+            self.ahead_peer = Some(node);
         }
     }
 
     /// C3: returns whether every peer was tried, the unresponsive ones twice, and all that responded have trimmed the
     /// next slot.
-    fn is_out_of_reach(&self, peers: &[MemberId]) -> bool {
+    fn needs_snapshot(&self, peers: &[MemberId]) -> bool {
         let trimmed = &self.trimmed;
         let silent = |peer: &MemberId| trimmed.iter().all(|(known, _)| known != peer);
-        !trimmed.is_empty() && (self.again || !peers.iter().any(silent))
+        !trimmed.is_empty() && (self.second_pass || !peers.iter().any(silent))
     }
 }
 
 impl Replica {
     /// Schedules a fetch if chosen slots are missing.
-    pub(crate) fn settle_catch_up(&mut self) {
+    pub(crate) fn advance_catch_up(&mut self) {
         if self.cx.log.chosen() >= self.cx.log.known() {
             self.catch_up = CatchUp::default();
             return;
         }
-        let awaited = self.may_be_on_its_way();
-        let asks = self.catch_up.due.is_some() && (awaited || !self.catch_up.awaited);
+        let awaited = self.may_be_in_flight();
+        let asks = self.catch_up.due.is_some() && (awaited || !self.catch_up.maybe_in_flight);
         if asks || self.snapshots.awaits_snapshot() {
             return;
         }
         let far = self.cx.log.known() > self.cx.log.chosen().plus(self.cx.configurations.alpha());
         let wait = match self.role {
-            _ if awaited => self.cx.silence(),
-            Role::Preparing(_) => Duration::ZERO,
+            _ if awaited => self.cx.effective_timeout(),
+            Role::Candidate(_) => Duration::ZERO,
             _ if far => Duration::ZERO,
-            _ => self.cx.patience() / 4,
+            _ => self.cx.response_timeout() / 4,
         };
         self.catch_up.due = Some(self.cx.now + wait);
-        self.catch_up.awaited = awaited;
+        self.catch_up.maybe_in_flight = awaited;
         self.catch_up.since = self.cx.log.chosen();
     }
 
     /// N5: returns whether the missing slots may still be in flight. Heartbeats and read responses can overtake the
     /// `Accept`s whose slots they announce as chosen. While a follower receives `Accept`s, a slot is known to be
     /// missing only if it was announced on the same stream, or if messages were lost recently.
-    fn may_be_on_its_way(&self) -> bool {
+    fn may_be_in_flight(&self) -> bool {
         matches!(self.role, Role::Follower)
             && self.election.leader().is_some()
-            && self.learner.hears_accepts(&self.cx)
-            && self.cx.paths.whole_for(self.cx.now) >= self.cx.silence() * 2
+            && self.learner.is_receiving_accepts(&self.cx)
+            && self.cx.paths.time_since_loss(self.cx.now) >= self.cx.effective_timeout() * 2
             && !mutated(Mutant::FetchedInFlight)
     }
 
@@ -135,25 +135,25 @@ impl Replica {
             return;
         }
         let grows = self.cx.log.chosen() > self.catch_up.since;
-        let awaited = core::mem::take(&mut self.catch_up.awaited) || self.may_be_on_its_way();
+        let awaited = core::mem::take(&mut self.catch_up.maybe_in_flight) || self.may_be_in_flight();
         if awaited && grows {
             // The slots are arriving, although slowly.
-            return self.await_the_rest();
+            return self.wait_for_in_flight();
         }
         if let Some(asked) = self.catch_up.asked.take() {
-            self.catch_up.halved = (self.catch_up.halved + 2).min(MOST_HALVED);
+            self.catch_up.halvings = (self.catch_up.halvings + 2).min(MAX_HALVINGS);
             if !grows {
                 self.catch_up.tried.push(asked.node);
-                self.catch_up.server = None;
+                self.catch_up.preferred_peer = None;
             }
         }
         self.fetch();
     }
 
     /// N5: postpones fetching, because the missing slots arrive by themselves as long as the chosen prefix grows.
-    fn await_the_rest(&mut self) {
+    fn wait_for_in_flight(&mut self) {
         self.catch_up.due = None;
-        self.settle_catch_up();
+        self.advance_catch_up();
     }
 
     /// Returns the peers that may have the missing slots. Those slots may hold changes that replace every known member,
@@ -161,7 +161,7 @@ impl Replica {
     pub(crate) fn sources(&self) -> Vec<MemberId> {
         let mut sources: Vec<MemberId> = Vec::new();
         let leader = self.election.leader().map(|(_, leader)| leader);
-        for peer in self.cx.peers().into_iter().chain(self.catch_up.informant).chain(leader) {
+        for peer in self.cx.peers().into_iter().chain(self.catch_up.ahead_peer).chain(leader) {
             match sources.iter_mut().find(|source| source.node == peer.node) {
                 // Only the newest incarnation of a node responds.
                 Some(source) => *source = peer.max(*source),
@@ -173,23 +173,23 @@ impl Replica {
 
     fn fetch(&mut self) {
         if self.cx.log.chosen() > self.catch_up.since {
-            self.catch_up.renew();
+            self.catch_up.reset_attempts();
         }
         let mut peers = self.sources();
-        let server = self.catch_up.server;
+        let server = self.catch_up.preferred_peer;
         peers.sort_by_key(|peer| (Some(*peer) != server, self.cx.round_trip(peer.node)));
         let untried = |tried: &[NodeId]| peers.iter().copied().find(|peer| !tried.contains(&peer.node));
         let mut next = untried(&self.catch_up.tried);
         if next.is_none() {
-            if self.catch_up.is_out_of_reach(&peers) {
+            if self.catch_up.needs_snapshot(&peers) {
                 let trimmed = core::mem::take(&mut self.catch_up).trimmed;
                 let nearest = trimmed.iter().map(|(_, trimmed)| *trimmed).min().unwrap_or_default();
                 self.cx.event(Event::OutOfReach { trimmed: nearest });
                 let peers: Vec<MemberId> = trimmed.into_iter().map(|(peer, _)| peer).collect();
-                return self.snapshots.ask_for_snapshot(&mut self.cx, &peers);
+                return self.snapshots.request_snapshot(&mut self.cx, &peers);
             }
             // A peer that has trimmed the next slot need not be asked again.
-            self.catch_up.again = !self.catch_up.trimmed.is_empty();
+            self.catch_up.second_pass = !self.catch_up.trimmed.is_empty();
             self.catch_up.tried = self.catch_up.trimmed.iter().map(|(peer, _)| peer.node).collect();
             next = untried(&self.catch_up.tried);
         }
@@ -198,18 +198,18 @@ impl Replica {
         };
         // Chosen slots that wait for the state machine free memory when they are applied; slots above a gap do not.
         let applying = self.cx.log.applied() < self.cx.log.chosen();
-        let full = (applying && self.cx.is_full()) || self.cx.is_behind() || !self.cx.has_space();
-        let patience = if !full && (self.catch_up.again || server == Some(peer)) {
+        let full = (applying && self.cx.is_memory_full()) || self.cx.is_backlogged() || !self.cx.has_space();
+        let timeout = if !full && (self.catch_up.second_pass || server == Some(peer)) {
             // Allow more time: reading a large page from disk can be slow, and the alternative, a snapshot, is slower
             // still.
-            self.cx.silence() * 2
-        } else if matches!(self.role, Role::Preparing(_)) {
+            self.cx.effective_timeout() * 2
+        } else if matches!(self.role, Role::Candidate(_)) {
             // Retry quickly, because there is no leader until this candidate has the slots.
-            self.cx.patience()
+            self.cx.response_timeout()
         } else {
-            self.cx.silence()
+            self.cx.effective_timeout()
         };
-        self.catch_up.due = Some(self.cx.now + patience);
+        self.catch_up.due = Some(self.cx.now + timeout);
         if full {
             return;
         }
@@ -218,7 +218,7 @@ impl Replica {
             .cx
             .log
             .known()
-            .min(self.cx.log.chosen().plus(FETCH_SLOTS >> self.catch_up.halved));
+            .min(self.cx.log.chosen().plus(MAX_FETCH_SLOTS >> self.catch_up.halvings));
         self.catch_up.asked = Some(peer);
         self.catch_up.since = self.cx.log.chosen();
         self.cx.send(peer, Message::Fetch(message::Fetch { from, to }));
@@ -234,8 +234,8 @@ impl Replica {
         }
         let mut chosen = chosen;
         wrong!(VotesServed => chosen = self.cx.voted_up_to(chosen, to));
-        let to = to.min(chosen).min(from.plus(FETCH_SLOTS - 1));
-        self.trimming.note_fetch(&self.cx, peer, from, to == chosen);
+        let to = to.min(chosen).min(from.plus(MAX_FETCH_SLOTS - 1));
+        self.trimming.record_fetch(&self.cx, peer, from, to == chosen);
         let evicted = self.cx.log.evicted();
         if from <= to && from <= evicted {
             // For evicted slots, the journal holds the chosen values. For later slots it may lag behind memory, and
@@ -244,7 +244,7 @@ impl Replica {
                 peer,
                 from,
                 to: to.min(evicted),
-                max_bytes: FETCH_BYTES,
+                max_bytes: MAX_FETCH_BYTES,
             });
             return;
         }
@@ -259,7 +259,7 @@ impl Replica {
                 .expect("a chosen slot above the evicted ones is in memory");
             bytes += value.size();
             // A large value goes in a message of its own, to stay within the network's size limit.
-            if bytes > FETCH_BYTES && !values.is_empty() {
+            if bytes > MAX_FETCH_BYTES && !values.is_empty() {
                 break;
             }
             values.push(value.clone());
@@ -283,12 +283,12 @@ impl Replica {
             chosen,
         } = served;
         self.cx.log.raise_known(chosen);
-        if !self.cx.has_space() || self.cx.is_behind() {
+        if !self.cx.has_space() || self.cx.is_backlogged() {
             // E5, E6: learned values must be written to the journal, which is not possible now.
             return;
         }
         let before = self.cx.log.chosen();
-        let ahead = before.plus(FETCH_SLOTS);
+        let ahead = before.plus(MAX_FETCH_SLOTS);
         let mut records = Vec::new();
         let mut slot = first;
         for value in values {
@@ -300,23 +300,23 @@ impl Replica {
         if !records.is_empty() {
             self.write(records, Vec::new());
         }
-        self.advance();
+        self.advance_chosen();
         if self.cx.log.chosen() > before && !self.catch_up.tried.is_empty() {
-            self.catch_up.server = Some(from);
+            self.catch_up.preferred_peer = Some(from);
         }
         if self.catch_up.asked == Some(from) {
             self.catch_up.asked = None;
-            self.catch_up.halved = self.catch_up.halved.saturating_sub(1);
+            self.catch_up.halvings = self.catch_up.halvings.saturating_sub(1);
             if self.cx.log.chosen() > self.catch_up.since {
-                self.catch_up.renew();
+                self.catch_up.reset_attempts();
             } else {
                 self.catch_up.tried.push(from.node);
             }
             if self.cx.log.chosen() >= self.cx.log.known() {
                 return;
             }
-            if self.may_be_on_its_way() {
-                self.await_the_rest();
+            if self.may_be_in_flight() {
+                self.wait_for_in_flight();
             } else if self.catch_up.tried.len() < self.sources().len() {
                 self.fetch();
             }
@@ -324,7 +324,7 @@ impl Replica {
     }
 
     /// N1: repeats the outstanding request to `peer`, because it or its response may have been lost.
-    pub(crate) fn repeat_fetch(&mut self, peer: NodeId) {
+    pub(crate) fn resend_fetch(&mut self, peer: NodeId) {
         if self.catch_up.asked.is_some_and(|asked| asked.node == peer) {
             self.fetch();
         }
@@ -332,7 +332,7 @@ impl Replica {
 
     fn learn(&mut self, slot: Slot, value: Value, records: &mut Vec<Record>) {
         match self.cx.log.at(slot) {
-            Some(Logged::Learned(known)) => {
+            Some(JournalEntry::Learned(known)) => {
                 // A9: what is chosen never changes.
                 assert!(
                     *known == value,
@@ -342,14 +342,14 @@ impl Replica {
             }
             // C1: this leader must step down. If it announced the slot as chosen, its followers would mistake their
             // votes for its value for the chosen value.
-            Some(Logged::Voted(ballot, voted)) if Some(*ballot) == self.own_ballot() && *voted != value => {
-                self.give_way_unseen(slot);
+            Some(JournalEntry::Voted(ballot, voted)) if Some(*ballot) == self.own_ballot() && *voted != value => {
+                self.step_down_overtaken(slot);
             }
             _ => {}
         }
         self.cx
             .log
-            .put(slot, Logged::Learned(value.clone()), self.cx.next_write());
+            .put(slot, JournalEntry::Learned(value.clone()), self.cx.next_write());
         records.push(Record::Learned { slot, value });
     }
 
@@ -358,7 +358,7 @@ impl Replica {
         self.cx.log.raise_known(trimmed);
         if self.catch_up.asked == Some(from) {
             self.catch_up.asked = None;
-            self.catch_up.server = None;
+            self.catch_up.preferred_peer = None;
             self.catch_up.tried.push(from.node);
             self.catch_up.trimmed.insert(0, (from, trimmed));
             self.fetch();

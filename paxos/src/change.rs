@@ -12,7 +12,7 @@ use crate::value::CommandId;
 /// R2: the epoch of the configuration identifies its predecessor. So a change takes effect at most once, however often
 /// it is requested, and if two administrators change the same configuration, the second change is rejected.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Change {
+pub struct ConfigChange {
     /// The ID of the request. Its origin node responds to the administrator.
     pub id: CommandId,
     /// The new configuration, which takes effect `α` slots after it is chosen.
@@ -23,7 +23,7 @@ pub struct Change {
 ///
 /// Only the leader that proposes the change checks the waivers. They are not part of the chosen value.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Waivers {
+pub struct RiskWaivers {
     /// R5: no phase-2 quorum of the new configuration has caught up, so commands may have to wait until one has.
     pub behind: bool,
     /// R7: the loss of one disk may lose acknowledged writes.
@@ -32,9 +32,9 @@ pub struct Waivers {
     pub one_zone: bool,
 }
 
-impl Waivers {
+impl RiskWaivers {
     /// Accepts no risk.
-    pub const NONE: Waivers = Waivers {
+    pub const NONE: RiskWaivers = RiskWaivers {
         behind: false,
         one_disk: false,
         one_zone: false,
@@ -43,7 +43,7 @@ impl Waivers {
 
 /// Why a configuration change is rejected. The reasons of R2 depend only on the log, so all nodes agree on them.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Objection {
+pub enum ChangeRejection {
     /// The change does not follow the newest configuration: another change came first, or this one was already made.
     Epoch {
         /// The epoch of the newest configuration, in force or pending. A change must have the next epoch.
@@ -88,41 +88,41 @@ pub enum Objection {
     },
 }
 
-impl fmt::Display for Objection {
+impl fmt::Display for ChangeRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Objection::Epoch { newest } => write!(
+            ChangeRejection::Epoch { newest } => write!(
                 f,
                 "the newest configuration has epoch {newest}: the change must have epoch {}",
                 newest.0 + 1
             ),
-            Objection::Pending { from } => {
+            ChangeRejection::Pending { from } => {
                 write!(f, "another change is pending and takes effect at slot {from}")
             }
-            Objection::Alpha { alpha } => write!(
+            ChangeRejection::Alpha { alpha } => write!(
                 f,
                 "the window is fixed when a cluster is bootstrapped: alpha must be {alpha}"
             ),
-            Objection::EarlierLife { node } => write!(
+            ChangeRejection::EarlierLife { node } => write!(
                 f,
                 "node {node} would return under an earlier incarnation: give it an incarnation above all that it \
                  has had, and at least the epoch of the change, or give it another node number"
             ),
-            Objection::Unsettled { newest } => {
+            ChangeRejection::Unsettled { newest } => {
                 write!(
                     f,
                     "epoch {newest} has not fully taken effect, or another change is in progress: try again soon"
                 )
             }
-            Objection::Behind { caught_up, voters } => write!(
+            ChangeRejection::Behind { caught_up, voters } => write!(
                 f,
                 "only {caught_up} of its {voters} voters are reachable and caught up, too few for a quorum: nothing could be chosen"
             ),
-            Objection::OneDisk { node } => write!(
+            ChangeRejection::OneDisk { node } => write!(
                 f,
                 "node {node} alone would be a phase-2 quorum: if its disk is lost, acknowledged writes are lost"
             ),
-            Objection::OneZone { node } => write!(
+            ChangeRejection::OneZone { node } => write!(
                 f,
                 "the voters in the zone of node {node} would be a phase-2 quorum: if that zone is lost, acknowledged writes \
                  are lost"

@@ -17,26 +17,26 @@ use quorum::NodeId;
 use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::event::Event;
-use crate::lease::{Echo, Moment, Pulse};
+use crate::lease::{AckTiming, ProcessTime, HeartbeatTiming};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
-use crate::reign::Reign;
+use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 
 /// The time between the two baseline samples with which new ones are compared. A corrected clock is trusted again after
 /// at most twice this time.
-const SPAN: Duration = Duration::from_secs(300);
+const BASELINE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Samples closer together than this are not compared, so that small clock adjustments do not count as drift.
-const SHORTEST: Duration = Duration::from_secs(10);
+const MIN_COMPARISON_INTERVAL: Duration = Duration::from_secs(10);
 
 const MILLION: u128 = 1_000_000;
 
 /// A timestamp of a peer's clock, and the two local times between which it was taken.
 #[derive(Copy, Clone, Hash, Debug)]
-struct Reading {
-    theirs: Moment,
+struct ClockSample {
+    theirs: ProcessTime,
     sent: Time,
     arrived: Time,
 }
@@ -45,7 +45,7 @@ struct Reading {
 #[derive(Copy, Clone, Hash, Debug, Default)]
 pub(crate) struct ClockRate {
     /// The baseline samples with which new ones are compared, the older first.
-    marks: [Option<Reading>; 2],
+    baselines: [Option<ClockSample>; 2],
     /// The proven drift in parts per million: positive if the peer's clock is faster than this node's, negative if it
     /// is slower.
     difference: i64,
@@ -70,10 +70,10 @@ fn parts_per_million(part: u128, whole: u128) -> i64 {
     i64::try_from(part * MILLION / whole.max(1)).unwrap_or(i64::MAX)
 }
 
-impl Reading {
+impl ClockSample {
     /// Returns the nanoseconds from this sample to `later` on the peer's clock, and their lower and upper bounds on the
     /// local clock.
-    fn elapsed(&self, later: &Reading) -> (u128, u128, u128) {
+    fn elapsed(&self, later: &ClockSample) -> (u128, u128, u128) {
         let theirs = later.theirs.at.since(self.theirs.at);
         let (least, most) = (later.sent.since(self.arrived), later.arrived.since(self.sent));
         (theirs.as_nanos(), least.as_nanos(), most.as_nanos())
@@ -81,14 +81,14 @@ impl Reading {
 
     /// Returns whether either clock has advanced by [`MIN_COMPARISON_INTERVAL`] between the samples. Using both clocks
     /// makes both nodes detect drift at the same time.
-    fn is_comparable(&self, later: &Reading) -> bool {
+    fn is_comparable(&self, later: &ClockSample) -> bool {
         let (theirs, least, _) = self.elapsed(later);
-        theirs.max(least) >= SHORTEST.as_nanos()
+        theirs.max(least) >= MIN_COMPARISON_INTERVAL.as_nanos()
     }
 
     /// Returns the minimum drift that the two samples prove, in parts per million. It is positive if the peer's clock
     /// is faster.
-    fn difference(&self, later: &Reading) -> i64 {
+    fn difference(&self, later: &ClockSample) -> i64 {
         let (theirs, least, most) = self.elapsed(later);
         if theirs > most {
             parts_per_million(theirs - most, most)
@@ -98,7 +98,7 @@ impl Reading {
     }
 
     /// Returns the maximum drift that is consistent with the two samples, in parts per million.
-    fn largest_difference(&self, later: &Reading) -> i64 {
+    fn largest_difference(&self, later: &ClockSample) -> i64 {
         let (theirs, least, most) = self.elapsed(later);
         parts_per_million(theirs.abs_diff(least), least).max(parts_per_million(theirs.abs_diff(most), most))
     }
@@ -109,22 +109,22 @@ impl ClockRate {
     fn assuming(difference: i64) -> ClockRate {
         let forgets = mutated(Mutant::WrongClockForgotten);
         ClockRate {
-            marks: [None; 2],
+            baselines: [None; 2],
             difference: if forgets { 0 } else { difference },
         }
     }
 
-    fn note(&mut self, reading: Reading, tolerance: i64) {
-        if self.marks[0].is_some_and(|mark| mark.theirs.boot != reading.theirs.boot) {
+    fn record(&mut self, reading: ClockSample, tolerance: i64) {
+        if self.baselines[0].is_some_and(|mark| mark.theirs.boot != reading.theirs.boot) {
             // The peer has restarted. Its timestamps have a new origin, but come from the same machine's clock.
             *self = ClockRate::assuming(self.difference);
         }
-        let has_advanced = self.advance_marks(reading);
-        let marks = self.marks.into_iter().flatten();
-        let marks = marks.filter(|mark| mark.is_comparable(&reading));
-        let proven = marks.clone().map(|mark| mark.difference(&reading));
+        let has_advanced = self.advance_baselines(reading);
+        let baselines = self.baselines.into_iter().flatten();
+        let baselines = baselines.filter(|mark| mark.is_comparable(&reading));
+        let proven = baselines.clone().map(|mark| mark.difference(&reading));
         let proven = proven.max_by_key(|parts| parts.abs()).unwrap_or_default();
-        let possible = marks.map(|mark| mark.largest_difference(&reading)).max();
+        let possible = baselines.map(|mark| mark.largest_difference(&reading)).max();
         let known = self.difference.abs();
         // A slow response neither proves nor refutes drift. If no response is fast enough to refute a difference, the
         // difference expires when the baselines advance.
@@ -135,15 +135,15 @@ impl ClockRate {
     }
 
     /// Keeps a new baseline sample every [`BASELINE_INTERVAL`]. Returns whether such an interval has ended.
-    fn advance_marks(&mut self, reading: Reading) -> bool {
-        let rested = |mark: Reading| reading.sent.since(mark.arrived) >= SPAN;
-        match self.marks {
+    fn advance_baselines(&mut self, reading: ClockSample) -> bool {
+        let rested = |mark: ClockSample| reading.sent.since(mark.arrived) >= BASELINE_INTERVAL;
+        match self.baselines {
             [None, _] => {
-                self.marks[0] = Some(reading);
+                self.baselines[0] = Some(reading);
                 return false;
             }
-            [Some(older), None] if rested(older) => self.marks[1] = Some(reading),
-            [_, Some(newer)] if rested(newer) => self.marks = [Some(newer), Some(reading)],
+            [Some(older), None] if rested(older) => self.baselines[1] = Some(reading),
+            [_, Some(newer)] if rested(newer) => self.baselines = [Some(newer), Some(reading)],
             _ => return false,
         }
         true
@@ -159,15 +159,15 @@ impl ClockRate {
     }
 
     /// D8: returns whether the peer's clock is usable for leases, which it is unless excessive drift is proven.
-    pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
+    pub(crate) fn is_within_tolerance(&self, cx: &Context) -> bool {
         cx.lease().is_none() || !self.is_excessive(cx) || mutated(Mutant::WrongClockTrusted)
     }
 
     /// Records a sample of the clock of `node`, and emits an event if the clock becomes usable or unusable for leases.
-    fn note_and_report(&mut self, cx: &mut Context, node: NodeId, reading: Reading) {
-        let before = self.keeps_time(cx);
-        self.note(reading, tolerance(cx));
-        if self.keeps_time(cx) != before {
+    fn record_and_report(&mut self, cx: &mut Context, node: NodeId, reading: ClockSample) {
+        let before = self.is_within_tolerance(cx);
+        self.record(reading, tolerance(cx));
+        if self.is_within_tolerance(cx) != before {
             let parts = self.difference;
             cx.event(if before {
                 Event::ClockBeyond { node, parts }
@@ -180,7 +180,7 @@ impl ClockRate {
 
 impl LeaderClock {
     /// Records the timestamps in a heartbeat of `ballot`.
-    pub(crate) fn note_pulse(&mut self, cx: &mut Context, ballot: Ballot, pulse: &Pulse) {
+    pub(crate) fn record_heartbeat(&mut self, cx: &mut Context, ballot: Ballot, pulse: &HeartbeatTiming) {
         if self.ballot != ballot {
             let rate = ClockRate::assuming(self.rate.difference);
             *self = LeaderClock { ballot, rate };
@@ -188,20 +188,20 @@ impl LeaderClock {
         let Some(heard) = pulse.heard.filter(|heard| heard.boot == cx.options.boot) else {
             return;
         };
-        let reading = Reading {
-            theirs: Moment {
+        let reading = ClockSample {
+            theirs: ProcessTime {
                 boot: 0,
                 at: pulse.sent,
             },
             sent: heard.at,
             arrived: cx.now,
         };
-        self.rate.note_and_report(cx, ballot.leader, reading);
+        self.rate.record_and_report(cx, ballot.leader, reading);
     }
 
     /// D8: returns whether this node may grant leases.
-    pub(crate) fn keeps_time(&self, cx: &Context) -> bool {
-        self.rate.keeps_time(cx)
+    pub(crate) fn is_within_tolerance(&self, cx: &Context) -> bool {
+        self.rate.is_within_tolerance(cx)
     }
 
     /// D8: returns whether this node may serve reads under read leases. They can arrive before a new process knows that
@@ -211,24 +211,24 @@ impl LeaderClock {
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// Records the clock sample in a member's heartbeat response.
-    pub(crate) fn note_reading(&mut self, from: MemberId, echo: &Echo) {
+    pub(crate) fn record_clock_sample(&mut self, from: MemberId, echo: &AckTiming) {
         let Some(follower) = self.leading.followers.get_mut(from) else {
             return;
         };
         let (rate, inherited) = (&mut follower.clock_rate, &mut self.leader_clock.rate);
-        if rate.marks[0].is_none() && inherited.is_excessive(self.cx) {
+        if rate.baselines[0].is_none() && inherited.is_excessive(self.cx) {
             // This node's own clock may be the wrong one.
             *rate = ClockRate::assuming(inherited.difference);
         }
         let was_excessive = rate.is_excessive(self.cx);
-        let reading = Reading {
+        let reading = ClockSample {
             theirs: echo.heard,
             sent: echo.sent,
             arrived: self.cx.now,
         };
-        rate.note_and_report(self.cx, from.node, reading);
+        rate.record_and_report(self.cx, from.node, reading);
         if was_excessive && !rate.is_excessive(self.cx) {
             // A member's clock agrees with this node's. Any member that disagrees detects that itself, as a follower.
             *inherited = ClockRate::default();
@@ -269,8 +269,8 @@ mod tests {
         let readings = (0..1000).map(|round| {
             let (there, back) = way(round);
             let sent = 1000 * round;
-            Reading {
-                theirs: Moment {
+            ClockSample {
+                theirs: ProcessTime {
                     boot: 1,
                     at: Time((sent + there) * rate * 1000 + 77),
                 },
@@ -279,14 +279,14 @@ mod tests {
             }
         });
         let most = readings.map(|reading| {
-            seen.note(reading, TOLERANCE);
+            seen.record(reading, TOLERANCE);
             seen.difference
         });
         most.max_by_key(|parts| parts.abs()).unwrap_or_default()
     }
 
     #[test]
-    fn a_wrong_rate_is_found_and_a_slow_way_is_none() {
+    fn drift_is_detected_and_network_delay_is_not_drift() {
         let short = |_| (10, 10);
         assert_eq!(seen(1000, short), 0);
         assert!((48_000..=50_000).contains(&seen(1050, short)));
@@ -303,9 +303,9 @@ mod tests {
 
     /// Returns a sample taken at `second` of a clock that shows `shown` milliseconds, with a round trip of `way`
     /// milliseconds.
-    fn reading(boot: u64, second: u64, shown: u64, way: u64) -> Reading {
-        Reading {
-            theirs: Moment {
+    fn reading(boot: u64, second: u64, shown: u64, way: u64) -> ClockSample {
+        ClockSample {
+            theirs: ProcessTime {
                 boot,
                 at: millis(shown),
             },
@@ -317,24 +317,24 @@ mod tests {
     #[test]
     fn neither_a_late_answer_nor_a_new_process_refutes_a_difference() {
         let mut rate = ClockRate::default();
-        (0..=20).for_each(|second| rate.note(reading(1, second, second * 1050, 2), TOLERANCE));
+        (0..=20).for_each(|second| rate.record(reading(1, second, second * 1050, 2), TOLERANCE));
         assert!(rate.difference > 40_000);
-        rate.note(reading(1, 21, 21 * 1050, 5_000), TOLERANCE);
+        rate.record(reading(1, 21, 21 * 1050, 5_000), TOLERANCE);
         assert!(rate.difference > 40_000);
         for second in 30..40 {
-            rate.note(reading(2, second, second * 1000, 2), TOLERANCE);
+            rate.record(reading(2, second, second * 1000, 2), TOLERANCE);
             assert!(rate.difference > 40_000);
         }
-        rate.note(reading(2, 41, 41_000, 2), TOLERANCE);
+        rate.record(reading(2, 41, 41_000, 2), TOLERANCE);
         assert_eq!(rate.difference, 0);
     }
 
     #[test]
     fn a_difference_that_no_answer_can_refute_expires() {
         let mut rate = ClockRate::assuming(TOLERANCE + 1);
-        (0..300).for_each(|second| rate.note(reading(1, second, second * 1000, 900), TOLERANCE));
+        (0..300).for_each(|second| rate.record(reading(1, second, second * 1000, 900), TOLERANCE));
         assert_eq!(rate.difference, TOLERANCE + 1);
-        rate.note(reading(1, 302, 302_000, 900), TOLERANCE);
+        rate.record(reading(1, 302, 302_000, 900), TOLERANCE);
         assert_eq!(rate.difference, 0);
     }
 }

@@ -17,14 +17,14 @@ use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
 use field::Field;
 use pieces::Encoder;
-pub use pieces::Pieces;
+pub use pieces::EncodedPieces;
 
 use crate::ballot::{Ballot, Slot};
-use crate::change::{Change, Objection, Waivers};
+use crate::change::{ConfigChange, ChangeRejection, RiskWaivers};
 use crate::configurations::Configurations;
-use crate::effect::{Logged, Refusal};
-use crate::extent::Extent;
-use crate::lease::{Echo, Moment, Pulse, Release};
+use crate::effect::{JournalEntry, RejectionReason};
+use crate::extent::DiskWatermark;
+use crate::lease::{AckTiming, ProcessTime, HeartbeatTiming, LeaseRelease};
 use crate::message::{self, ClusterId, Envelope, MemberId, Message, SnapshotId, Vote};
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
@@ -92,20 +92,20 @@ macro_rules! record {
 record! {
     Ballot { round, leader }
     MemberId { node, incarnation }
-    Extent { promised, chosen }
+    DiskWatermark { promised, chosen }
     CommandId { origin, boot, sequence }
     Command { id, payload }
     Vote { slot, ballot, value }
     SnapshotId { slot, serial }
-    Change { id, configuration }
-    Waivers { behind, one_disk, one_zone }
-    Moment { boot, at }
-    Pulse { sent, lease, confirmed, heard }
-    Echo { sent, granted, heard, fit }
-    Release { ballot, round }
+    ConfigChange { id, configuration }
+    RiskWaivers { behind, one_disk, one_zone }
+    ProcessTime { boot, at }
+    HeartbeatTiming { sent, lease, confirmed, heard }
+    AckTiming { sent, granted, heard, fit }
+    LeaseRelease { ballot, round }
 }
 
-impl<T: Field> Field for Result<T, Refusal> {
+impl<T: Field> Field for Result<T, RejectionReason> {
     fn put(&self, out: &mut Encoder) {
         self.is_ok().put(out);
         match self {
@@ -117,87 +117,87 @@ impl<T: Field> Field for Result<T, Refusal> {
         Ok(if bool::read(input)? {
             Ok(T::read(input)?)
         } else {
-            Err(Refusal::read(input)?)
+            Err(RejectionReason::read(input)?)
         })
     }
 }
 
-impl Field for Refusal {
+impl Field for RejectionReason {
     fn put(&self, out: &mut Encoder) {
         let tag: u8 = match self {
-            Refusal::NoLeader => 0,
-            Refusal::NoQuorum => 1,
-            Refusal::NotLeader => 2,
-            Refusal::Overloaded => 3,
-            Refusal::TooLarge => 4,
-            Refusal::NoSpace => 5,
-            Refusal::Change(_) => 6,
+            RejectionReason::NoLeader => 0,
+            RejectionReason::NoQuorum => 1,
+            RejectionReason::NotLeader => 2,
+            RejectionReason::Overloaded => 3,
+            RejectionReason::TooLarge => 4,
+            RejectionReason::NoSpace => 5,
+            RejectionReason::Change(_) => 6,
         };
         tag.put(out);
-        if let Refusal::Change(objection) = self {
+        if let RejectionReason::Change(objection) = self {
             objection.put(out);
         }
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
         Ok(match u8::read(input)? {
-            0 => Refusal::NoLeader,
-            1 => Refusal::NoQuorum,
-            2 => Refusal::NotLeader,
-            3 => Refusal::Overloaded,
-            4 => Refusal::TooLarge,
-            5 => Refusal::NoSpace,
-            6 => Refusal::Change(Objection::read(input)?),
+            0 => RejectionReason::NoLeader,
+            1 => RejectionReason::NoQuorum,
+            2 => RejectionReason::NotLeader,
+            3 => RejectionReason::Overloaded,
+            4 => RejectionReason::TooLarge,
+            5 => RejectionReason::NoSpace,
+            6 => RejectionReason::Change(ChangeRejection::read(input)?),
             tag => return Err(CodecError::UnknownTag { of: "refusal", tag }),
         })
     }
 }
 
-impl Field for Objection {
+impl Field for ChangeRejection {
     fn put(&self, out: &mut Encoder) {
         let tagged = |out: &mut Encoder, tag: u8, number: u64| {
             tag.put(out);
             number.put(out);
         };
         match self {
-            Objection::Epoch { newest } => tagged(out, 0, newest.0),
-            Objection::Pending { from } => tagged(out, 1, from.0),
-            Objection::Alpha { alpha } => tagged(out, 2, *alpha),
-            Objection::EarlierLife { node } => tagged(out, 3, node.0),
-            Objection::Unsettled { newest } => tagged(out, 4, newest.0),
-            Objection::Behind { caught_up, voters } => {
+            ChangeRejection::Epoch { newest } => tagged(out, 0, newest.0),
+            ChangeRejection::Pending { from } => tagged(out, 1, from.0),
+            ChangeRejection::Alpha { alpha } => tagged(out, 2, *alpha),
+            ChangeRejection::EarlierLife { node } => tagged(out, 3, node.0),
+            ChangeRejection::Unsettled { newest } => tagged(out, 4, newest.0),
+            ChangeRejection::Behind { caught_up, voters } => {
                 5_u8.put(out);
                 caught_up.put(out);
                 voters.put(out);
             }
-            Objection::OneDisk { node } => tagged(out, 6, node.0),
-            Objection::OneZone { node } => tagged(out, 7, node.0),
+            ChangeRejection::OneDisk { node } => tagged(out, 6, node.0),
+            ChangeRejection::OneZone { node } => tagged(out, 7, node.0),
         }
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
         Ok(match u8::read(input)? {
-            0 => Objection::Epoch {
+            0 => ChangeRejection::Epoch {
                 newest: Field::read(input)?,
             },
-            1 => Objection::Pending {
+            1 => ChangeRejection::Pending {
                 from: Field::read(input)?,
             },
-            2 => Objection::Alpha {
+            2 => ChangeRejection::Alpha {
                 alpha: Field::read(input)?,
             },
-            3 => Objection::EarlierLife {
+            3 => ChangeRejection::EarlierLife {
                 node: Field::read(input)?,
             },
-            4 => Objection::Unsettled {
+            4 => ChangeRejection::Unsettled {
                 newest: Field::read(input)?,
             },
-            5 => Objection::Behind {
+            5 => ChangeRejection::Behind {
                 caught_up: Field::read(input)?,
                 voters: Field::read(input)?,
             },
-            6 => Objection::OneDisk {
+            6 => ChangeRejection::OneDisk {
                 node: Field::read(input)?,
             },
-            7 => Objection::OneZone {
+            7 => ChangeRejection::OneZone {
                 node: Field::read(input)?,
             },
             tag => return Err(CodecError::UnknownTag { of: "objection", tag }),
@@ -249,21 +249,21 @@ impl Field for Value {
         Ok(match u8::read(input)? {
             0 => Value::Noop,
             1 => Value::Commands(Batch::from_bytes(Bytes::read(input)?).map_err(|_| CodecError::Batch)?),
-            2 => Value::Reconfigure(Box::new(Change::read(input)?)),
+            2 => Value::Reconfigure(Box::new(ConfigChange::read(input)?)),
             tag => return Err(CodecError::UnknownTag { of: "value", tag }),
         })
     }
 }
 
-impl Field for Logged {
+impl Field for JournalEntry {
     fn put(&self, out: &mut Encoder) {
         match self {
-            Logged::Voted(ballot, value) => {
+            JournalEntry::Voted(ballot, value) => {
                 out.put_u8(0);
                 ballot.put(out);
                 value.put(out);
             }
-            Logged::Learned(value) => {
+            JournalEntry::Learned(value) => {
                 out.put_u8(1);
                 value.put(out);
             }
@@ -271,8 +271,8 @@ impl Field for Logged {
     }
     fn read(input: &mut Bytes) -> Result<Self, CodecError> {
         Ok(match u8::read(input)? {
-            0 => Logged::Voted(Field::read(input)?, Field::read(input)?),
-            1 => Logged::Learned(Field::read(input)?),
+            0 => JournalEntry::Voted(Field::read(input)?, Field::read(input)?),
+            1 => JournalEntry::Learned(Field::read(input)?),
             tag => return Err(CodecError::UnknownTag { of: "log entry", tag }),
         })
     }
@@ -339,7 +339,7 @@ messages! {
 }
 record! { Envelope { cluster, from, to, epoch, message } }
 
-fn whole<T: Field>(mut input: Bytes) -> Result<T, CodecError> {
+fn decode_exact<T: Field>(mut input: Bytes) -> Result<T, CodecError> {
     let item = T::read(&mut input)?;
     if input.has_remaining() {
         Err(CodecError::Long)
@@ -357,7 +357,7 @@ impl Envelope {
 
     /// Returns the bytes of [`Envelope::encode`], without a copy of large values.
     #[must_use]
-    pub fn pieces(&self) -> Pieces {
+    pub fn pieces(&self) -> EncodedPieces {
         let values = match &self.message {
             Message::Accept(accept) => accept.value.size(),
             Message::Relay(relay) => relay.proposal.as_ref().map_or(0, |(_, value)| value.size()),
@@ -399,7 +399,7 @@ impl Envelope {
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one envelope.
     pub fn decode(bytes: Bytes) -> Result<Envelope, CodecError> {
-        whole(bytes)
+        decode_exact(bytes)
     }
 }
 
@@ -415,14 +415,14 @@ impl Configurations {
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one encoded value.
     pub fn decode(bytes: Bytes) -> Result<Configurations, CodecError> {
-        whole(bytes)
+        decode_exact(bytes)
     }
 }
 
-impl Extent {
+impl DiskWatermark {
     /// Encodes the watermarks of several members for the journal.
     #[must_use]
-    pub fn encode_all(extents: &[(MemberId, Extent)]) -> Bytes {
+    pub fn encode_all(extents: &[(MemberId, DiskWatermark)]) -> Bytes {
         Encoder::contiguous(|out| extents.to_vec().put(out))
     }
 
@@ -430,26 +430,26 @@ impl Extent {
     ///
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one encoded list.
-    pub fn decode_all(bytes: Bytes) -> Result<Vec<(MemberId, Extent)>, CodecError> {
-        whole(bytes)
+    pub fn decode_all(bytes: Bytes) -> Result<Vec<(MemberId, DiskWatermark)>, CodecError> {
+        decode_exact(bytes)
     }
 }
 
-impl Logged {
+impl JournalEntry {
     /// Returns the journal entry as bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         Encoder::contiguous(|out| self.put(out))
     }
 
-    /// Returns the bytes of [`Logged::encode`], without a copy of a large batch. They end with the batch.
+    /// Returns the bytes of [`JournalEntry::encode`], without a copy of a large batch. They end with the batch.
     #[must_use]
-    pub fn pieces(&self) -> Pieces {
+    pub fn pieces(&self) -> EncodedPieces {
         Encoder::pieces(self.value().size(), |out| self.put(out))
     }
 
     /// Appends the encoded journal entry to `out`.
-    pub fn encode_behind(&self, out: &mut BytesMut) {
+    pub fn encode_into(&self, out: &mut BytesMut) {
         out.reserve(self.value().size() + 64);
         *out = Encoder::append_to(core::mem::take(out), |out| self.put(out));
     }
@@ -458,7 +458,7 @@ impl Logged {
     ///
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one entry.
-    pub fn decode(bytes: Bytes) -> Result<Logged, CodecError> {
-        whole(bytes)
+    pub fn decode(bytes: Bytes) -> Result<JournalEntry, CodecError> {
+        decode_exact(bytes)
     }
 }

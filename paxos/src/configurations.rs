@@ -11,12 +11,12 @@ use core::hash::{Hash, Hasher};
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::Slot;
-use crate::change::{Change, Objection};
+use crate::change::{ConfigChange, ChangeRejection};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 
 /// The maximum number of configurations kept: one in force and one pending.
-const REMEMBERED: usize = 2;
+const MAX_CONFIGURATIONS: usize = 2;
 
 /// The newest configuration, and the one before it, each with the first slot that it governs; oldest first.
 ///
@@ -46,7 +46,7 @@ impl Configurations {
                 && pair[1].1.epoch().0 == pair[0].1.epoch().0 + 1
                 && pair[1].1.alpha() == pair[0].1.alpha()
         };
-        let sound = (1..=REMEMBERED).contains(&entries.len()) && entries.windows(2).all(follow);
+        let sound = (1..=MAX_CONFIGURATIONS).contains(&entries.len()) && entries.windows(2).all(follow);
         sound.then_some(Configurations { from: entries })
     }
 
@@ -71,24 +71,24 @@ impl Configurations {
     ///
     /// # Errors
     /// The [`ChangeRejection`] that makes the change a no-op.
-    pub fn consider(&self, slot: Slot, change: &Change) -> Result<Slot, Objection> {
+    pub fn validate_change(&self, slot: Slot, change: &ConfigChange) -> Result<Slot, ChangeRejection> {
         let (from, newest) = &self.from[self.from.len() - 1];
         let next = &change.configuration;
         if next.epoch().0 != newest.epoch().0 + 1 {
-            return Err(Objection::Epoch { newest: newest.epoch() });
+            return Err(ChangeRejection::Epoch { newest: newest.epoch() });
         }
         if *from > slot {
-            return Err(Objection::Pending { from: *from });
+            return Err(ChangeRejection::Pending { from: *from });
         }
         if next.alpha() != newest.alpha() {
-            return Err(Objection::Alpha { alpha: newest.alpha() });
+            return Err(ChangeRejection::Alpha { alpha: newest.alpha() });
         }
         for member in next.members() {
             if newest
                 .member(member.node)
                 .is_some_and(|before| before.incarnation > member.incarnation)
             {
-                return Err(Objection::EarlierLife { node: member.node });
+                return Err(ChangeRejection::EarlierLife { node: member.node });
             }
         }
         Ok(slot.plus(self.alpha()))
@@ -98,8 +98,8 @@ impl Configurations {
     ///
     /// # Errors
     /// The [`ChangeRejection`] that makes the change a no-op.
-    pub fn take(&mut self, slot: Slot, change: &Change) -> Result<Slot, Objection> {
-        let from = self.consider(slot, change)?;
+    pub fn apply_change(&mut self, slot: Slot, change: &ConfigChange) -> Result<Slot, ChangeRejection> {
+        let from = self.validate_change(slot, change)?;
         self.put(from, change.configuration.clone());
         Ok(from)
     }
@@ -109,7 +109,7 @@ impl Configurations {
         self.from.push((from, configuration));
         // Only the last two are needed: the new change was chosen under its predecessor, so older ones govern no open
         // slot.
-        let forgotten = self.from.len().saturating_sub(REMEMBERED);
+        let forgotten = self.from.len().saturating_sub(MAX_CONFIGURATIONS);
         self.from.drain(..forgotten);
     }
 
@@ -120,7 +120,7 @@ impl Configurations {
     }
 
     /// Returns whether the configuration of this slot is still known. If not, it is retired (R6).
-    pub(crate) fn reach(&self, slot: Slot) -> bool {
+    pub(crate) fn covers(&self, slot: Slot) -> bool {
         self.from[0].0 <= slot
     }
 
@@ -156,7 +156,7 @@ impl Configurations {
     }
 
     /// R6: returns whether a configuration before the newest one is not retired yet.
-    pub(crate) fn are_two(&self) -> bool {
+    pub(crate) fn has_unretired(&self) -> bool {
         self.from.len() > 1
     }
 

@@ -14,9 +14,9 @@ use crate::event::Event;
 use crate::log::Log;
 use crate::message::{Envelope, MemberId, Message};
 use crate::options::Options;
-use crate::paths::Paths;
+use crate::paths::PeerPaths;
 use crate::rng::Rng;
-use crate::space::Space;
+use crate::space::DiskStatus;
 use crate::time::Time;
 
 /// The state shared by all components: options, time, the log, the status of links and disk, and the output queue.
@@ -27,18 +27,18 @@ pub(crate) struct Context {
     pub(crate) rng: Rng,
     pub(crate) log: Log,
     pub(crate) configurations: Configurations,
-    pub(crate) paths: Paths,
-    pub(crate) space: Space,
+    pub(crate) paths: PeerPaths,
+    pub(crate) space: DiskStatus,
     pub(crate) backlog: Backlog,
     /// V6: the nodes in maintenance, which may stop at any moment.
-    pub(crate) on_leave: Vec<NodeId>,
+    pub(crate) in_maintenance: Vec<NodeId>,
     /// D15: how long a write may be delayed for coalescing. `Some` while local reads are enabled.
     pub(crate) write_within: Option<Duration>,
     last_write: WriteId,
     persisted: WriteId,
     outputs: VecDeque<Output>,
     /// Whether inputs have arrived since the components last advanced.
-    unsettled: bool,
+    needs_advance: bool,
 }
 
 impl Context {
@@ -49,28 +49,28 @@ impl Context {
             rng: Rng::new(seed),
             log,
             configurations,
-            paths: Paths::new(now),
-            space: Space::default(),
+            paths: PeerPaths::new(now),
+            space: DiskStatus::default(),
             backlog: Backlog::default(),
-            on_leave: Vec::new(),
+            in_maintenance: Vec::new(),
             write_within: None,
             last_write: WriteId(0),
             persisted: WriteId(0),
             outputs: VecDeque::new(),
-            unsettled: true,
+            needs_advance: true,
         }
     }
 
     /// Advances the clock for a new input. Time never goes backwards.
     pub(crate) fn begin_step(&mut self, now: Time) {
         self.now = self.now.max(now);
-        self.unsettled = true;
+        self.needs_advance = true;
     }
 
     /// Returns whether the components should advance now, which happens once per batch of inputs, when the output queue
     /// is empty.
-    pub(crate) fn begin_settling(&mut self) -> bool {
-        self.outputs.is_empty() && core::mem::take(&mut self.unsettled)
+    pub(crate) fn take_needs_advance(&mut self) -> bool {
+        self.outputs.is_empty() && core::mem::take(&mut self.needs_advance)
     }
 
     pub(crate) fn next_output(&mut self) -> Option<Output> {
@@ -84,7 +84,7 @@ impl Context {
     /// Returns the other members of all configurations that are not retired. A joining node uses the members of its
     /// join configuration instead.
     pub(crate) fn peers(&self) -> Vec<MemberId> {
-        let mut peers = match self.newcomers_guide() {
+        let mut peers = match self.join_configuration() {
             Some(guide) => guide.members().iter().map(MemberId::of).collect(),
             None => self.configurations.member_ids(),
         };
@@ -127,7 +127,7 @@ impl Context {
         let id = self.next_write();
         self.last_write = id;
         let write = Write { id, records, then };
-        self.space.note_write(id, self.now);
+        self.space.on_write(id, self.now);
         self.backlog.push(id, write.size());
         self.output(Output::Write(write));
     }
@@ -147,7 +147,7 @@ impl Context {
         );
         self.persisted = self.persisted.max(write);
         self.backlog.finish(write);
-        self.space.note_persisted(write, self.last_write, self.now);
+        self.space.on_persisted(write, self.last_write, self.now);
     }
 
     /// For [`Replica::fingerprint`](crate::Replica::fingerprint).
@@ -162,18 +162,18 @@ impl Context {
             // Not hashed: while the clock stands still, the disk neither stalls nor fills up.
             space: _,
             backlog: _,
-            on_leave,
+            in_maintenance,
             write_within: _,
             last_write,
             persisted,
             outputs,
-            unsettled,
+            needs_advance,
         } = self;
         assert!(
-            outputs.is_empty() && !unsettled,
+            outputs.is_empty() && !needs_advance,
             "a replica with pending outputs cannot be fingerprinted"
         );
-        (options.me, options.boot, configurations, paths, on_leave).hash(into);
+        (options.me, options.boot, configurations, paths, in_maintenance).hash(into);
         log.fingerprint(*persisted, into);
         (last_write.0 - persisted.0).hash(into);
     }

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use quorum::{Configuration, Epoch, NodeId};
 
 use crate::ballot::{Ballot, Slot};
-use crate::change::{Objection, Waivers};
+use crate::change::{ChangeRejection, RiskWaivers};
 use crate::configurations::Configurations;
 use crate::event::Event;
-use crate::extent::Extent;
-use crate::hand_over::Stays;
+use crate::extent::DiskWatermark;
+use crate::hand_over::TransferRejection;
 use crate::message::{Envelope, MemberId, SnapshotId};
-use crate::paths::Path;
-use crate::questions::{Inquirer, Question};
+use crate::paths::PeerPath;
+use crate::questions::{QueryOrigin, LeaderQuery};
 use crate::time::Time;
 use crate::value::Value;
 
@@ -29,7 +29,7 @@ pub struct RequestId(pub u64);
 impl RequestId {
     /// Returns the `number`th request that is not a command.
     #[must_use]
-    pub const fn apart(number: u64) -> RequestId {
+    pub const fn non_command(number: u64) -> RequestId {
         RequestId(number | 1 << 63)
     }
 }
@@ -63,7 +63,7 @@ pub enum Input {
         /// The new configuration, whose epoch must follow that of the newest one.
         configuration: Configuration,
         /// The risks that the administrator accepts (R5, R7).
-        waivers: Waivers,
+        waivers: RiskWaivers,
         /// When the request times out.
         deadline: Time,
     },
@@ -86,7 +86,7 @@ pub enum Input {
     /// The answer to [`Output::Question`].
     Told {
         /// The origin of the query.
-        inquirer: Inquirer,
+        inquirer: QueryOrigin,
         /// The answer.
         answer: Bytes,
     },
@@ -147,7 +147,7 @@ pub enum Input {
         /// The peer.
         node: NodeId,
         /// The path.
-        path: Path,
+        path: PeerPath,
     },
     /// N1: messages between this node and the peer may have been lost, because a connection closed or a queue was full.
     /// Messages sent from now on either arrive or cause another such input.
@@ -186,7 +186,7 @@ pub enum Output {
     /// Respond to a client's request. Commands that succeed are answered by the applier instead.
     Answer(RequestId, Outcome),
     /// K2: answer this query with [`Input::Told`]. This node is the leader, and was when the query arrived.
-    Question(Question),
+    Question(LeaderQuery),
     /// Read chosen values back from the journal for a peer that is far behind.
     Load {
         /// The requesting peer.
@@ -234,9 +234,9 @@ pub enum Output {
         /// The peer that reports it.
         by: MemberId,
         /// The watermark that the peer remembers for this disk.
-        remembered: Extent,
+        remembered: DiskWatermark,
         /// The disk's actual watermark.
-        held: Extent,
+        held: DiskWatermark,
     },
     /// The journal may delete every slot up to this one.
     Trim(Slot),
@@ -283,24 +283,24 @@ pub enum Record {
     /// trimming of the slots that held the changes and the loss of the state.
     Configurations(Configurations),
     /// A10: the watermarks of the other members' disks. This replaces the previous such record.
-    Heard(Vec<(MemberId, Extent)>),
+    Heard(Vec<(MemberId, DiskWatermark)>),
 }
 
 /// The journal's entry for one slot.
 #[derive(Clone, PartialEq, Hash, Debug)]
-pub enum Logged {
+pub enum JournalEntry {
     /// A vote, which may or may not be chosen.
     Voted(Ballot, Value),
     /// A value known to be chosen.
     Learned(Value),
 }
 
-impl Logged {
+impl JournalEntry {
     /// Returns the value, voted for or learned.
     #[must_use]
     pub fn value(&self) -> &Value {
         match self {
-            Logged::Voted(_, value) | Logged::Learned(value) => value,
+            JournalEntry::Voted(_, value) | JournalEntry::Learned(value) => value,
         }
     }
 }
@@ -333,16 +333,16 @@ pub enum Outcome {
     /// Leadership was transferred to this node.
     HandedOver(NodeId),
     /// The leadership transfer failed.
-    Stays(Stays),
+    Stays(TransferRejection),
     /// The request was rejected, and certainly had no effect.
-    Refused(Refusal),
+    Refused(RejectionReason),
     /// The request may or may not have taken effect.
-    Unknown(Doubt),
+    Unknown(UnknownOutcome),
 }
 
 /// Why a request was rejected. A rejected request certainly had no effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Refusal {
+pub enum RejectionReason {
     /// No leader was found in time.
     NoLeader,
     /// The leader has lost its phase-2 quorum (E3).
@@ -356,12 +356,12 @@ pub enum Refusal {
     /// This node's disk is full.
     NoSpace,
     /// The configuration change was rejected.
-    Change(Objection),
+    Change(ChangeRejection),
 }
 
 /// Why it is unknown whether a command took effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Doubt {
+pub enum UnknownOutcome {
     /// The leader that received the command was deposed (L6).
     LeaderChanged,
     /// The command was proposed or forwarded, and then its deadline passed.

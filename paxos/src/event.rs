@@ -6,8 +6,8 @@ use core::time::Duration;
 use quorum::{Epoch, NodeId, NodeSet};
 
 use crate::ballot::{Ballot, Slot};
-use crate::change::Objection;
-use crate::hand_over::Stays;
+use crate::change::ChangeRejection;
+use crate::hand_over::TransferRejection;
 use crate::message::{MemberId, SnapshotId};
 use crate::time::Time;
 
@@ -61,7 +61,7 @@ pub enum Event {
         /// The target node, if there was one.
         to: Option<NodeId>,
         /// Why the transfer failed.
-        reason: Stays,
+        reason: TransferRejection,
     },
     /// This acceptor delays its promise of a higher ballot, because it has granted a lease, or may have done so before
     /// a restart (D3, D4).
@@ -76,7 +76,7 @@ pub enum Event {
         /// The number of reads.
         reads: usize,
         /// How the reads are served.
-        by: ServedBy,
+        by: ReadSource,
     },
     /// D8: this node's clock drifts from that of a follower, or of its leader, by more than leases tolerate. The two
     /// nodes stop using leases with each other.
@@ -151,7 +151,7 @@ pub enum Event {
         /// The peer.
         peer: NodeId,
         /// Why the retention ended.
-        reason: LetGo,
+        reason: RetentionEndReason,
     },
     /// A change of configuration is chosen and takes effect (R2): this node's peers may have changed
     /// ([`Replica::contacts`](crate::Replica::contacts)).
@@ -168,7 +168,7 @@ pub enum Event {
         /// The slot.
         slot: Slot,
         /// Why the change has no effect.
-        objection: Objection,
+        objection: ChangeRejection,
     },
     /// At the leader: a phase-1 quorum of a new configuration has promised, so it may propose in its slots (R3).
     ConfigurationOpened {
@@ -203,13 +203,13 @@ pub enum Event {
         /// The peer that was asked.
         peer: NodeId,
         /// Why the transfer ended.
-        reason: Abandoned,
+        reason: SnapshotAbortReason,
     },
 }
 
 /// Why a snapshot transfer was aborted.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Abandoned {
+pub enum SnapshotAbortReason {
     /// The peer did not respond, or stopped responding.
     Silent,
     /// The peer has no such snapshot, or cannot make one.
@@ -226,7 +226,7 @@ pub enum Abandoned {
 
 /// Why the log is no longer retained for a peer that is receiving, or has received, a snapshot from this node (C4).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum LetGo {
+pub enum RetentionEndReason {
     /// The peer has requested neither pieces nor slots for too long.
     Silent,
     /// Retaining the log would cost more than sending another snapshot.
@@ -237,7 +237,7 @@ pub enum LetGo {
 
 /// How a read is served while local reads are enabled.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum ServedBy {
+pub enum ReadSource {
     /// Locally, without waiting for another node.
     Itself,
     /// Locally, once the slot of the node's read lease is applied.

@@ -22,42 +22,42 @@ use crate::time::Time;
 
 /// The minimum time between two writes of the peers' watermarks. A restored copy of a disk is assumed to be older than
 /// this.
-const NOTE_EVERY: Duration = Duration::from_secs(1);
+const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How far a disk's journal has advanced. Neither field decreases within one incarnation.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub struct Extent {
+pub struct DiskWatermark {
     /// The highest promised ballot.
     pub promised: Ballot,
     /// Every slot up to here is recorded as chosen.
     pub chosen: Slot,
 }
 
-impl Extent {
+impl DiskWatermark {
     /// Returns whether this watermark is at least `other` in both fields.
     #[must_use]
-    pub fn covers(self, other: Extent) -> bool {
+    pub fn covers(self, other: DiskWatermark) -> bool {
         self.promised >= other.promised && self.chosen >= other.chosen
     }
 
     /// Returns the watermark after `record` is written.
-    fn with(self, record: &Record) -> Extent {
+    fn with(self, record: &Record) -> DiskWatermark {
         let more = match record {
-            Record::Promised(promised) => Extent {
+            Record::Promised(promised) => DiskWatermark {
                 promised: *promised,
                 ..self
             },
-            Record::Chosen(chosen) => Extent {
+            Record::Chosen(chosen) => DiskWatermark {
                 chosen: *chosen,
                 ..self
             },
             _ => self,
         };
-        self.joined(more)
+        self.merged(more)
     }
 
-    fn joined(self, other: Extent) -> Extent {
-        Extent {
+    fn merged(self, other: DiskWatermark) -> DiskWatermark {
+        DiskWatermark {
             promised: self.promised.max(other.promised),
             chosen: self.chosen.max(other.chosen),
         }
@@ -66,98 +66,98 @@ impl Extent {
 
 /// Whether this node's disk is known not to have lost records.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-enum Trust {
+enum DiskTrust {
     /// No peer has reported this disk's watermark yet. Holds the watermark at process start, because values learned
     /// since then must not mask a lost vote.
-    Untold(Extent),
+    Unconfirmed(DiskWatermark),
     /// A peer has reported a watermark, and the disk covers it.
-    Told,
+    Confirmed,
     /// The disk has lost records.
-    Denied,
+    Stale,
 }
 
 /// The watermarks of this node's disk and of its peers' disks.
 #[derive(Clone, Debug)]
-pub(crate) struct Extents {
-    own: Extent,
+pub(crate) struct Watermarks {
+    own: DiskWatermark,
     /// The writes that are not durable yet, each with the resulting watermark.
-    growing: VecDeque<(WriteId, Extent)>,
-    heard: BTreeMap<MemberId, Extent>,
+    pending: VecDeque<(WriteId, DiskWatermark)>,
+    peers: BTreeMap<MemberId, DiskWatermark>,
     /// Whether a peer's watermark has advanced since the last journal record.
-    news: bool,
-    noted: Option<Time>,
-    trust: Trust,
+    dirty: bool,
+    persisted_at: Option<Time>,
+    trust: DiskTrust,
 }
 
-impl Extents {
+impl Watermarks {
     /// Creates the state from this disk's watermark and the recovered watermarks of the peers.
-    pub(crate) fn new(own: Extent, heard: Vec<(MemberId, Extent)>) -> Extents {
-        Extents {
+    pub(crate) fn new(own: DiskWatermark, peers: Vec<(MemberId, DiskWatermark)>) -> Watermarks {
+        Watermarks {
             own,
-            growing: VecDeque::new(),
-            heard: heard.into_iter().collect(),
-            news: false,
-            noted: None,
-            trust: Trust::Untold(own),
+            pending: VecDeque::new(),
+            peers: peers.into_iter().collect(),
+            dirty: false,
+            persisted_at: None,
+            trust: DiskTrust::Unconfirmed(own),
         }
     }
 
     /// Hashes the state for [`Replica::fingerprint`](crate::Replica::fingerprint). Write IDs are hashed relative to
     /// `persisted`.
     pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
-        let Extents {
+        let Watermarks {
             own,
-            growing,
-            heard,
-            news,
-            noted,
+            pending,
+            peers,
+            dirty,
+            persisted_at,
             trust,
         } = self;
-        (own, heard, news, noted.is_some(), trust).hash(into);
-        for (write, extent) in growing {
+        (own, peers, dirty, persisted_at.is_some(), trust).hash(into);
+        for (write, extent) in pending {
             (write.0.saturating_sub(persisted.0), extent).hash(into);
         }
     }
 
     /// Returns this node's durable watermark.
-    pub(crate) fn own(&self) -> Extent {
+    pub(crate) fn own(&self) -> DiskWatermark {
         self.own
     }
 
     /// Tracks a newly submitted write.
-    pub(crate) fn note_growth(&mut self, write: WriteId, records: &[Record]) {
-        let before = self.growing.back().map_or(self.own, |(_, extent)| *extent);
-        let extent = records.iter().fold(before, Extent::with);
+    pub(crate) fn on_write(&mut self, write: WriteId, records: &[Record]) {
+        let before = self.pending.back().map_or(self.own, |(_, extent)| *extent);
+        let extent = records.iter().fold(before, DiskWatermark::with);
         if extent != before {
-            self.growing.push_back((write, extent));
+            self.pending.push_back((write, extent));
         }
     }
 
     /// Advances the durable watermark over the writes up to `persisted`.
-    pub(crate) fn note_grown(&mut self, persisted: WriteId) {
-        while let Some((write, extent)) = self.growing.front().copied() {
+    pub(crate) fn on_persisted(&mut self, persisted: WriteId) {
+        while let Some((write, extent)) = self.pending.front().copied() {
             if write > persisted {
                 return;
             }
             self.own = extent;
-            self.growing.pop_front();
+            self.pending.pop_front();
         }
     }
 
     /// A10: checks this node's disk against the watermark that the peer `by` remembers for it.
-    pub(crate) fn on_remembered(&mut self, cx: &mut Context, by: MemberId, remembered: Extent) {
+    pub(crate) fn on_remembered(&mut self, cx: &mut Context, by: MemberId, remembered: DiskWatermark) {
         if by == cx.me() {
             return;
         }
         let held = match self.trust {
-            Trust::Untold(found) if !mutated(Mutant::JudgedLate) => found,
-            Trust::Untold(_) | Trust::Told => self.own,
-            Trust::Denied => return,
+            DiskTrust::Unconfirmed(found) if !mutated(Mutant::JudgedLate) => found,
+            DiskTrust::Unconfirmed(_) | DiskTrust::Confirmed => self.own,
+            DiskTrust::Stale => return,
         };
         if held.covers(remembered) || mutated(Mutant::MemoryIgnored) {
-            self.trust = Trust::Told;
+            self.trust = DiskTrust::Confirmed;
         } else {
-            self.trust = Trust::Denied;
+            self.trust = DiskTrust::Stale;
             cx.output(Output::Condemn { by, remembered, held });
         }
     }
@@ -167,9 +167,9 @@ impl Extents {
     pub(crate) fn is_trusted(&self, cx: &Context) -> bool {
         let alone = [cx.me()];
         match self.trust {
-            Trust::Told => true,
-            Trust::Denied => false,
-            Trust::Untold(_) => {
+            DiskTrust::Confirmed => true,
+            DiskTrust::Stale => false,
+            DiskTrust::Unconfirmed(_) => {
                 let is_quorum = |phase| cx.have_quorum(phase, &alone);
                 is_quorum(Phase::One) && is_quorum(Phase::Two) || mutated(Mutant::UntoldVotes)
             }
@@ -179,67 +179,67 @@ impl Extents {
     /// Trusts the disk when this node campaigns, which it may do unconfirmed if it is a quorum by itself. The journal
     /// then grows beyond the watermark at process start, and a peer may report the newer watermark, which must not be
     /// mistaken for lost records.
-    pub(crate) fn note_unasked(&mut self) {
-        if matches!(self.trust, Trust::Untold(_)) {
-            self.trust = Trust::Told;
+    pub(crate) fn confirm_self(&mut self) {
+        if matches!(self.trust, DiskTrust::Unconfirmed(_)) {
+            self.trust = DiskTrust::Confirmed;
         }
     }
 
     /// Returns the last known watermark of another member.
-    pub(crate) fn remembered(&self, of: MemberId) -> Extent {
-        self.heard.get(&of).copied().unwrap_or_default()
+    pub(crate) fn remembered(&self, of: MemberId) -> DiskWatermark {
+        self.peers.get(&of).copied().unwrap_or_default()
     }
 
     /// Returns whether a watermark is known for the member.
     pub(crate) fn remembers(&self, of: MemberId) -> bool {
-        self.heard.contains_key(&of)
+        self.peers.contains_key(&of)
     }
 
     /// Returns all known watermarks, including this node's own.
-    pub(crate) fn all_remembered(&self, cx: &Context) -> Vec<(MemberId, Extent)> {
-        let others = self.heard.iter().map(|(member, extent)| (*member, *extent));
+    pub(crate) fn all_remembered(&self, cx: &Context) -> Vec<(MemberId, DiskWatermark)> {
+        let others = self.peers.iter().map(|(member, extent)| (*member, *extent));
         others.chain([(cx.me(), self.own)]).collect()
     }
 
     /// Merges the watermarks that another node has forwarded.
-    pub(crate) fn on_passed_on(&mut self, cx: &Context, extents: Vec<(MemberId, Extent)>) {
+    pub(crate) fn merge_all(&mut self, cx: &Context, extents: Vec<(MemberId, DiskWatermark)>) {
         for (of, extent) in extents {
-            self.note_extent(cx, of, extent);
+            self.merge(cx, of, extent);
         }
     }
 
     /// Merges a member's watermark, reported by that member or forwarded by a peer.
-    pub(crate) fn note_extent(&mut self, cx: &Context, of: MemberId, extent: Extent) {
-        if of == cx.me() || !cx.keeps_extent(of) {
+    pub(crate) fn merge(&mut self, cx: &Context, of: MemberId, extent: DiskWatermark) {
+        if of == cx.me() || !cx.keeps_watermark(of) {
             return;
         }
-        let heard = self.heard.entry(of).or_default();
-        let joined = heard.joined(extent);
-        self.news |= joined != *heard;
-        *heard = joined;
+        let peers = self.peers.entry(of).or_default();
+        let merged = peers.merged(extent);
+        self.dirty |= merged != *peers;
+        *peers = merged;
     }
 
     /// Returns a record of the peers' watermarks, if one is due. It is only written along with other records, because
     /// without those there is no progress to protect.
-    pub(crate) fn heard_record(&mut self, cx: &Context) -> Option<Record> {
-        let due = self.noted.is_none_or(|noted| cx.now.since(noted) >= NOTE_EVERY);
-        if !due || !self.news {
+    pub(crate) fn take_record(&mut self, cx: &Context) -> Option<Record> {
+        let due = self.persisted_at.is_none_or(|persisted_at| cx.now.since(persisted_at) >= PERSIST_INTERVAL);
+        if !due || !self.dirty {
             return None;
         }
-        let mut heard = core::mem::take(&mut self.heard);
-        heard.retain(|member, _| cx.keeps_extent(*member));
-        self.heard = heard;
-        self.news = false;
-        self.noted = Some(cx.now);
-        let heard = self.heard.iter().map(|(member, extent)| (*member, *extent));
-        Some(Record::Heard(heard.collect()))
+        let mut peers = core::mem::take(&mut self.peers);
+        peers.retain(|member, _| cx.keeps_watermark(*member));
+        self.peers = peers;
+        self.dirty = false;
+        self.persisted_at = Some(cx.now);
+        let peers = self.peers.iter().map(|(member, extent)| (*member, *extent));
+        Some(Record::Heard(peers.collect()))
     }
 }
 
 impl Context {
     /// Returns whether the watermark of `of` is kept: it is a member, or a former member that must be recognized if a
     /// change names it again (R9).
-    fn keeps_extent(&self, of: MemberId) -> bool {
+    fn keeps_watermark(&self, of: MemberId) -> bool {
         self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
     }
 }

@@ -19,11 +19,11 @@ impl Replica {
             election,
             succession,
             reconfiguration,
-            extents,
+            watermarks: extents,
             // Not hashed: without leases no read lease is granted, and staleness does not affect behaviour.
             leases: _,
             leader_clock: _,
-            lending: _,
+            read_leases: _,
             learner,
             witness,
             catch_up,
@@ -31,7 +31,7 @@ impl Replica {
             trimming,
             proposals,
             reads,
-            questions,
+            queries: questions,
         } = self;
         cx.fingerprint(into);
         acceptor.fingerprint(cx.persisted(), into);

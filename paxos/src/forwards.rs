@@ -11,31 +11,31 @@ use quorum::NodeId;
 
 use crate::ballot::Ballot;
 use crate::context::Context;
-use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
+use crate::effect::{UnknownOutcome, Outcome, Output, RejectionReason, RequestId};
 use crate::election::Role;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::outstanding::Request;
-use crate::proposals::Proposals;
-use crate::queue::Queued;
+use crate::outstanding::QueuedRequest;
+use crate::proposals::ProposalTracker;
+use crate::queue::QueuedCommand;
 use crate::replica::Replica;
 use crate::value::Command;
 
 /// The maximum number of skipped numbers that may still arrive late. Older ones count as handled.
-const MOST_MISSED: u64 = 1024;
+const MAX_MISSED: u64 = 1024;
 
 /// How long a forwarded command may wait in the leader's queue.
-pub(crate) const FORWARDED_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const FORWARDED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Numbers the messages that this process forwards, and deduplicates those that it receives.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Forwards {
+pub(crate) struct ForwardTracker {
     sent: u64,
     /// The handled message numbers of each sending process.
-    judged: BTreeMap<(NodeId, u64), Judged>,
+    seen: BTreeMap<(NodeId, u64), SeenNumbers>,
 }
 
-impl Forwards {
+impl ForwardTracker {
     /// Returns the number for a new message to the leader.
     pub(crate) fn next_number(&mut self) -> u64 {
         self.sent += 1;
@@ -45,27 +45,27 @@ impl Forwards {
 
 /// The message numbers of one sending process that this node has handled.
 #[derive(Clone, Hash, Debug, Default)]
-struct Judged {
+struct SeenNumbers {
     highest: u64,
     /// N4: lower numbers that have not arrived yet. Their connection may have closed, and later numbers may have
     /// arrived over a new one.
     missed: BTreeSet<u64>,
 }
 
-impl Judged {
+impl SeenNumbers {
     /// Returns whether this number was already handled.
     fn contains(&self, number: u64) -> bool {
         number <= self.highest && !self.missed.contains(&number)
     }
 
     /// Marks this number as handled. Returns whether it is new.
-    fn note(&mut self, number: u64) -> bool {
+    fn insert(&mut self, number: u64) -> bool {
         if number <= self.highest {
             return self.missed.remove(&number);
         }
-        let first = (self.highest + 1).max(number.saturating_sub(MOST_MISSED));
+        let first = (self.highest + 1).max(number.saturating_sub(MAX_MISSED));
         self.missed.extend(first..number);
-        while self.missed.len() as u64 > MOST_MISSED {
+        while self.missed.len() as u64 > MAX_MISSED {
             self.missed.pop_first();
         }
         self.highest = number;
@@ -92,7 +92,7 @@ impl Context {
         origin: MemberId,
         ballot: Ballot,
         boot: u64,
-        reason: Refusal,
+        reason: RejectionReason,
         sequences: Vec<u64>,
     ) {
         self.send(
@@ -107,14 +107,14 @@ impl Context {
     }
 }
 
-impl Proposals {
+impl ProposalTracker {
     /// Forwards all queued commands to the leader.
     pub(crate) fn forward_commands(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         while !self.queue.is_empty() {
             let taken = self.queue.take(cx.options.max_batch_bytes);
             let number = self.forwards.next_number();
-            self.outstanding.keep_commands(cx, ballot, Some(number), &taken);
-            let commands = taken.into_iter().map(Queued::into_command).collect();
+            self.outstanding.track_commands(cx, ballot, Some(number), &taken);
+            let commands = taken.into_iter().map(QueuedCommand::into_command).collect();
             cx.send_forward(leader, ballot, number, commands);
         }
     }
@@ -123,7 +123,7 @@ impl Proposals {
 impl Replica {
     /// N1: retransmits, under their original numbers, the outstanding requests that were forwarded under the leader's
     /// ballot.
-    pub(crate) fn repeat_forwards(&mut self) {
+    pub(crate) fn resend_forwards(&mut self) {
         let Some((ballot, leader)) = self.election.leader() else {
             return;
         };
@@ -131,8 +131,8 @@ impl Replica {
         let mut changes = BTreeMap::new();
         for (number, request) in self.proposals.outstanding.forwarded(ballot) {
             match request {
-                Request::Command(queued) => commands.entry(number).or_default().push(queued.command().clone()),
-                Request::Change(queued) => {
+                QueuedRequest::Command(queued) => commands.entry(number).or_default().push(queued.command().clone()),
+                QueuedRequest::Change(queued) => {
                     changes.insert(number, queued.clone());
                 }
             }
@@ -147,29 +147,29 @@ impl Replica {
 
     /// X2: returns whether this process should handle a message forwarded under `ballot`, and marks the message as
     /// handled.
-    pub(crate) fn judges(&mut self, origin: NodeId, boot: u64, ballot: Ballot, number: u64) -> bool {
-        let earlier = !self.election.began(ballot) && !mutated(Mutant::EarlierProcessRefuses);
+    pub(crate) fn claim_forward(&mut self, origin: NodeId, boot: u64, ballot: Ballot, number: u64) -> bool {
+        let earlier = !self.election.is_from_this_process(ballot) && !mutated(Mutant::EarlierProcessRefuses);
         if ballot.leader != self.cx.me().node || earlier {
             // The ballot belongs to another node, or to an earlier process of this node. That process may have accepted
             // the message, so a rejection could be wrong.
             return false;
         }
-        let judged = self.proposals.forwards.judged.entry((origin, boot)).or_default();
+        let judged = self.proposals.forwards.seen.entry((origin, boot)).or_default();
         // A duplicate is ignored: accepting the commands could execute them twice, and a rejection could be wrong.
         // Their origin waits, and then reports the outcome as unknown.
-        judged.note(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
+        judged.insert(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
     }
 
     /// Returns why this node rejects a message forwarded under `ballot`, if it does. `full` is whether the queue is
     /// full.
-    pub(crate) fn refusal_of_forward(&self, ballot: Ballot, full: bool) -> Option<Refusal> {
+    pub(crate) fn forward_rejection(&self, ballot: Ballot, full: bool) -> Option<RejectionReason> {
         match &self.role {
-            Role::Leading(leading) if leading.ballot() == ballot => match (leading.is_healthy(), full) {
-                (false, _) => Some(Refusal::NoQuorum),
-                (true, true) => Some(Refusal::Overloaded),
+            Role::Leader(leading) if leading.ballot() == ballot => match (leading.is_healthy(), full) {
+                (false, _) => Some(RejectionReason::NoQuorum),
+                (true, true) => Some(RejectionReason::Overloaded),
                 (true, false) => None,
             },
-            _ => Some(Refusal::NotLeader),
+            _ => Some(RejectionReason::NotLeader),
         }
     }
 
@@ -189,26 +189,26 @@ impl Replica {
         {
             return;
         }
-        let judged = self.proposals.forwards.judged.get(&(from.node, boot));
+        let judged = self.proposals.forwards.seen.get(&(from.node, boot));
         let repeated = judged.is_some_and(|judged| judged.contains(number));
-        if !self.judges(from.node, boot, ballot, number) {
+        if !self.claim_forward(from.node, boot, ballot, number) {
             return;
         }
         let bytes = commands.iter().map(Command::encoded_len).sum();
         let full = self.proposals.queue_is_full(&self.cx, bytes);
-        let reason = match self.refusal_of_forward(ballot, full) {
-            None if repeated && mutated(Mutant::RepeatRefused) => Some(Refusal::NotLeader),
+        let reason = match self.forward_rejection(ballot, full) {
+            None if repeated && mutated(Mutant::RepeatRefused) => Some(RejectionReason::NotLeader),
             reason => reason,
         };
         if let Some(reason) = reason {
             let sequences = commands.iter().map(|command| command.id.sequence).collect();
             return self.cx.send_forward_refused(from, ballot, boot, reason, sequences);
         }
-        let deadline = self.cx.now + FORWARDED_PATIENCE;
+        let deadline = self.cx.now + FORWARDED_TIMEOUT;
         for command in commands {
-            self.proposals.queue.push(Queued::new(command, self.cx.now, deadline));
+            self.proposals.queue.push(QueuedCommand::new(command, self.cx.now, deadline));
         }
-        self.proposals.schedule_sweep(&self.cx);
+        self.proposals.schedule_expiry_check(&self.cx);
     }
 
     /// Handles commands that the leader of `ballot` certainly did not propose. If they are retries, an earlier leader
@@ -223,7 +223,7 @@ impl Replica {
         if boot != self.cx.options.boot {
             return;
         }
-        if reason == Refusal::NotLeader {
+        if reason == RejectionReason::NotLeader {
             self.election.forget_leader(ballot);
         }
         // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
@@ -231,10 +231,10 @@ impl Replica {
             let Some(request) = self.proposals.outstanding.take_back(*sequence, ballot) else {
                 continue;
             };
-            if reason == Refusal::NotLeader {
-                self.proposals.ask_anew(&self.cx, request);
-            } else if request.is_doubted() {
-                let outcome = Outcome::Unknown(Doubt::LeaderChanged);
+            if reason == RejectionReason::NotLeader {
+                self.proposals.requeue(&self.cx, request);
+            } else if request.may_be_proposed() {
+                let outcome = Outcome::Unknown(UnknownOutcome::LeaderChanged);
                 self.cx.output(Output::Answer(RequestId(*sequence), outcome));
             } else {
                 self.cx
@@ -249,22 +249,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_number_is_judged_once_in_whatever_order_they_come() {
-        let mut judged = Judged::default();
+    fn each_number_is_handled_once_in_any_order() {
+        let mut judged = SeenNumbers::default();
         let order = [3, 1, 3, 2, 1, 7, 5, 6, 6, 4, 7];
-        let first: Vec<u64> = order.into_iter().filter(|number| judged.note(*number)).collect();
+        let first: Vec<u64> = order.into_iter().filter(|number| judged.insert(*number)).collect();
         assert_eq!(first, [3, 1, 2, 7, 5, 6, 4]);
         assert!((1..=7).all(|number| judged.contains(number)) && !judged.contains(8));
     }
 
     #[test]
-    fn what_is_far_below_the_newest_counts_as_judged() {
-        let mut judged = Judged::default();
-        assert!(judged.note(1_000_000));
-        assert!(!judged.note(1_000_000 - MOST_MISSED - 1));
-        assert!(judged.note(1_000_000 - MOST_MISSED));
-        assert!(judged.note(2_000_000));
-        assert!(judged.missed.len() as u64 <= MOST_MISSED);
-        assert!(!judged.note(999_999), "it was dropped for newer ones");
+    fn numbers_far_below_the_newest_count_as_seen() {
+        let mut judged = SeenNumbers::default();
+        assert!(judged.insert(1_000_000));
+        assert!(!judged.insert(1_000_000 - MAX_MISSED - 1));
+        assert!(judged.insert(1_000_000 - MAX_MISSED));
+        assert!(judged.insert(2_000_000));
+        assert!(judged.missed.len() as u64 <= MAX_MISSED);
+        assert!(!judged.insert(999_999), "it was dropped for newer ones");
     }
 }

@@ -25,20 +25,20 @@ use crate::context::Context;
 use crate::effect::{Outcome, Output, RequestId};
 use crate::election::Role;
 use crate::event::Event;
-use crate::leader::Leading;
-use crate::lease::Release;
+use crate::leader::LeaderState;
+use crate::lease::LeaseRelease;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated};
-use crate::reign::Reign;
+use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 
 /// After this many failed transfers, the backoff before an automatic transfer stops doubling.
-const MOST_WIDENED: u32 = 6;
+const MAX_BACKOFF_DOUBLINGS: u32 = 6;
 
 /// Why a leadership transfer was rejected or failed.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub enum Stays {
+pub enum TransferRejection {
     /// The node that received the request is not the leader.
     NotLeader,
     /// Another transfer is in progress.
@@ -66,140 +66,140 @@ pub enum Stays {
     NoQuorum,
 }
 
-impl fmt::Display for Stays {
+impl fmt::Display for TransferRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Stays::NotLeader => "the node that received the request is not the leader",
-            Stays::Busy => "another leadership transfer is in progress",
-            Stays::NoSuchMember => "there is no such member",
-            Stays::AlreadyLeads => "the target is already the leader",
-            Stays::CannotLead => "the target is not a voter, so it cannot lead",
-            Stays::Unheard => "the target does not respond to the leader",
-            Stays::Unfit => {
+            TransferRejection::NotLeader => "the node that received the request is not the leader",
+            TransferRejection::Busy => "another leadership transfer is in progress",
+            TransferRejection::NoSuchMember => "there is no such member",
+            TransferRejection::AlreadyLeads => "the target is already the leader",
+            TransferRejection::CannotLead => "the target is not a voter, so it cannot lead",
+            TransferRejection::Unheard => "the target does not respond to the leader",
+            TransferRejection::Unfit => {
                 "the target cannot lead now (its disk is full or stalled, its state is missing, or it has just started)"
             }
-            Stays::Behind => "the target is too far behind",
-            Stays::NoneFit => "no other member can lead now",
-            Stays::TimedOut => "the target did not take over in time",
-            Stays::Overtaken => "another node has become the leader",
-            Stays::NoQuorum => "too few nodes are reachable to elect another leader",
+            TransferRejection::Behind => "the target is too far behind",
+            TransferRejection::NoneFit => "no other member can lead now",
+            TransferRejection::TimedOut => "the target did not take over in time",
+            TransferRejection::Overtaken => "another node has become the leader",
+            TransferRejection::NoQuorum => "too few nodes are reachable to elect another leader",
         })
     }
 }
 
 /// E4: the leader's state of leadership transfers.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Handing {
-    current: Option<HandOver>,
+pub(crate) struct LeadershipTransfer {
+    current: Option<ActiveTransfer>,
     /// The last heartbeat round whose lease was released.
-    given_back: u64,
-    preferred: Preferred,
+    released_round: u64,
+    failback: FailbackTimer,
 }
 
-impl Handing {
-    pub(crate) fn is_under_way(&self) -> bool {
+impl LeadershipTransfer {
+    pub(crate) fn is_in_progress(&self) -> bool {
         self.current.is_some()
     }
 
     /// E4: returns the last heartbeat round whose lease must no longer be used.
-    pub(crate) fn given_back(&self) -> u64 {
-        self.given_back
+    pub(crate) fn released_round(&self) -> u64 {
+        self.released_round
     }
 }
 
 /// E4: the state of a leadership transfer at a node that is not the leader.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Succession {
+pub(crate) struct SuccessionState {
     /// The leader's request that this node take over once its chosen prefix reaches the slot.
-    called: Option<(Release, Slot)>,
+    requested: Option<(LeaseRelease, Slot)>,
     /// The transfer that this node started before it stepped down.
-    handed_over: Option<HandedOver>,
+    outgoing: Option<OutgoingTransfer>,
 }
 
 /// A leadership transfer in progress at the leader.
 #[derive(Clone, Hash, Debug)]
-struct HandOver {
+struct ActiveTransfer {
     to: MemberId,
     /// The requests that wait for the transfer. Empty if the leader started it automatically.
-    wishes: Vec<RequestId>,
+    requests: Vec<RequestId>,
     began: Time,
     until: Time,
-    stage: Stage,
+    stage: TransferStage,
 }
 
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-enum Stage {
+enum TransferStage {
     /// The successor is catching up, and the leader continues to propose.
-    Nearing,
+    CatchingUp,
     /// The leader has stopped proposing, and waits until its proposals are chosen.
     Draining,
     /// The leases are released, and the successor was asked to campaign.
-    Released(Release),
+    Released(LeaseRelease),
 }
 
 /// A transfer whose old leader has stepped down, and waits to learn who the new leader is.
 #[derive(Clone, Hash, Debug)]
-struct HandedOver {
+struct OutgoingTransfer {
     to: NodeId,
-    wishes: Vec<RequestId>,
+    requests: Vec<RequestId>,
     began: Time,
 }
 
 /// Tracks since when a less reluctant leader has been available. The target is picked only when the transfer is due,
 /// because jitter changes which of two equally good members is nearer.
 #[derive(Copy, Clone, Hash, Debug, Default)]
-struct Preferred {
+struct FailbackTimer {
     since: Option<Time>,
     failures: u32,
 }
 
 /// The sort key of a possible successor. The lowest is the best.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Successor {
+struct SuccessorRank {
     /// V6: whether the member is in maintenance, and so may stop at any moment.
-    on_leave: bool,
+    in_maintenance: bool,
     reluctance: u32,
     /// Whether the member is more than one window behind.
-    far: bool,
+    lagging: bool,
     round_trip: Duration,
     member: MemberId,
 }
 
-impl Leading {
+impl LeaderState {
     /// E4: returns whether the leader has stopped proposing because of a transfer.
     pub(crate) fn has_drained(&self) -> bool {
-        self.handing
+        self.transfer
             .current
             .as_ref()
-            .is_some_and(|handing| handing.stage != Stage::Nearing)
+            .is_some_and(|handing| handing.stage != TransferStage::CatchingUp)
     }
 
     /// E4: returns whether the leader has released its leases for a transfer that is still in progress.
     pub(crate) fn has_released(&self) -> bool {
-        let stage = self.handing.current.as_ref().map(|handing| handing.stage);
-        matches!(stage, Some(Stage::Released(_)))
+        let stage = self.transfer.current.as_ref().map(|handing| handing.stage);
+        matches!(stage, Some(TransferStage::Released(_)))
     }
 
     /// Checks that `node` can take over the leadership.
-    fn may_succeed(&self, cx: &Context, node: NodeId) -> Result<MemberId, Stays> {
+    fn check_successor(&self, cx: &Context, node: NodeId) -> Result<MemberId, TransferRejection> {
         let member = cx.configurations.newest().member(node);
-        let member = MemberId::of(member.ok_or(Stays::NoSuchMember)?);
+        let member = MemberId::of(member.ok_or(TransferRejection::NoSuchMember)?);
         if member == cx.me() {
-            return Err(Stays::AlreadyLeads);
+            return Err(TransferRejection::AlreadyLeads);
         }
         if !may_lead(cx.configurations.newest(), member) {
-            return Err(Stays::CannotLead);
+            return Err(TransferRejection::CannotLead);
         }
-        let follower = self.followers.get(member).ok_or(Stays::Unheard)?;
-        if !self.hears(cx, member) {
-            return Err(Stays::Unheard);
+        let follower = self.followers.get(member).ok_or(TransferRejection::Unheard)?;
+        if !self.is_responsive(cx, member) {
+            return Err(TransferRejection::Unheard);
         }
-        follower.contact.reluctance().ok_or(Stays::Unfit)?;
+        follower.contact.reluctance().ok_or(TransferRejection::Unfit)?;
         if follower.chosen() < cx.log.trimmed() {
-            return Err(Stays::Behind);
+            return Err(TransferRejection::Behind);
         }
         if !self.could_elect_another(cx) {
-            return Err(Stays::NoQuorum);
+            return Err(TransferRejection::NoQuorum);
         }
         Ok(member)
     }
@@ -208,7 +208,7 @@ impl Leading {
     /// stalled, because it could not promise.
     fn could_elect_another(&self, cx: &Context) -> bool {
         let own = Some(cx.me()).filter(|_| !cx.is_stalled());
-        self.hears_quorum(cx, Phase::One, own)
+        self.reaches_quorum(cx, Phase::One, own)
     }
 
     /// Returns the best successor with a reluctance under `below`. It prefers members that are not in maintenance, then
@@ -221,15 +221,15 @@ impl Leading {
     }
 
     /// Returns the members that could lead now and are less reluctant than `below`.
-    fn successors(&self, cx: &Context, below: u32) -> Vec<Successor> {
+    fn successors(&self, cx: &Context, below: u32) -> Vec<SuccessorRank> {
         let able = self.followers.iter().filter_map(|(member, follower)| {
             let reluctance = follower.contact.reluctance().filter(|fit| *fit < below)?;
-            let near = follower.is_near(cx);
-            let member = self.may_succeed(cx, member.node).ok()?;
-            Some(Successor {
-                on_leave: cx.on_leave.contains(&member.node),
+            let near = follower.is_caught_up(cx);
+            let member = self.check_successor(cx, member.node).ok()?;
+            Some(SuccessorRank {
+                in_maintenance: cx.in_maintenance.contains(&member.node),
                 reluctance,
-                far: !near,
+                lagging: !near,
                 round_trip: cx.round_trip(member.node),
                 member,
             })
@@ -240,8 +240,8 @@ impl Leading {
     /// Asks the successor to campaign, if the leases are released. The request may be repeated.
     fn ask_successor(&self, cx: &mut Context) {
         let chosen = cx.log.chosen();
-        if let Some(handing) = &self.handing.current
-            && let Stage::Released(release) = handing.stage
+        if let Some(handing) = &self.transfer.current
+            && let TransferStage::Released(release) = handing.stage
         {
             cx.send(handing.to, Message::HandOver(message::HandOver { release, chosen }));
         }
@@ -250,7 +250,7 @@ impl Leading {
 
 impl Context {
     /// Reports a failed transfer, and responds to its requests.
-    fn note_stays(&mut self, to: Option<NodeId>, wishes: Vec<RequestId>, reason: Stays) {
+    fn fail_transfer(&mut self, to: Option<NodeId>, wishes: Vec<RequestId>, reason: TransferRejection) {
         self.event(Event::HandOverFailed { to, reason });
         for id in wishes {
             self.output(Output::Answer(id, Outcome::Stays(reason)));
@@ -258,100 +258,100 @@ impl Context {
     }
 }
 
-impl Succession {
+impl SuccessionState {
     /// Remembers the transfer in progress when this leader steps down. Its result is known once another node leads.
-    pub(crate) fn note_gone(&mut self, leading: &Leading) {
-        self.handed_over = leading.handing.current.as_ref().map(|handing| HandedOver {
+    pub(crate) fn on_step_down(&mut self, leading: &LeaderState) {
+        self.outgoing = leading.transfer.current.as_ref().map(|handing| OutgoingTransfer {
             to: handing.to.node,
-            wishes: handing.wishes.clone(),
+            requests: handing.requests.clone(),
             began: handing.began,
         });
     }
 
     /// Completes the outgoing transfer. `ballot` is the new leader's, or `None` if no leader appeared in time.
-    pub(crate) fn note_successor(&mut self, cx: &mut Context, ballot: Option<Ballot>) {
-        let Some(HandedOver { to, wishes, began }) = self.handed_over.take() else {
+    pub(crate) fn finish_transfer(&mut self, cx: &mut Context, ballot: Option<Ballot>) {
+        let Some(OutgoingTransfer { to, requests, began }) = self.outgoing.take() else {
             return;
         };
         let took: Duration = cx.now.since(began);
         match ballot {
             Some(ballot) if ballot.leader == to => {
                 cx.event(Event::HandedOver { to, took });
-                for id in wishes {
+                for id in requests {
                     cx.output(Output::Answer(id, Outcome::HandedOver(to)));
                 }
             }
-            Some(_) => cx.note_stays(Some(to), wishes, Stays::Overtaken),
-            None => cx.note_stays(Some(to), wishes, Stays::TimedOut),
+            Some(_) => cx.fail_transfer(Some(to), requests, TransferRejection::Overtaken),
+            None => cx.fail_transfer(Some(to), requests, TransferRejection::TimedOut),
         }
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// Joins the transfer in progress, starts a new one, or rejects the request.
-    fn take_wish(&mut self, id: RequestId, to: Option<NodeId>) {
-        if let Some(handing) = &mut self.leading.handing.current
+    fn request_transfer(&mut self, id: RequestId, to: Option<NodeId>) {
+        if let Some(handing) = &mut self.leading.transfer.current
             && to.is_none_or(|to| to == handing.to.node)
         {
             // The requested transfer is already in progress.
-            handing.wishes.push(id);
+            handing.requests.push(id);
             return;
         }
         let verdict = match to {
-            _ if self.leading.handing.is_under_way() => Err(Stays::Busy),
-            Some(node) => self.leading.may_succeed(self.cx, node),
-            None if !self.leading.could_elect_another(self.cx) => Err(Stays::NoQuorum),
-            None => self.leading.best_successor(self.cx, u32::MAX).ok_or(Stays::NoneFit),
+            _ if self.leading.transfer.is_in_progress() => Err(TransferRejection::Busy),
+            Some(node) => self.leading.check_successor(self.cx, node),
+            None if !self.leading.could_elect_another(self.cx) => Err(TransferRejection::NoQuorum),
+            None => self.leading.best_successor(self.cx, u32::MAX).ok_or(TransferRejection::NoneFit),
         };
         match verdict {
-            Ok(successor) => self.begin_hand_over(successor, vec![id]),
-            Err(reason) => self.cx.note_stays(to, vec![id], reason),
+            Ok(successor) => self.begin_transfer(successor, vec![id]),
+            Err(reason) => self.cx.fail_transfer(to, vec![id], reason),
         }
     }
 
-    pub(crate) fn begin_hand_over(&mut self, to: MemberId, wishes: Vec<RequestId>) {
-        let lent = self.lending.lent_for(self.cx).unwrap_or_default();
-        let (now, until) = (self.cx.now, self.cx.now + lent + self.cx.silence());
-        self.leading.handing.current = Some(HandOver {
+    pub(crate) fn begin_transfer(&mut self, to: MemberId, wishes: Vec<RequestId>) {
+        let lent = self.read_leases.granted_for(self.cx).unwrap_or_default();
+        let (now, until) = (self.cx.now, self.cx.now + lent + self.cx.effective_timeout());
+        self.leading.transfer.current = Some(ActiveTransfer {
             to,
-            wishes,
+            requests: wishes,
             began: now,
             until,
-            stage: Stage::Nearing,
+            stage: TransferStage::CatchingUp,
         });
         self.cx.event(Event::HandingOver { to: to.node });
         // The successor's response reports how far it has caught up.
         self.send_heartbeats();
-        self.settle_hand_over();
+        self.advance_transfer();
     }
 
     /// E4: moves the transfer to its next stage, if possible.
-    pub(crate) fn settle_hand_over(&mut self) {
-        let Some(handing) = &self.leading.handing.current else {
+    pub(crate) fn advance_transfer(&mut self) {
+        let Some(handing) = &self.leading.transfer.current else {
             return;
         };
         let (to, stage) = (handing.to, handing.stage);
         let Some(follower) = self.leading.followers.get(to) else {
-            return self.stay(Stays::NoSuchMember);
+            return self.abort_transfer(TransferRejection::NoSuchMember);
         };
         if follower.contact.reluctance().is_none() {
-            return self.stay(Stays::Unfit);
+            return self.abort_transfer(TransferRejection::Unfit);
         }
         // D13: writes continue until the read leases have expired.
-        let lends = self.lending.lent_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
+        let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::HandedOverLending);
         match stage {
-            Stage::Nearing if follower.is_near(self.cx) && !lends => self.stop_proposing(),
-            Stage::Draining if self.leading.is_idle() => self.release(),
+            TransferStage::CatchingUp if follower.is_caught_up(self.cx) && !lends => self.stop_proposing(),
+            TransferStage::Draining if self.leading.is_idle() => self.release(),
             _ => {}
         }
     }
 
     fn stop_proposing(&mut self) {
-        let until = self.cx.now + self.cx.silence();
+        let until = self.cx.now + self.cx.effective_timeout();
         let idle = self.leading.is_idle();
-        if let Some(handing) = &mut self.leading.handing.current {
+        if let Some(handing) = &mut self.leading.transfer.current {
             handing.until = until;
-            handing.stage = Stage::Draining;
+            handing.stage = TransferStage::Draining;
         }
         if idle {
             self.release();
@@ -362,47 +362,47 @@ impl Reign<'_> {
     /// heartbeat, even if the transfer fails, because acceptors may promise the successor's ballot at any time.
     pub(crate) fn release(&mut self) {
         if !self.leading.could_elect_another(self.cx) {
-            return self.stay(Stays::NoQuorum);
+            return self.abort_transfer(TransferRejection::NoQuorum);
         }
-        let until = self.cx.now + self.cx.silence();
-        let (ballot, round) = (self.leading.ballot(), self.leading.beat.round());
-        self.leading.handing.given_back = round;
-        let Some(handing) = &mut self.leading.handing.current else {
+        let until = self.cx.now + self.cx.effective_timeout();
+        let (ballot, round) = (self.leading.ballot(), self.leading.heartbeat.round());
+        self.leading.transfer.released_round = round;
+        let Some(handing) = &mut self.leading.transfer.current else {
             return;
         };
         handing.until = until;
-        handing.stage = Stage::Released(Release { ballot, round });
+        handing.stage = TransferStage::Released(LeaseRelease { ballot, round });
         self.leading.ask_successor(self.cx);
     }
 
     /// Aborts the transfer. This node remains the leader.
-    fn stay(&mut self, reason: Stays) {
-        let Some(handing) = self.leading.handing.current.take() else {
+    fn abort_transfer(&mut self, reason: TransferRejection) {
+        let Some(handing) = self.leading.transfer.current.take() else {
             return;
         };
-        self.leading.handing.preferred.since = None;
-        self.leading.handing.preferred.failures += 1;
-        self.cx.note_stays(Some(handing.to.node), handing.wishes, reason);
+        self.leading.transfer.failback.since = None;
+        self.leading.transfer.failback.failures += 1;
+        self.cx.fail_transfer(Some(handing.to.node), handing.requests, reason);
         // Request leases again.
         self.send_heartbeats();
     }
 
     /// Runs on each heartbeat tick: times out the transfer, repeats the request to the successor, or starts an
     /// automatic transfer.
-    pub(crate) fn tick_hand_over(&mut self) {
-        match &self.leading.handing.current {
+    pub(crate) fn tick_transfer(&mut self) {
+        match &self.leading.transfer.current {
             Some(handing) if handing.until <= self.cx.now => {
-                let nearing = handing.stage == Stage::Nearing;
-                self.stay(if nearing { Stays::Behind } else { Stays::TimedOut });
+                let nearing = handing.stage == TransferStage::CatchingUp;
+                self.abort_transfer(if nearing { TransferRejection::Behind } else { TransferRejection::TimedOut });
             }
             Some(_) => self.leading.ask_successor(self.cx),
-            None => self.consider_handing_back(),
+            None => self.consider_failback(),
         }
     }
 
     /// E2, E4: transfers leadership to a less reluctant node that has caught up, once some such node has been able to
     /// lead for long enough.
-    fn consider_handing_back(&mut self) {
+    fn consider_failback(&mut self) {
         let Some(rest) = self.cx.options.hand_back else { return };
         if self.cx.options.reluctance == 0 {
             return;
@@ -410,18 +410,18 @@ impl Reign<'_> {
         let candidates = self.leading.successors(self.cx, self.cx.options.reluctance);
         let near = candidates
             .iter()
-            .filter(|candidate| !candidate.far && !candidate.on_leave);
+            .filter(|candidate| !candidate.lagging && !candidate.in_maintenance);
         let (fit, best) = (!candidates.is_empty(), near.min().map(|candidate| candidate.member));
         let now = self.cx.now;
-        let preferred = &mut self.leading.handing.preferred;
+        let preferred = &mut self.leading.transfer.failback;
         if !fit {
             preferred.since = None;
             return;
         }
         let since = *preferred.since.get_or_insert(now);
-        let rested = now.since(since) >= rest * (1 << preferred.failures.min(MOST_WIDENED));
+        let rested = now.since(since) >= rest * (1 << preferred.failures.min(MAX_BACKOFF_DOUBLINGS));
         if let Some(best) = best.filter(|_| rested) {
-            self.begin_hand_over(best, Vec::new());
+            self.begin_transfer(best, Vec::new());
         }
     }
 }
@@ -429,49 +429,49 @@ impl Reign<'_> {
 impl Replica {
     /// Handles a request, from an administrator or a node that is shutting down, to transfer leadership to `to` or to
     /// the best successor.
-    pub(crate) fn on_wish(&mut self, id: RequestId, to: Option<NodeId>) {
-        match self.reign() {
-            Some(mut reign) => reign.take_wish(id, to),
-            None => self.cx.note_stays(to, vec![id], Stays::NotLeader),
+    pub(crate) fn on_transfer_request(&mut self, id: RequestId, to: Option<NodeId>) {
+        match self.leader_context() {
+            Some(mut leader_cx) => leader_cx.request_transfer(id, to),
+            None => self.cx.fail_transfer(to, vec![id], TransferRejection::NotLeader),
         }
     }
 
     /// Handles the leader's request that this node take over.
-    pub(crate) fn on_hand_over(&mut self, from: MemberId, release: Release, chosen: Slot) {
+    pub(crate) fn on_hand_over(&mut self, from: MemberId, release: LeaseRelease, chosen: Slot) {
         let ballot = release.ballot;
         if ballot < self.acceptor.promised() {
             return self.reject(from, ballot);
         }
         self.follow(from, ballot);
-        self.note_commit(ballot, chosen);
-        self.succession.called = Some((release, chosen));
-        self.settle_call();
+        self.record_commit(ballot, chosen);
+        self.succession.requested = Some((release, chosen));
+        self.advance_succession();
     }
 
     /// Campaigns as the successor once this node has learned the leader's whole chosen prefix. Until then the leader
     /// can still continue.
-    pub(crate) fn settle_call(&mut self) {
-        let Some((release, chosen)) = self.succession.called else {
+    pub(crate) fn advance_succession(&mut self) {
+        let Some((release, chosen)) = self.succession.requested else {
             return;
         };
         if self.election.followed() != Some(release.ballot) {
-            self.succession.called = None;
+            self.succession.requested = None;
         } else if self.cx.log.chosen() >= chosen
             && matches!(self.role, Role::Follower)
-            && self.could_stand()
+            && self.can_campaign()
             && !self.cx.is_stalled()
         {
-            self.succession.called = None;
+            self.succession.requested = None;
             // Skip the pre-vote, because the leader itself requested the campaign.
-            self.stand(Some(release));
+            self.campaign(Some(release));
         }
     }
 
     /// Returns the target of this node's leadership transfer, if one is in progress.
-    pub(crate) fn handing_over_to(&self) -> Option<NodeId> {
+    pub(crate) fn transfer_target(&self) -> Option<NodeId> {
         match &self.role {
-            Role::Leading(leading) => leading.handing.current.as_ref().map(|handing| handing.to.node),
-            _ => self.succession.handed_over.as_ref().map(|handed| handed.to),
+            Role::Leader(leading) => leading.transfer.current.as_ref().map(|handing| handing.to.node),
+            _ => self.succession.outgoing.as_ref().map(|handed| handed.to),
         }
     }
 }

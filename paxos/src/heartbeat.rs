@@ -7,20 +7,20 @@ use quorum::Phase;
 
 use crate::context::Context;
 use crate::event::Event;
-use crate::leader::Leading;
-use crate::lease::Pulse;
+use crate::leader::LeaderState;
+use crate::lease::HeartbeatTiming;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated};
-use crate::reign::Reign;
+use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 
 /// A10: the leader distributes all members' watermarks once in this many heartbeat rounds.
-const PASSED_ON_EVERY: u64 = 8;
+const WATERMARK_GOSSIP_ROUNDS: u64 = 8;
 
 /// The leader's heartbeat schedule, and its health as derived from the responses.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Beat {
+pub(crate) struct HeartbeatState {
     /// The number of the last round.
     round: u64,
     /// The time of the next regular heartbeat, at which the leader also retransmits lost messages. Extra heartbeats for
@@ -30,11 +30,11 @@ pub(crate) struct Beat {
     healthy: bool,
 }
 
-impl Beat {
-    pub(crate) fn new(cx: &Context) -> Beat {
-        Beat {
+impl HeartbeatState {
+    pub(crate) fn new(cx: &Context) -> HeartbeatState {
+        HeartbeatState {
             round: 0,
-            next_at: cx.now + cx.beat_interval(),
+            next_at: cx.now + cx.heartbeat_interval(),
             healthy: true,
         }
     }
@@ -45,43 +45,43 @@ impl Beat {
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// E3: returns whether the leader can reach a phase-2 quorum.
     pub(crate) fn is_healthy(&self) -> bool {
-        self.beat.healthy
+        self.heartbeat.healthy
     }
 
     /// Schedules the next regular heartbeat.
-    pub(crate) fn schedule_beat(&mut self, cx: &Context) {
-        let mut next = cx.now + cx.beat_interval();
+    pub(crate) fn schedule_heartbeat(&mut self, cx: &Context) {
+        let mut next = cx.now + cx.heartbeat_interval();
         if cx.options.heartbeats_together {
-            next = next.multiple_of(cx.beat_interval());
+            next = next.multiple_of(cx.heartbeat_interval());
         }
-        self.beat.next_at = next;
+        self.heartbeat.next_at = next;
     }
 
     /// Returns whether the responsive members, together with `other`, form a quorum.
-    pub(crate) fn hears_quorum(&self, cx: &Context, phase: Phase, other: Option<MemberId>) -> bool {
+    pub(crate) fn reaches_quorum(&self, cx: &Context, phase: Phase, other: Option<MemberId>) -> bool {
         let heard = self
             .followers
             .iter()
             .map(|(member, _)| member)
-            .filter(|member| self.hears(cx, *member));
+            .filter(|member| self.is_responsive(cx, *member));
         let heard: Vec<MemberId> = heard.chain(other).collect();
         cx.have_quorum(phase, &heard)
     }
 
     /// Returns whether a member has responded to this leader within the election timeout.
-    pub(crate) fn hears(&self, cx: &Context, member: MemberId) -> bool {
+    pub(crate) fn is_responsive(&self, cx: &Context, member: MemberId) -> bool {
         let follower = self.followers.get(member);
-        follower.is_some_and(|follower| follower.silent_for(cx.now) < cx.silence())
+        follower.is_some_and(|follower| follower.silent_for(cx.now) < cx.effective_timeout())
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// E3: notifies the followers that this leader is about to step down, so that they do not wait for it.
     pub(crate) fn resign(&mut self) {
-        self.leading.beat.healthy = false;
+        self.leading.heartbeat.healthy = false;
         self.send_heartbeats();
     }
 
@@ -89,18 +89,18 @@ impl Reign<'_> {
     /// accepting proposals.
     pub(crate) fn check_health(&mut self) {
         let healthy =
-            self.leading.hears_quorum(self.cx, Phase::Two, Some(self.cx.me())) || mutated(Mutant::AilingUnnoticed);
-        if healthy == self.leading.beat.healthy {
+            self.leading.reaches_quorum(self.cx, Phase::Two, Some(self.cx.me())) || mutated(Mutant::AilingUnnoticed);
+        if healthy == self.leading.heartbeat.healthy {
             return;
         }
-        self.leading.beat.healthy = healthy;
+        self.leading.heartbeat.healthy = healthy;
         let ballot = self.leading.ballot();
-        self.election.note_health(ballot, healthy);
+        self.election.record_health(ballot, healthy);
         if healthy {
             self.cx.event(Event::QuorumRegained);
         } else {
             self.cx.event(Event::QuorumLost);
-            self.refuse_everything();
+            self.reject_waiting();
         }
     }
 
@@ -113,22 +113,22 @@ impl Reign<'_> {
             .leading
             .confirmed(self.cx)
             .filter(|_| self.leading.knows_horizon() || mutated(Mutant::HorizonClaimed));
-        self.leading.beat.round += 1;
-        let everywhere = self.leading.followers.everywhere(self.cx);
+        self.leading.heartbeat.round += 1;
+        let everywhere = self.leading.followers.flushed_by_all(self.cx);
         let (ballot, round, horizon, healthy) = (
             self.leading.ballot(),
-            self.leading.beat.round,
-            self.leading.visible(),
-            self.leading.beat.healthy,
+            self.leading.heartbeat.round,
+            self.leading.max_visible(),
+            self.leading.heartbeat.healthy,
         );
         let oldest = self.cx.configurations.oldest().epoch();
-        let others = if round % PASSED_ON_EVERY == 1 {
-            self.extents.all_remembered(self.cx)
+        let others = if round % WATERMARK_GOSSIP_ROUNDS == 1 {
+            self.watermarks.all_remembered(self.cx)
         } else {
             Vec::new()
         };
         for peer in self.cx.peers() {
-            let pulse = Pulse {
+            let pulse = HeartbeatTiming {
                 sent: now,
                 lease,
                 confirmed,
@@ -147,32 +147,32 @@ impl Reign<'_> {
                 healthy,
                 oldest,
                 pulse,
-                remembered: self.extents.remembered(peer),
+                remembered: self.watermarks.remembered(peer),
                 others: others.clone(),
             });
             self.cx.send(peer, heartbeat);
         }
         if let Some(confirmed) = confirmed {
             self.leases
-                .note_fresh(self.cx, chosen.max(horizon), now.before(confirmed));
+                .record_freshness(self.cx, chosen.max(horizon), now.before(confirmed));
         }
-        self.trimming.note_everywhere(self.cx, self.reconfiguration, everywhere);
-        self.lend_reads();
+        self.trimming.record_flushed_by_all(self.cx, self.reconfiguration, everywhere);
+        self.renew_read_leases();
     }
 
     /// Records a follower's response to a heartbeat of this ballot.
-    fn note_ack(&mut self, from: MemberId, ack: &message::HeartbeatAck) {
+    fn record_ack(&mut self, from: MemberId, ack: &message::HeartbeatAck) {
         if let Some(follower) = self.leading.followers.get_mut(from) {
-            follower.note_ack(self.cx, ack);
+            follower.record_ack(self.cx, ack);
         }
-        self.note_reading(from, &ack.echo);
+        self.record_clock_sample(from, &ack.echo);
         self.confirm_rounds();
     }
 }
 
 impl Replica {
     pub(crate) fn leader_deadline(&self) -> Time {
-        self.role.leading().map_or(Time::NEVER, |leading| leading.beat.next_at)
+        self.role.leading().map_or(Time::NEVER, |leading| leading.heartbeat.next_at)
     }
 
     pub(crate) fn on_heartbeat(&mut self, from: MemberId, heartbeat: message::Heartbeat) {
@@ -188,28 +188,28 @@ impl Replica {
             remembered,
             others,
         } = heartbeat;
-        self.extents.on_remembered(&mut self.cx, from, remembered);
-        self.extents.on_passed_on(&self.cx, others);
+        self.watermarks.on_remembered(&mut self.cx, from, remembered);
+        self.watermarks.merge_all(&self.cx, others);
         if ballot < self.acceptor.promised() && !mutated(Mutant::HeartbeatAlwaysAnswered) {
             // D1: an acceptor that has promised a higher ballot must not confirm the round. L6: the rejection deposes
             // the old leader.
             return self.reject(from, ballot);
         }
-        self.election.note_health(ballot, healthy);
+        self.election.record_health(ballot, healthy);
         self.follow(from, ballot);
-        self.election.hear_horizon(ballot, horizon);
-        self.note_commit(ballot, chosen);
+        self.election.record_horizon(ballot, horizon);
+        self.record_commit(ballot, chosen);
         self.trimming
-            .note_everywhere(&mut self.cx, &self.reconfiguration, everywhere);
-        self.note_oldest(oldest);
-        self.leases.note_pulse(&self.cx, &pulse, chosen.max(horizon));
-        self.leader_clock.note_pulse(&mut self.cx, ballot, &pulse);
+            .record_flushed_by_all(&mut self.cx, &self.reconfiguration, everywhere);
+        self.retire_before(oldest);
+        self.leases.record_heartbeat(&self.cx, &pulse, chosen.max(horizon));
+        self.leader_clock.record_heartbeat(&mut self.cx, ballot, &pulse);
         // E3: a leader without a quorum gets no lease, so that it cannot delay the election of another.
         let granted = (healthy || mutated(Mutant::AilingFollowed))
-            && self.leader_clock.keeps_time(&self.cx)
+            && self.leader_clock.is_within_tolerance(&self.cx)
             && self.leases.grant(&self.cx, ballot, round, pulse.lease);
-        let echo = self.echo(pulse.sent, granted);
-        let (chosen, flushed, extent) = (self.cx.log.chosen(), self.cx.spare(), self.extents.own());
+        let echo = self.ack_timing(pulse.sent, granted);
+        let (chosen, flushed, extent) = (self.cx.log.chosen(), self.cx.trimmable(), self.watermarks.own());
         self.cx.send(
             from,
             Message::HeartbeatAck(message::HeartbeatAck {
@@ -224,19 +224,19 @@ impl Replica {
     }
 
     pub(crate) fn on_heartbeat_ack(&mut self, from: MemberId, ack: message::HeartbeatAck) {
-        self.extents.note_extent(&self.cx, from, ack.extent);
-        let Some(mut reign) = self.reign().filter(|reign| reign.leading.ballot() == ack.ballot) else {
+        self.watermarks.merge(&self.cx, from, ack.extent);
+        let Some(mut leader_cx) = self.leader_context().filter(|leader_cx| leader_cx.leading.ballot() == ack.ballot) else {
             return;
         };
-        let cx = &mut *reign.cx;
+        let cx = &mut *leader_cx.cx;
         // The follower may be ahead, because this leader may know only a retired configuration, in which no node votes
         // any more (R6).
         cx.log.raise_known(ack.chosen);
-        if !reign.leading.opening.is_whole() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha()) {
+        if !leader_cx.leading.open_slots.are_all_open() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha()) {
             // Another leader has advanced the log by more than a window. Step down, so that the members need not wait
             // while this node catches up.
-            return self.hand_in();
+            return self.resign();
         }
-        reign.note_ack(from, &ack);
+        leader_cx.record_ack(from, &ack);
     }
 }

@@ -9,32 +9,32 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
-use crate::effect::{Logged, Record};
+use crate::effect::{JournalEntry, Record};
 use crate::election::Role;
 use crate::event::Event;
 use crate::follower::Followers;
-use crate::hand_over::Handing;
+use crate::hand_over::LeadershipTransfer;
 use crate::harm::invent_vote;
-use crate::heartbeat::Beat;
+use crate::heartbeat::HeartbeatState;
 use crate::message::{self, Envelope, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::phase_one::PhaseOne;
-use crate::proposals::Proposals;
-use crate::reads::Rounds;
-use crate::reconfiguration::Opening;
-use crate::reign::Reign;
-use crate::relay::Onward;
+use crate::proposals::ProposalTracker;
+use crate::reads::ReadRounds;
+use crate::reconfiguration::OpenSlots;
+use crate::reign::LeaderContext;
+use crate::relay::DetourPlan;
 use crate::replica::Replica;
-use crate::retirement::Leaving;
+use crate::retirement::PendingRemovals;
 use crate::time::Time;
 use crate::value::Value;
 
 /// A leader proposes nothing while its own state machine is this many windows behind.
-const WINDOWS_UNAPPLIED: u64 = 4;
+const MAX_UNAPPLIED_WINDOWS: u64 = 4;
 
 /// A proposal whose slot is not in the chosen prefix yet. Its value is in the log.
 #[derive(Clone, Hash, Debug)]
-struct InFlight {
+struct InFlightProposal {
     acks: NodeSet,
     chosen: bool,
     bytes: usize,
@@ -43,7 +43,7 @@ struct InFlight {
 
 /// The state of a leader: its proposals, and the components that last only as long as its ballot.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Leading {
+pub(crate) struct LeaderState {
     ballot: Ballot,
     /// D2: the highest slot that phase 1 found to be possibly chosen.
     horizon: Slot,
@@ -52,13 +52,13 @@ pub(crate) struct Leading {
     /// The members that have promised (L3 ii, R3), and the values that their votes bind to slots, until these are proposed (L3 iii).
     pub(crate) phase_one: PhaseOne,
     /// R3: the slots in which the leader may propose.
-    pub(crate) opening: Opening,
+    pub(crate) open_slots: OpenSlots,
     /// The slots above the chosen prefix that hold a change of configuration, or are bound to one.
     changes: BTreeSet<Slot>,
     /// The removal of old members, from a change until the old configuration is retired.
-    pub(crate) leaving: Leaving,
+    pub(crate) removals: PendingRemovals,
     /// The proposals for the slots from `first` on, without gaps.
-    in_flight: VecDeque<InFlight>,
+    in_flight: VecDeque<InFlightProposal>,
     first: Slot,
     in_flight_bytes: usize,
     /// How many of `in_flight` are not chosen yet.
@@ -68,23 +68,23 @@ pub(crate) struct Leading {
     announced: Slot,
     pub(crate) followers: Followers,
     /// N8: the members that receive proposals through a relay in another region.
-    pub(crate) onward: Onward,
-    pub(crate) beat: Beat,
-    pub(crate) rounds: Rounds,
-    pub(crate) handing: Handing,
+    pub(crate) detour: DetourPlan,
+    pub(crate) heartbeat: HeartbeatState,
+    pub(crate) rounds: ReadRounds,
+    pub(crate) transfer: LeadershipTransfer,
 }
 
-impl Leading {
-    fn new(cx: &Context, phase_one: PhaseOne) -> Leading {
+impl LeaderState {
+    fn new(cx: &Context, phase_one: PhaseOne) -> LeaderState {
         let chosen = cx.log.chosen();
-        let mut leading = Leading {
+        let mut leading = LeaderState {
             ballot: phase_one.ballot(),
             horizon: chosen,
             witnessed: Slot::ZERO,
-            opening: Opening::new(cx, &phase_one),
+            open_slots: OpenSlots::new(cx, &phase_one),
             phase_one,
             changes: BTreeSet::new(),
-            leaving: Leaving::default(),
+            removals: PendingRemovals::default(),
             in_flight: VecDeque::new(),
             first: chosen.next(),
             in_flight_bytes: 0,
@@ -92,12 +92,12 @@ impl Leading {
             last_opened: None,
             announced: Slot::ZERO,
             followers: Followers::default(),
-            onward: Onward::default(),
-            beat: Beat::new(cx),
-            rounds: Rounds::default(),
-            handing: Handing::default(),
+            detour: DetourPlan::default(),
+            heartbeat: HeartbeatState::new(cx),
+            rounds: ReadRounds::default(),
+            transfer: LeadershipTransfer::default(),
         };
-        leading.followers.meet_peers(cx);
+        leading.followers.sync_with_peers(cx);
         leading.adopt();
         wrong!(HolesLeft if leading.horizon > chosen => leading.first = leading.horizon.next());
         leading
@@ -113,7 +113,7 @@ impl Leading {
     }
 
     /// D2: returns the highest slot beyond the chosen prefix that any node can know to be chosen.
-    pub(crate) fn visible(&self) -> Slot {
+    pub(crate) fn max_visible(&self) -> Slot {
         let mut witnessed = self.witnessed;
         wrong!(WitnessForgotten => witnessed = Slot::ZERO);
         self.horizon.max(witnessed)
@@ -121,10 +121,10 @@ impl Leading {
 
     /// Returns the slots that are not chosen yet, in order, with the times at which they were proposed.
     pub(crate) fn unchosen(&self) -> impl Iterator<Item = (Slot, Time)> {
-        self.awaited().map(|(slot, proposal)| (slot, proposal.proposed))
+        self.unchosen_proposals().map(|(slot, proposal)| (slot, proposal.proposed))
     }
 
-    fn awaited(&self) -> impl Iterator<Item = (Slot, &InFlight)> {
+    fn unchosen_proposals(&self) -> impl Iterator<Item = (Slot, &InFlightProposal)> {
         let slots = (self.first.0..).map(Slot);
         slots.zip(&self.in_flight).filter(|(_, proposal)| !proposal.chosen)
     }
@@ -142,7 +142,7 @@ impl Leading {
     /// L3 iii: adopts the values that phase 1 has bound to the open slots. Returns the new horizon.
     pub(crate) fn adopt(&mut self) -> Slot {
         let next = self.next();
-        for (slot, value) in self.phase_one.bound(next, self.opening.last()) {
+        for (slot, value) in self.phase_one.bound(next, self.open_slots.last()) {
             if matches!(value, Value::Reconfigure(_)) {
                 self.changes.insert(slot);
             }
@@ -155,9 +155,9 @@ impl Leading {
     /// A9: returns the next slot if this node has learned a value there, above a gap, that differs from what it would
     /// propose. Phase 1 binds a slot to any value chosen under a lower ballot, so a different value implies a higher
     /// ballot that this leader has not seen (L6).
-    fn heed_learned(&self, cx: &Context) -> Option<Slot> {
+    fn find_learned_conflict(&self, cx: &Context) -> Option<Slot> {
         let slot = self.next();
-        let Some(Logged::Learned(known)) = cx.log.at(slot) else {
+        let Some(JournalEntry::Learned(known)) = cx.log.at(slot) else {
             return None;
         };
         let bound = self.phase_one.bound_to(slot).unwrap_or(&Value::Noop);
@@ -167,7 +167,7 @@ impl Leading {
     /// D2: returns whether every slot that may have been chosen before this term is at or below the horizon. That is
     /// not certain while a change recovered by phase 1 may add members that have not promised.
     pub(crate) fn knows_horizon(&self) -> bool {
-        self.opening.is_whole() && self.changes.first().is_none_or(|slot| *slot > self.horizon)
+        self.open_slots.are_all_open() && self.changes.first().is_none_or(|slot| *slot > self.horizon)
     }
 
     /// Returns whether the leader may propose in the next slot. L3 i, R3: the slot's configuration must be known and
@@ -175,16 +175,16 @@ impl Leading {
     /// may fall behind. E6: this node's own disk must keep up.
     fn may_open(&self, cx: &Context) -> bool {
         let (chosen, alpha) = (cx.log.chosen(), cx.configurations.alpha());
-        !cx.is_behind()
+        !cx.is_backlogged()
             && (cx.has_memory(self.ballot, self.next()) || mutated(Mutant::WaitingUnbounded))
             && (self.next() <= chosen.plus(alpha) || mutated(Mutant::WindowIgnored))
-            && self.next() <= self.opening.last()
-            && (chosen.0 - cx.log.applied().0 <= WINDOWS_UNAPPLIED * alpha || mutated(Mutant::MachineOutrun))
+            && self.next() <= self.open_slots.last()
+            && (chosen.0 - cx.log.applied().0 <= MAX_UNAPPLIED_WINDOWS * alpha || mutated(Mutant::MachineOutrun))
             && self.in_flight_bytes < cx.options.max_inflight_bytes
     }
 
     /// Returns when a partly filled batch or a read round is due.
-    fn next_batch_at(&self, cx: &Context, proposals: &Proposals) -> Time {
+    fn next_batch_at(&self, cx: &Context, proposals: &ProposalTracker) -> Time {
         let interval = cx.options.batch_interval;
         let takes = self.is_healthy() && !self.has_drained();
         let batch = match self.last_opened.filter(|_| takes) {
@@ -205,7 +205,7 @@ impl Leading {
             return false;
         }
         if let Some(follower) = self.followers.get_mut(from) {
-            follower.note_vote(slot, cx.now);
+            follower.record_vote(slot, cx.now);
         }
         let configuration = cx.configurations.of(slot);
         let index = slot
@@ -246,7 +246,7 @@ impl Leading {
     /// Returns the slots that are not chosen and that `peer`, a member of their configuration, has not answered, with
     /// the times at which they were proposed.
     pub(crate) fn unanswered(&self, cx: &Context, peer: MemberId) -> Vec<(Slot, Time)> {
-        let missing = self.awaited().filter(|(slot, proposal)| {
+        let missing = self.unchosen_proposals().filter(|(slot, proposal)| {
             let index = index_of(cx.configurations.of(*slot), peer);
             index.is_some_and(|index| !proposal.acks.contains(index))
         });
@@ -278,7 +278,7 @@ impl Leading {
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     fn next_proposal(&mut self) -> Option<(Slot, Value)> {
         let slot = self.leading.next();
         if slot <= self.leading.horizon {
@@ -293,7 +293,7 @@ impl Reign<'_> {
             return None;
         }
         // D13: commands continue while a change waits for the read leases to expire.
-        let lends = self.lending.lent_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);
+        let lends = self.read_leases.granted_for(self.cx).is_some() && !mutated(Mutant::ChangedLending);
         if !lends && let Some(change) = self.next_change(slot) {
             return Some((slot, change));
         }
@@ -336,7 +336,7 @@ impl Reign<'_> {
             self.leading.changes.insert(slot);
         }
         let bytes = value.size();
-        self.leading.in_flight.push_back(InFlight {
+        self.leading.in_flight.push_back(InFlightProposal {
             acks: NodeSet::EMPTY,
             chosen: false,
             bytes,
@@ -348,8 +348,8 @@ impl Reign<'_> {
         let horizon = self.leading.horizon;
         let proposal = (slot, value);
         let mut origins = self.cx.far_origins(&proposal.1);
-        self.leading.note_sources(self.cx, &proposal.1, &origins);
-        let witnesses = self.cx.witnesses(self.lending, &origins);
+        self.leading.record_sources(self.cx, &proposal.1, &origins);
+        let witnesses = self.cx.witnesses(self.read_leases, &origins);
         if slot <= horizon {
             // N9: send full payloads for a recovered value, because its origin nodes may have dropped their commands.
             origins.clear();
@@ -362,37 +362,37 @@ impl Reign<'_> {
         // L5: the leader's own vote counts like any other, once it is durable.
         self.cx
             .log
-            .put(slot, Logged::Voted(ballot, value.clone()), self.cx.next_write());
-        let votes = self.cx.accepted(self.cx.me(), &witnesses, ballot, slot);
+            .put(slot, JournalEntry::Voted(ballot, value.clone()), self.cx.next_write());
+        let votes = self.cx.accepted_messages(self.cx.me(), &witnesses, ballot, slot);
         (Record::Voted { slot, ballot, value }, votes)
     }
 }
 
 impl Replica {
     /// Starts a leadership term, after a phase-1 quorum of the first open slot's configuration has promised.
-    pub(crate) fn lead(&mut self, phase_one: PhaseOne) {
+    pub(crate) fn become_leader(&mut self, phase_one: PhaseOne) {
         let ballot = phase_one.ballot();
         assert!(
             self.acceptor.promised() == ballot,
             "leads under {ballot} having promised {}",
             self.acceptor.promised()
         );
-        let leading = Leading::new(&self.cx, phase_one);
-        self.election.note_won(ballot, leading.horizon);
-        self.role = Role::Leading(Box::new(leading));
+        let leading = LeaderState::new(&self.cx, phase_one);
+        self.election.record_win(ballot, leading.horizon);
+        self.role = Role::Leader(Box::new(leading));
         self.cx.event(Event::Leading(ballot));
-        if let Some(mut reign) = self.reign() {
-            reign.send_heartbeats();
+        if let Some(mut leader_cx) = self.leader_context() {
+            leader_cx.send_heartbeats();
         }
-        self.ask_newcomers();
+        self.request_new_promises();
     }
 
     /// L6: ends a leadership term. Proposals that were not seen chosen have an unknown outcome, and requests that were
     /// not proposed go to the next leader.
-    pub(crate) fn abandon(&mut self, leading: Leading) {
-        self.succession.note_gone(&leading);
-        self.proposals.return_foreign(&mut self.cx, leading.ballot);
-        self.return_rounds(leading.rounds);
+    pub(crate) fn end_term(&mut self, leading: LeaderState) {
+        self.succession.on_step_down(&leading);
+        self.proposals.reject_forwarded(&mut self.cx, leading.ballot);
+        self.abort_rounds(leading.rounds);
     }
 
     /// Proposes as much as is allowed now: first the values bound by phase 1, then new commands.
@@ -400,13 +400,13 @@ impl Replica {
         while let Some(leading) = self.role.leading()
             && leading.may_open(&self.cx)
         {
-            if let Some(slot) = leading.heed_learned(&self.cx) {
-                self.give_way_unseen(slot);
+            if let Some(slot) = leading.find_learned_conflict(&self.cx) {
+                self.step_down_overtaken(slot);
             }
-            if let Some(mut reign) = self.reign()
-                && let Some((slot, value)) = reign.next_proposal()
+            if let Some(mut leader_cx) = self.leader_context()
+                && let Some((slot, value)) = leader_cx.next_proposal()
             {
-                let (record, votes) = reign.propose(slot, value);
+                let (record, votes) = leader_cx.propose(slot, value);
                 self.write(alloc::vec![record], votes);
             } else {
                 return;
@@ -425,9 +425,9 @@ impl Replica {
         let message::Accepted { ballot, slot } = accepted;
         if self.own_ballot() != Some(ballot)
             && self.cx.may_witness(ballot)
-            && self.witness.hear_vote(&self.cx, from, ballot, slot)
+            && self.witness.record_vote(&self.cx, from, ballot, slot)
         {
-            self.advance();
+            self.advance_chosen();
         }
         if let Some(leading) = self.role.leading_mut()
             && leading.count_vote(&mut self.cx, from, ballot, slot)
@@ -442,7 +442,7 @@ impl Replica {
         if let Some(leading) = self.role.leading()
             && let Some(prefix) = leading.chosen_run()
         {
-            self.note_commit(leading.ballot, self.lending.showable(&self.cx, prefix));
+            self.record_commit(leading.ballot, self.read_leases.visible_prefix(&self.cx, prefix));
             if let Some(leading) = self.role.leading_mut() {
                 leading.drop_chosen(&self.cx);
             }
@@ -453,28 +453,28 @@ impl Replica {
     /// node proposed them.
     pub(crate) fn on_decided(&mut self, from: MemberId, decided: message::Decided) {
         let message::Decided { ballot, chosen } = decided;
-        if let Role::Leading(leading) = &mut self.role
+        if let Role::Leader(leading) = &mut self.role
             && leading.ballot == ballot
             && let Some(follower) = leading.followers.get_mut(from)
         {
-            follower.note_chosen(chosen, self.cx.now);
+            follower.record_chosen(chosen, self.cx.now);
         }
         self.cx.log.raise_known(chosen);
     }
 
     /// Becomes the leader if phase 1 is complete, then proposes and announces chosen slots.
-    pub(crate) fn settle_leader(&mut self) {
-        self.settle_call();
-        self.settle_candidacy();
+    pub(crate) fn advance_leader(&mut self) {
+        self.advance_succession();
+        self.advance_candidacy();
         let Some(leading) = self.role.leading_mut() else { return };
         leading.drop_chosen(&self.cx);
         leading.open_configurations(&mut self.cx, &mut self.election);
         // A value learned from a peer may have closed a gap in front of chosen slots.
         self.extend_chosen();
         self.propose_all();
-        if let Some(mut reign) = self.reign() {
-            reign.settle_hand_over();
-            reign.leading.announce_chosen(reign.cx);
+        if let Some(mut leader_cx) = self.leader_context() {
+            leader_cx.advance_transfer();
+            leader_cx.leading.announce_chosen(leader_cx.cx);
         }
     }
 
@@ -483,13 +483,13 @@ impl Replica {
             return;
         }
         self.check_stall();
-        if let Some(mut reign) = self.reign() {
-            reign.leading.schedule_beat(reign.cx);
-            reign.check_health();
-            reign.tick_hand_over();
-            reign.send_heartbeats();
-            reign.leading.check_relays(reign.cx);
-            reign.leading.remind_members(reign.cx);
+        if let Some(mut leader_cx) = self.leader_context() {
+            leader_cx.leading.schedule_heartbeat(leader_cx.cx);
+            leader_cx.check_health();
+            leader_cx.tick_transfer();
+            leader_cx.send_heartbeats();
+            leader_cx.leading.check_relays(leader_cx.cx);
+            leader_cx.leading.resend_skipped(leader_cx.cx);
             self.tick_reconfiguration();
         }
     }

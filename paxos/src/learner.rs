@@ -2,7 +2,7 @@
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
-use crate::effect::{Entry, Logged, Output, Record};
+use crate::effect::{Entry, JournalEntry, Output, Record};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
@@ -36,9 +36,9 @@ impl Learner {
     }
 
     /// N5: returns whether `Accept`s arrived recently, and this node has learned every slot announced on their stream.
-    pub(crate) fn hears_accepts(&self, cx: &Context) -> bool {
+    pub(crate) fn is_receiving_accepts(&self, cx: &Context) -> bool {
         let (announced, heard) = self.announced;
-        announced <= cx.log.chosen() && cx.now.since(heard) < cx.silence()
+        announced <= cx.log.chosen() && cx.now.since(heard) < cx.effective_timeout()
     }
 }
 
@@ -53,9 +53,9 @@ impl Replica {
                 "slot {slot} is chosen (up to {chosen}) but the journal does not have it"
             );
             self.cx.log.raise_chosen(slot);
-            self.judge_change(slot);
+            self.apply_chosen_change(slot);
         }
-        self.advance();
+        self.advance_chosen();
     }
 
     /// C1: the leader of `ballot` announces that every slot up to `chosen` is chosen.
@@ -64,38 +64,38 @@ impl Replica {
             self.follow(from, ballot);
         }
         self.learner.announced = (self.learner.announced.0.max(chosen), self.cx.now);
-        self.note_commit(ballot, chosen);
+        self.record_commit(ballot, chosen);
     }
 
     /// C1: records a chosen prefix announced under `ballot` in any kind of message.
-    pub(crate) fn note_commit(&mut self, ballot: Ballot, chosen: Slot) {
+    pub(crate) fn record_commit(&mut self, ballot: Ballot, chosen: Slot) {
         let (highest, prefix) = self.learner.commit;
         if ballot > highest || (ballot == highest && chosen > prefix) {
             self.learner.commit = (ballot, chosen);
         }
         self.cx.log.raise_known(chosen);
-        self.advance();
+        self.advance_chosen();
     }
 
     /// Extends the chosen prefix over every slot whose chosen value is available locally.
-    pub(crate) fn advance(&mut self) {
+    pub(crate) fn advance_chosen(&mut self) {
         let (ballot, prefix) = self.learner.commit;
         loop {
             let slot = self.cx.log.chosen().next();
             let chosen = match self.cx.log.at(slot) {
                 // C1: only a vote of exactly the announcing ballot is known to be the chosen value.
-                Some(Logged::Voted(voted, _)) => {
+                Some(JournalEntry::Voted(voted, _)) => {
                     let announced = slot <= prefix && (*voted == ballot || mutated(Mutant::AnyVoteBlessed));
                     announced || self.witness.is_witnessed(&self.cx, slot, *voted)
                 }
-                Some(Logged::Learned(_)) => true,
+                Some(JournalEntry::Learned(_)) => true,
                 None => slot <= prefix && mutated(Mutant::HoleSkipped),
             };
             if !chosen {
                 break;
             }
             self.cx.log.raise_chosen(slot);
-            self.judge_change(slot);
+            self.apply_chosen_change(slot);
         }
         self.witness.forget_witnessed(&self.cx);
         self.feed_applier();
@@ -103,7 +103,7 @@ impl Replica {
 
     /// R1, R2: applies the configuration change in `slot`, if there is one, when the chosen prefix reaches it. Every
     /// node reaches the same result.
-    fn judge_change(&mut self, slot: Slot) {
+    fn apply_chosen_change(&mut self, slot: Slot) {
         if let Some(Value::Reconfigure(change)) = self.cx.log.value(slot) {
             let change = change.clone();
             self.on_change_chosen(slot, &change);
@@ -116,18 +116,18 @@ impl Replica {
     /// applied slot, and can serve it to peers after any crash.
     pub(crate) fn feed_applier(&mut self) {
         // C3: if the state was lost, no entries can be applied until a snapshot is installed.
-        while self.cx.log.handed() < self.cx.log.chosen() && self.cx.log.handed() >= self.cx.log.trimmed() {
-            let slot = self.cx.log.handed().next();
+        while self.cx.log.dispatched() < self.cx.log.chosen() && self.cx.log.dispatched() >= self.cx.log.trimmed() {
+            let slot = self.cx.log.dispatched().next();
             let write = self.cx.log.write_of(slot);
-            wrong!(HoleSkipped if write.is_none() => { self.cx.log.raise_handed(slot); continue });
+            wrong!(HoleSkipped if write.is_none() => { self.cx.log.raise_dispatched(slot); continue });
             let write = write.expect("a chosen slot above the applied prefix is in memory");
             if write > self.cx.persisted() && !mutated(Mutant::AppliedBeforeDurable) {
                 return;
             }
             let value = self.cx.log.value(slot).expect("the cell was just read").clone();
-            self.proposals.note_handed(&self.cx, &value);
-            self.trimming.note_length(&self.cx, slot, value.size());
-            self.cx.log.raise_handed(slot);
+            self.proposals.on_dispatched(&self.cx, &value);
+            self.trimming.record_entry(&self.cx, slot, value.size());
+            self.cx.log.raise_dispatched(slot);
             self.cx.output(Output::Apply(Entry { slot, value }));
         }
     }
@@ -135,8 +135,8 @@ impl Replica {
     pub(crate) fn on_applied(&mut self, slot: Slot) {
         self.cx.log.raise_applied(slot);
         self.cx.log.evict(self.cx.options.cache_bytes, self.cx.persisted());
-        self.leases.note_applied_fresh(&self.cx);
-        self.questions.pose_ready(&mut self.cx);
+        self.leases.on_applied(&self.cx);
+        self.queries.dispatch_ready(&mut self.cx);
         self.reads.answer_ready_reads(&mut self.cx);
     }
 

@@ -21,11 +21,11 @@ use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
 use crate::event::Event;
-use crate::follower::Follower;
-use crate::leader::Leading;
+use crate::follower::FollowerProgress;
+use crate::leader::LeaderState;
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::options::Options;
-use crate::read_lease::Distance;
+use crate::read_lease::RoundTripEstimate;
 use crate::replica::{Replica, members};
 use crate::time::Time;
 
@@ -42,13 +42,13 @@ pub struct LeaseOptions {
 impl LeaseOptions {
     /// D3: returns how long the leader may rely on a lease after requesting it: `duration · (1 − 2ρ)`, and at least 0.
     #[must_use]
-    pub fn held(&self) -> Duration {
+    pub fn holder_duration(&self) -> Duration {
         wrong!(DriftIgnored => return self.duration);
-        self.by_any_clock(self.duration)
+        self.discount_drift(self.duration)
     }
 
     /// Returns `span · (1 − 2ρ)`, which elapses on the slowest clock before `span` elapses on the fastest.
-    pub(crate) fn by_any_clock(&self, span: Duration) -> Duration {
+    pub(crate) fn discount_drift(&self, span: Duration) -> Duration {
         let kept = 1_000_000_u64.saturating_sub(2 * u64::from(self.drift_ppm));
         let nanos = span.as_nanos() * u128::from(kept) / 1_000_000;
         Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -57,7 +57,7 @@ impl LeaseOptions {
 
 /// A timestamp from the clock of one process.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Moment {
+pub struct ProcessTime {
     /// The boot ID of the process. The timestamp is meaningless to any other process.
     pub boot: u64,
     /// The timestamp.
@@ -66,7 +66,7 @@ pub struct Moment {
 
 /// The timing fields of a heartbeat. Timestamps of different nodes are never compared, only echoed back.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Pulse {
+pub struct HeartbeatTiming {
     /// The leader's time when it sent the heartbeat. The response echoes it.
     pub sent: Time,
     /// D3: the requested lease, during which the receiver must not promise a higher ballot. It starts on arrival. Zero
@@ -76,18 +76,18 @@ pub struct Pulse {
     /// below the chosen prefix or the horizon.
     pub confirmed: Option<Duration>,
     /// The receiver's timestamp from its latest response to reach the leader.
-    pub heard: Option<Moment>,
+    pub heard: Option<ProcessTime>,
 }
 
 /// The timing fields of a heartbeat response, and whether its sender could lead.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Echo {
-    /// [`Pulse::sent`] of the heartbeat that is answered.
+pub struct AckTiming {
+    /// [`HeartbeatTiming::sent`] of the heartbeat that is answered.
     pub sent: Time,
     /// D3: whether the lease is granted.
     pub granted: bool,
     /// The sender's time when it received the heartbeat.
-    pub heard: Moment,
+    pub heard: ProcessTime,
     /// The sender's reluctance, or `None` if it cannot lead now.
     pub fit: Option<u32>,
 }
@@ -95,7 +95,7 @@ pub struct Echo {
 /// E4: a leader's release of the leases from its heartbeats up to `round`. A candidate presents it to prove that it is
 /// the chosen successor.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Release {
+pub struct LeaseRelease {
     /// The leader's ballot.
     pub ballot: Ballot,
     /// The last heartbeat round whose lease the leader will not use again.
@@ -104,7 +104,7 @@ pub struct Release {
 
 /// D3: a lease that this acceptor has granted.
 #[derive(Copy, Clone, Hash, Debug)]
-struct Grant {
+struct LeaseGrant {
     ballot: Ballot,
     /// The newest heartbeat for which it was granted.
     round: u64,
@@ -113,29 +113,29 @@ struct Grant {
 
 /// The lease that this node has granted, and the freshness of its state.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Leases {
-    grant: Option<Grant>,
+pub(crate) struct LeaseState {
+    grant: Option<LeaseGrant>,
     /// D4: the time by which all leases granted by earlier processes have expired.
     free_at: Time,
     /// The applied state contains everything that was chosen by this time.
-    fresh: Option<Time>,
+    fresh_as_of: Option<Time>,
     /// A prefix and a time: once the prefix is applied, the state contains everything that was chosen by that time.
-    freshens: Option<(Slot, Time)>,
+    pending_freshness: Option<(Slot, Time)>,
 }
 
-impl Leases {
+impl LeaseState {
     /// D4: creates the state at process start. Earlier grants are not persisted, so the node waits for the longest
     /// lease that it may have granted.
-    pub(crate) fn new(options: &Options, now: Time) -> Leases {
+    pub(crate) fn new(options: &Options, now: Time) -> LeaseState {
         let configured = options.lease.map(|lease| lease.duration);
         let implicit = options.lending.earlier_lease().map(|lease| lease.duration);
         let mut longest = configured.max(implicit);
         wrong!(ImplicitLeaseForgotten => longest = configured.or(implicit));
         let wait = longest.unwrap_or_default();
         let forgets = mutated(Mutant::GrantForgotten);
-        Leases {
+        LeaseState {
             free_at: if forgets { now } else { now + wait },
-            ..Leases::default()
+            ..LeaseState::default()
         }
     }
 
@@ -152,12 +152,12 @@ impl Leases {
         }
         let until = cx.now + span;
         let grant = match self.grant {
-            Some(grant) if grant.ballot == ballot => Grant {
+            Some(grant) if grant.ballot == ballot => LeaseGrant {
                 ballot,
                 round: grant.round.max(round),
                 until: grant.until.max(until),
             },
-            _ => Grant { ballot, round, until },
+            _ => LeaseGrant { ballot, round, until },
         };
         self.grant = Some(grant);
         true
@@ -165,7 +165,7 @@ impl Leases {
 
     /// D3, D4: returns how long this acceptor must wait before it promises `ballot`, taking the candidate's `release`
     /// into account.
-    pub(crate) fn withholds(&self, cx: &Context, ballot: Ballot, release: Option<Release>) -> Duration {
+    pub(crate) fn promise_delay(&self, cx: &Context, ballot: Ballot, release: Option<LeaseRelease>) -> Duration {
         let mut until = self.free_at;
         if let Some(grant) = self.grant
             && grant.ballot < ballot
@@ -183,19 +183,19 @@ impl Leases {
     }
 
     /// Records that every slot chosen by time `at` is at or below `prefix`.
-    pub(crate) fn note_fresh(&mut self, cx: &Context, prefix: Slot, at: Time) {
+    pub(crate) fn record_freshness(&mut self, cx: &Context, prefix: Slot, at: Time) {
         if prefix <= cx.log.applied() {
-            self.fresh = self.fresh.max(Some(at));
-        } else if self.freshens.is_none() {
+            self.fresh_as_of = self.fresh_as_of.max(Some(at));
+        } else if self.pending_freshness.is_none() {
             // Keep the first pending prefix until it is applied. Replacing it with later ones could postpone the update
             // for ever.
-            self.freshens = Some((prefix, at));
+            self.pending_freshness = Some((prefix, at));
         }
     }
 
     /// Updates the freshness from a heartbeat that echoes this node's own timestamp. Every slot chosen by then is at or
     /// below `prefix`.
-    pub(crate) fn note_pulse(&mut self, cx: &Context, pulse: &Pulse, prefix: Slot) {
+    pub(crate) fn record_heartbeat(&mut self, cx: &Context, pulse: &HeartbeatTiming, prefix: Slot) {
         if let (Some(heard), Some(confirmed)) = (pulse.heard, pulse.confirmed)
             && heard.boot == cx.options.boot
         {
@@ -206,35 +206,35 @@ impl Leases {
             } else {
                 heard.at.before(confirmed)
             };
-            self.note_fresh(cx, prefix, at);
+            self.record_freshness(cx, prefix, at);
         }
     }
 
     /// Updates the freshness after more slots were applied.
-    pub(crate) fn note_applied_fresh(&mut self, cx: &Context) {
-        if let Some((prefix, at)) = self.freshens
+    pub(crate) fn on_applied(&mut self, cx: &Context) {
+        if let Some((prefix, at)) = self.pending_freshness
             && prefix <= cx.log.applied()
         {
-            self.freshens = None;
-            self.fresh = self.fresh.max(Some(at));
+            self.pending_freshness = None;
+            self.fresh_as_of = self.fresh_as_of.max(Some(at));
         }
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// D3, D5: returns whether a quorum's grants are valid at local time `at`.
-    pub(crate) fn is_leased(&self, cx: &Context, at: Time) -> bool {
+    pub(crate) fn holds_lease(&self, cx: &Context, at: Time) -> bool {
         let Some(lease) = cx.lease() else {
             return false;
         };
-        let (span, me) = (lease.held(), cx.me());
-        let given_back = self.handing.given_back();
-        let counts = |follower: &Follower| {
+        let (span, me) = (lease.holder_duration(), cx.me());
+        let given_back = self.transfer.released_round();
+        let counts = |follower: &FollowerProgress| {
             let since = follower.contact.granted_after(given_back);
-            since.is_some_and(|since| since + span > at) && follower.clock_rate.keeps_time(cx)
+            since.is_some_and(|since| since + span > at) && follower.clock_rate.is_within_tolerance(cx)
         };
         let grantors = |configuration: &Configuration| {
-            let members = members(configuration, self.followers.those(counts).chain([me]));
+            let members = members(configuration, self.followers.matching(counts).chain([me]));
             let voters = configuration.members().len();
             wrong!(LeaseByHeads if members.len() > voters / 2 => return NodeSet::first(voters as u8));
             members
@@ -257,25 +257,25 @@ impl Leading {
     /// Returns how long the lease still lasts without a renewal; `None` without one.
     pub(crate) fn lease_left(&self, cx: &Context) -> Option<Duration> {
         let lease = cx.lease()?;
-        let given_back = self.handing.given_back();
-        let granted = |follower: &Follower| follower.contact.granted_after(given_back);
+        let given_back = self.transfer.released_round();
+        let granted = |follower: &FollowerProgress| follower.contact.granted_after(given_back);
         let since = self.quorum_since(cx, |follower| {
-            granted(follower).filter(|_| follower.clock_rate.keeps_time(cx))
+            granted(follower).filter(|_| follower.clock_rate.is_within_tolerance(cx))
         })?;
-        let left = (since + lease.held()).since(cx.now);
-        (!left.is_zero()).then(|| left.min(lease.held()))
+        let left = (since + lease.holder_duration()).since(cx.now);
+        (!left.is_zero()).then(|| left.min(lease.holder_duration()))
     }
 
     /// Returns the latest time that `moment` reaches for a phase-2 quorum of every governing configuration, counting
     /// this leader. Returns [`Time::NEVER`] if the leader is a quorum by itself.
-    fn quorum_since(&self, cx: &Context, moment: impl Fn(&Follower) -> Option<Time>) -> Option<Time> {
+    fn quorum_since(&self, cx: &Context, moment: impl Fn(&FollowerProgress) -> Option<Time>) -> Option<Time> {
         let me = cx.me();
         let enough = |since: Time| {
             cx.configurations
                 .all_have_quorum(cx.log.chosen(), Phase::Two, |configuration| {
                     let there = self
                         .followers
-                        .those(|follower| moment(follower).is_some_and(|at| at >= since));
+                        .matching(|follower| moment(follower).is_some_and(|at| at >= since));
                     members(configuration, there.chain([me]))
                 })
         };
@@ -296,13 +296,13 @@ impl Replica {
     /// That leader may have been elected without this node's promise, by another quorum or under R3.
     pub(crate) fn withholds_vote(&self, ballot: Ballot) -> bool {
         ballot > self.acceptor.promised()
-            && !self.leases.withholds(&self.cx, ballot, None).is_zero()
+            && !self.leases.promise_delay(&self.cx, ballot, None).is_zero()
             && !mutated(Mutant::GrantOutvoted)
     }
 
     /// Returns how long this acceptor must wait before it promises any new ballot, including its own.
-    pub(crate) fn withholds_any(&self) -> Duration {
-        self.leases.withholds(
+    pub(crate) fn promise_delay(&self) -> Duration {
+        self.leases.promise_delay(
             &self.cx,
             self.election.next_ballot(&self.cx, self.acceptor.promised()),
             None,
@@ -310,7 +310,7 @@ impl Replica {
     }
 
     /// D3, D4: reports that a `Prepare` is ignored for now. The candidate will retransmit it.
-    pub(crate) fn withhold(&mut self, ballot: Ballot, wait: Duration) {
+    pub(crate) fn report_withheld(&mut self, ballot: Ballot, wait: Duration) {
         self.cx.event(Event::PrepareWithheld { ballot, wait });
     }
 
@@ -320,24 +320,24 @@ impl Replica {
     pub fn holds_lease(&self, at: Time) -> bool {
         self.role
             .leading()
-            .is_some_and(|leading| leading.is_leased(&self.cx, at))
+            .is_some_and(|leading| leading.holds_lease(&self.cx, at))
     }
 
     /// D6: returns an upper bound on the age of the applied state at local time `at`. The state contains everything
     /// that was chosen that long ago. Returns `None` if this process has no bound yet.
     #[must_use]
     pub fn staleness(&self, at: Time) -> Option<Duration> {
-        self.leases.fresh.map(|fresh| at.since(fresh))
+        self.leases.fresh_as_of.map(|fresh| at.since(fresh))
     }
 
     /// Builds the timing fields of a heartbeat response.
-    pub(crate) fn echo(&self, sent: Time, granted: bool) -> Echo {
-        let heard = Moment {
+    pub(crate) fn ack_timing(&self, sent: Time, granted: bool) -> AckTiming {
+        let heard = ProcessTime {
             boot: self.cx.options.boot,
             at: self.cx.now,
         };
-        let fit = self.is_fit().then_some(self.cx.options.reluctance);
-        Echo {
+        let fit = self.can_take_over().then_some(self.cx.options.reluctance);
+        AckTiming {
             sent,
             granted,
             heard,
@@ -346,36 +346,36 @@ impl Replica {
     }
 
     /// Returns whether this node could lead if it were asked to.
-    fn is_fit(&self) -> bool {
-        self.could_stand() && !self.cx.is_stalled() && self.leases.free_at <= self.cx.now
+    fn can_take_over(&self) -> bool {
+        self.can_campaign() && !self.cx.is_stalled() && self.leases.free_at <= self.cx.now
     }
 }
 
 /// What the leader has learned about a member from the timing fields of its responses.
 #[derive(Copy, Clone, Hash, Debug, Default)]
-pub(crate) struct Contact {
+pub(crate) struct MemberContact {
     /// D3: the newest heartbeat whose lease was granted, and when it was sent.
     granted: Option<(u64, Time)>,
     /// When the newest acknowledged heartbeat was sent (D1).
     answered: Option<Time>,
     /// The member's timestamp in its latest response.
-    heard: Option<Moment>,
+    heard: Option<ProcessTime>,
     /// D10: the arrival time of that response, and the estimated round trip.
-    distance: Option<Distance>,
+    round_trip_estimate: Option<RoundTripEstimate>,
     /// The member's reluctance, or `None` if it cannot lead now.
-    fit: Option<u32>,
+    reluctance: Option<u32>,
 }
 
-impl Contact {
+impl MemberContact {
     /// Records the response to heartbeat `round`, which has just arrived.
-    pub(crate) fn note(&mut self, cx: &Context, round: u64, echo: &Echo) {
+    pub(crate) fn record(&mut self, cx: &Context, round: u64, echo: &AckTiming) {
         let now = cx.now;
         if self.answered <= Some(echo.sent) {
             // Responses can be reordered, so keep only the one to the newest heartbeat.
             self.answered = Some(echo.sent);
             self.heard = Some(echo.heard);
-            self.distance = Some(Distance::after(self.distance, echo.sent, now, cx.beat_interval()));
-            self.fit = echo.fit;
+            self.round_trip_estimate = Some(RoundTripEstimate::after(self.round_trip_estimate, echo.sent, now, cx.heartbeat_interval()));
+            self.reluctance = echo.fit;
         }
         if echo.granted {
             // D3: the lease starts when it was requested, because the response may have been delayed.
@@ -392,24 +392,24 @@ impl Contact {
     }
 
     /// Returns the member's timestamp in its latest response.
-    pub(crate) fn heard(&self) -> Option<Moment> {
+    pub(crate) fn heard(&self) -> Option<ProcessTime> {
         self.heard
     }
 
     /// Returns the arrival time of the latest response, and the estimated round trip.
-    pub(crate) fn distance(&self) -> Option<Distance> {
-        self.distance
+    pub(crate) fn round_trip_estimate(&self) -> Option<RoundTripEstimate> {
+        self.round_trip_estimate
     }
 
     /// Returns the member's reluctance, or `None` if it cannot lead now.
     pub(crate) fn reluctance(&self) -> Option<u32> {
-        self.fit
+        self.reluctance
     }
 }
 
-impl Grant {
+impl LeaseGrant {
     /// E4: returns whether `release` covers this grant. A lease granted in a later round remains valid.
-    fn is_released(&self, release: Option<Release>) -> bool {
+    fn is_released(&self, release: Option<LeaseRelease>) -> bool {
         release.is_some_and(|release| {
             release.ballot == self.ballot && (release.round >= self.round || mutated(Mutant::ReleaseForEver))
         })

@@ -18,20 +18,20 @@ use quorum::everywhere::{DEFAULT_MAX_ROUND_TRIP, HEARTBEAT_INTERVAL, COALESCE_HE
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
-use crate::follower::Follower;
-use crate::leader::Leading;
+use crate::follower::FollowerProgress;
+use crate::leader::LeaderState;
 use crate::lease::LeaseOptions;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::proposals::Proposals;
-use crate::read_lease::{Gather, Level, ReadLease, ReadLeases};
-use crate::reign::Reign;
+use crate::proposals::ProposalTracker;
+use crate::read_lease::{CoalesceMode, LeasePrefix, ReadLease, ReadLeases};
+use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 
 /// The options of local reads, which [`Input::ReadEverywhere`](crate::Input::ReadEverywhere) enables.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct LendingOptions {
+pub struct ReadLeaseOptions {
     /// The leader lease to use during local reads if [`Options::lease`](crate::Options::lease) is `None`.
     pub lease: LeaseOptions,
     /// The maximum heartbeat interval during local reads.
@@ -44,11 +44,11 @@ pub struct LendingOptions {
     pub has_lent: bool,
 }
 
-impl Default for LendingOptions {
+impl Default for ReadLeaseOptions {
     /// The default leader lease is shorter than the usual election timeout, and longer than a round trip plus a read
     /// lease to the farthest member.
-    fn default() -> LendingOptions {
-        LendingOptions {
+    fn default() -> ReadLeaseOptions {
+        ReadLeaseOptions {
             lease: LeaseOptions {
                 duration: Duration::from_millis(900),
                 drift_ppm: 1_000,
@@ -61,7 +61,7 @@ impl Default for LendingOptions {
     }
 }
 
-impl LendingOptions {
+impl ReadLeaseOptions {
     /// D12: returns the leader lease that an earlier process may have granted for local reads.
     pub(crate) fn earlier_lease(&self) -> Option<LeaseOptions> {
         (self.has_lent && !mutated(Mutant::LendingForgotten)).then_some(self.lease)
@@ -70,7 +70,7 @@ impl LendingOptions {
 
 /// Why a member must read through the leader although local reads are enabled.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Unlent {
+pub enum ReadLeaseDenial {
     /// The leader holds no lease (D12).
     NoLease,
     /// A leader change or a configuration change is in progress (D13).
@@ -87,7 +87,7 @@ pub enum Unlent {
 
 /// The current state of a node's read leases.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct LendingStatus {
+pub struct ReadLeaseStatus {
     /// D15: how long a write may be delayed for coalescing.
     pub write_within: Duration,
     /// At the leader: the duration of the read leases that it grants.
@@ -99,38 +99,38 @@ pub struct LendingStatus {
 /// The read leases that a node has granted or holds. They are kept in every role, because granted leases outlast a
 /// leadership term.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lending {
-    lent: ReadLeases,
-    level: Level,
-    borrowed: ReadLeases,
+pub(crate) struct ReadLeaseState {
+    granted: ReadLeases,
+    lease_prefix: LeasePrefix,
+    held: ReadLeases,
 }
 
-impl Lending {
+impl ReadLeaseState {
     /// D11: returns how much of the prefix `chosen` may become visible now.
-    pub(crate) fn showable(&self, cx: &Context, chosen: Slot) -> Slot {
-        let first = self.lent.first(cx.now).filter(|_| !mutated(Mutant::LentShown));
+    pub(crate) fn visible_prefix(&self, cx: &Context, chosen: Slot) -> Slot {
+        let first = self.granted.first(cx.now).filter(|_| !mutated(Mutant::LentShown));
         first.map_or(chosen, |lease| lease.prefix.min(chosen))
     }
 
     /// Returns the time until the last read lease granted by this node expires, or `None` if none is valid.
-    pub(crate) fn lent_for(&self, cx: &Context) -> Option<Duration> {
-        self.lent.left(cx.now)
+    pub(crate) fn granted_for(&self, cx: &Context) -> Option<Duration> {
+        self.granted.remaining(cx.now)
     }
 
     /// D14: stores a received read lease. The lease remains valid even if the leader has changed.
-    fn borrow(&mut self, cx: &Context, lease: message::ReadLease) {
+    fn receive(&mut self, cx: &Context, lease: message::ReadLease) {
         let message::ReadLease { since, span, prefix } = lease;
         if since.boot != cx.options.boot && !mutated(Mutant::ReadLeaseInherited) {
             return;
         }
         let mut until = since.at + span;
         wrong!(ReadLeaseFromArrival => until = cx.now + span);
-        self.borrowed.add(ReadLease { until, prefix }, cx.now);
+        self.held.add(ReadLease { until, prefix }, cx.now);
     }
 
     /// D14: returns the prefix that a read which arrived before `at` must see, if a read lease is valid at that time.
-    pub(crate) fn borrowed(&self, at: Time) -> Option<Slot> {
-        self.borrowed.first(at).map(|lease| lease.prefix)
+    pub(crate) fn held(&self, at: Time) -> Option<Slot> {
+        self.held.first(at).map(|lease| lease.prefix)
     }
 }
 
@@ -143,7 +143,7 @@ impl Context {
     }
 
     /// Returns the current heartbeat interval.
-    pub(crate) fn beat_interval(&self) -> Duration {
+    pub(crate) fn heartbeat_interval(&self) -> Duration {
         let usual = self.options.heartbeat_interval;
         self.write_within
             .map_or(usual, |_| usual.min(self.options.lending.heartbeat_interval))
@@ -155,87 +155,87 @@ impl Context {
     }
 }
 
-impl Follower {
+impl FollowerProgress {
     /// D10: returns the member's round trip if it is eligible for read leases.
-    fn as_reader(&self, cx: &Context) -> Result<Duration, Unlent> {
+    fn as_reader(&self, cx: &Context) -> Result<Duration, ReadLeaseDenial> {
         let heard = self
             .contact
-            .distance()
-            .filter(|_| self.silent_for(cx.now) < cx.silence());
-        match heard.ok_or(Unlent::Silent)?.round_trip {
-            _ if !self.clock_rate.keeps_time(cx) => Err(Unlent::Clock),
-            far if far > cx.options.lending.farthest => Err(Unlent::Distance),
+            .round_trip_estimate()
+            .filter(|_| self.silent_for(cx.now) < cx.effective_timeout());
+        match heard.ok_or(ReadLeaseDenial::Silent)?.round_trip {
+            _ if !self.clock_rate.is_within_tolerance(cx) => Err(ReadLeaseDenial::Clock),
+            far if far > cx.options.lending.farthest => Err(ReadLeaseDenial::Distance),
             near => Ok(near),
         }
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// D12, D13: returns the longest read lease that the leader may grant now.
-    fn may_lend(&self, cx: &Context, proposals: &Proposals) -> Result<Duration, Unlent> {
+    fn max_read_lease(&self, cx: &Context, proposals: &ProposalTracker) -> Result<Duration, ReadLeaseDenial> {
         let early = !self.knows_horizon() && !mutated(Mutant::ReadsLentEarly);
-        let handing = self.handing.is_under_way() && !mutated(Mutant::HandedOverLending);
+        let handing = self.transfer.is_in_progress() && !mutated(Mutant::HandedOverLending);
         // A change recovered by phase 1 is already covered by the check of the horizon.
         let changing = (self.is_changing() && self.knows_horizon()) || !proposals.changes.is_empty();
         if early || handing || (changing && !mutated(Mutant::ChangedLending)) {
-            return Err(Unlent::Changing);
+            return Err(ReadLeaseDenial::Changing);
         }
-        self.lease_left(cx).filter(|_| self.is_healthy()).ok_or(Unlent::NoLease)
+        self.lease_left(cx).filter(|_| self.is_healthy()).ok_or(ReadLeaseDenial::NoLease)
     }
 
     /// Returns the length of a read lease now, if any member gets one.
-    fn read_span(&self, cx: &Context, proposals: &Proposals) -> Option<Duration> {
-        let longest = self.may_lend(cx, proposals).ok()?;
+    fn read_lease_duration(&self, cx: &Context, proposals: &ProposalTracker) -> Option<Duration> {
+        let longest = self.max_read_lease(cx, proposals).ok()?;
         let readers = self
             .followers
             .iter()
             .filter_map(|(_, follower)| follower.as_reader(cx).ok());
-        let span = read_lease_duration(readers.max()?, cx.options.lending.margin, cx.beat_interval());
+        let span = read_lease_duration(readers.max()?, cx.options.lending.margin, cx.heartbeat_interval());
         wrong!(ReadLeaseOutlasts if span > longest => return Some(span));
         Some(span.min(longest))
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// D10: grants new read leases to the members with each heartbeat round.
-    pub(crate) fn lend_reads(&mut self) {
+    pub(crate) fn renew_read_leases(&mut self) {
         let (Some(write_within), Some(lease)) = (self.cx.write_within, self.cx.lease()) else {
             return;
         };
-        let Some(span) = self.leading.read_span(self.cx, self.proposals) else {
+        let Some(span) = self.leading.read_lease_duration(self.cx, self.proposals) else {
             return;
         };
         // D12: bind this node's own acceptor too, because another candidate may need its promise.
-        let (ballot, round) = (self.leading.ballot(), self.leading.beat.round());
+        let (ballot, round) = (self.leading.ballot(), self.leading.heartbeat.round());
         if !mutated(Mutant::LenderUnbound) && !self.leases.grant(self.cx, ballot, round, span.min(lease.duration)) {
             return;
         }
-        let (now, shown) = (self.cx.now, self.cx.log.chosen().max(self.leading.visible()));
+        let (now, shown) = (self.cx.now, self.cx.log.chosen().max(self.leading.max_visible()));
         let mut proposed = shown.max(Slot(self.leading.next().0 - 1));
         wrong!(ReadLeaseOfChosen => proposed = shown);
-        let (rest, interval) = (write_within.saturating_sub(span), self.cx.beat_interval());
+        let (rest, interval) = (write_within.saturating_sub(span), self.cx.heartbeat_interval());
         let gather = if rest > interval * COALESCE_HEARTBEATS {
-            Gather::Rest(rest)
+            CoalesceMode::Hold(rest)
         } else {
             // Add half an interval, because heartbeats can be slightly late.
-            Gather::Join(interval * COALESCE_HEARTBEATS + interval / 2)
+            CoalesceMode::Join(interval * COALESCE_HEARTBEATS + interval / 2)
         };
-        let (prefix, below) = self.lending.level.next(shown, proposed, gather, now);
-        if let (Some(prefix), Some(left)) = (below, self.lending.lent_for(self.cx)) {
-            self.lend(lease, prefix, now + left.min(span));
+        let (prefix, below) = self.read_leases.lease_prefix.next(shown, proposed, gather, now);
+        if let (Some(prefix), Some(left)) = (below, self.read_leases.granted_for(self.cx)) {
+            self.grant_read_lease(lease, prefix, now + left.min(span));
         }
-        self.lend(lease, prefix, now + span);
+        self.grant_read_lease(lease, prefix, now + span);
     }
 
-    fn lend(&mut self, lease: LeaseOptions, prefix: Slot, until: Time) {
-        self.lending.lent.add(ReadLease { until, prefix }, self.cx.now);
+    fn grant_read_lease(&mut self, lease: LeaseOptions, prefix: Slot, until: Time) {
+        self.read_leases.granted.add(ReadLease { until, prefix }, self.cx.now);
         for (member, follower) in self.leading.followers.iter() {
-            if let (Some(since), Some(distance)) = (follower.contact.heard(), follower.contact.distance())
+            if let (Some(since), Some(distance)) = (follower.contact.heard(), follower.contact.round_trip_estimate())
                 && follower.as_reader(self.cx).is_ok()
             {
                 // The member took its timestamp before its response arrived here, so this duration is conservative.
                 let whole = until.since(distance.arrived);
-                let mut span = lease.by_any_clock(whole);
+                let mut span = lease.discount_drift(whole);
                 wrong!(ReadDriftIgnored => span = whole);
                 let lease = message::ReadLease { since, span, prefix };
                 self.cx.send(member, Message::ReadLease(lease));
@@ -245,7 +245,7 @@ impl Reign<'_> {
 }
 
 impl Replica {
-    pub(crate) fn on_read_everywhere(&mut self, write_within: Option<Duration>) {
+    pub(crate) fn set_local_reads(&mut self, write_within: Option<Duration>) {
         self.cx.write_within = write_within;
         self.cx.options.lending.has_lent |= write_within.is_some();
     }
@@ -256,21 +256,21 @@ impl Replica {
             // D8: this node's clock drifts too much, which a new or restarted leader does not know yet.
             return;
         }
-        wrong!(LateLeaseServes => self.reads.lower_borrowed(&mut self.cx, lease.prefix));
-        self.lending.borrow(&self.cx, lease);
-        if let Some(prefix) = self.lending.borrowed(self.cx.now) {
-            self.reads.lower_borrowed(&mut self.cx, prefix);
+        wrong!(LateLeaseServes => self.reads.lower_leased_prefix(&mut self.cx, lease.prefix));
+        self.read_leases.receive(&self.cx, lease);
+        if let Some(prefix) = self.read_leases.held(self.cx.now) {
+            self.reads.lower_leased_prefix(&mut self.cx, prefix);
         }
     }
 
     /// Returns when the next read lease expires, if a chosen slot, a leadership transfer or a change may be waiting for
     /// that.
-    pub(crate) fn lending_deadline(&self) -> Time {
-        let (Some(first), Some(leading)) = (self.lending.lent.first(self.cx.now), self.role.leading()) else {
+    pub(crate) fn read_lease_deadline(&self) -> Time {
+        let (Some(first), Some(leading)) = (self.read_leases.granted.first(self.cx.now), self.role.leading()) else {
             return Time::NEVER;
         };
         let waits =
-            leading.chosen_run().is_some() || leading.handing.is_under_way() || !self.proposals.changes.is_empty();
+            leading.chosen_run().is_some() || leading.transfer.is_in_progress() || !self.proposals.changes.is_empty();
         if waits { first.until } else { Time::NEVER }
     }
 
@@ -278,25 +278,25 @@ impl Replica {
     /// without a valid read lease.
     #[must_use]
     pub fn read_lease(&self, at: Time) -> Option<Slot> {
-        self.lending.borrowed(at)
+        self.read_leases.held(at)
     }
 
-    pub(crate) fn lending_status(&self) -> Option<LendingStatus> {
+    pub(crate) fn read_lease_status(&self) -> Option<ReadLeaseStatus> {
         let leading = self.role.leading();
-        Some(LendingStatus {
+        Some(ReadLeaseStatus {
             write_within: self.cx.write_within?,
-            lent: leading.and_then(|leading| leading.read_span(&self.cx, &self.proposals)),
-            borrowed: self.lending.borrowed.left(self.cx.now),
+            lent: leading.and_then(|leading| leading.read_lease_duration(&self.cx, &self.proposals)),
+            borrowed: self.read_leases.held.remaining(self.cx.now),
         })
     }
 
     /// At the leader, while local reads are enabled: returns why `member` cannot serve reads locally.
-    pub(crate) fn unlent(&self, member: MemberId) -> Option<Unlent> {
+    pub(crate) fn read_lease_denial(&self, member: MemberId) -> Option<ReadLeaseDenial> {
         let leading = self.role.leading().filter(|_| self.cx.write_within.is_some())?;
         let follower = leading.followers.get(member)?;
         let lent = follower
             .as_reader(&self.cx)
-            .and(leading.may_lend(&self.cx, &self.proposals));
-        lent.err().or((!follower.is_near(&self.cx)).then_some(Unlent::Behind))
+            .and(leading.max_read_lease(&self.cx, &self.proposals));
+        lent.err().or((!follower.is_caught_up(&self.cx)).then_some(ReadLeaseDenial::Behind))
     }
 }

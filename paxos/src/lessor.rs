@@ -20,22 +20,22 @@ const MILLION: u128 = 1_000_000;
 
 /// The timer of one client lease.
 #[derive(Copy, Clone, Debug)]
-struct Held {
+struct LeaseTimer {
     ttl: Duration,
-    born: Slot,
+    granted_in: Slot,
     /// When this node learned of the grant.
-    heard: Time,
+    granted_at: Time,
     /// The earliest time at which the lease may expire.
-    until: Time,
+    expires_at: Time,
     /// The lease's key in the deadline queue, at or before `expires_at`. A keep-alive does not change it.
     queued: Time,
     /// K5: whether the expiry has been proposed.
-    ending: bool,
+    expiring: bool,
 }
 
 /// The result of a keep-alive.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Renewal {
+pub enum RenewalResult {
     /// The lease was reset to its full TTL.
     Renewed {
         /// The lease's TTL.
@@ -49,9 +49,9 @@ pub enum Renewal {
 
 /// The remaining time of a lease.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Left {
+pub enum TimeToLive {
     /// The lease exists.
-    Left {
+    TimeToLive {
         /// The TTL with which the lease was granted.
         ttl: Duration,
         /// The remaining time.
@@ -68,21 +68,21 @@ pub enum Left {
 pub struct Lessor {
     drift_ppm: u32,
     pause: Duration,
-    leases: BTreeMap<i64, Held>,
+    leases: BTreeMap<i64, LeaseTimer>,
     deadlines: BTreeSet<(Time, i64)>,
     /// The ballot under which the node leads.
     leads: Option<Ballot>,
     /// The newest leadership term recorded in the applied log.
     term: Ballot,
-    looked: Option<Time>,
+    last_poll: Option<Time>,
     /// No lease expires before this time.
-    grace: Time,
+    grace_until: Time,
 }
 
 /// K4: returns whether an expiry proposed by the leader of ballot `by` is valid, where `term` is the newest leadership
 /// term recorded in the log.
 #[must_use]
-pub fn heeds_expiry(term: Ballot, by: Ballot) -> bool {
+pub fn is_expiry_valid(term: Ballot, by: Ballot) -> bool {
     by >= term || mutated(Mutant::OldTermHeeded)
 }
 
@@ -113,13 +113,13 @@ impl Lessor {
 
     /// Returns whether a lease with this ID exists.
     #[must_use]
-    pub fn knows(&self, id: i64) -> bool {
+    pub fn contains(&self, id: i64) -> bool {
         self.leases.contains_key(&id)
     }
 
     /// Returns the IDs of all leases in order of expiry. Only the leader's order reflects keep-alives.
-    pub fn names(&self) -> impl Iterator<Item = i64> {
-        let ends = self.leases.iter().map(|(id, held)| (held.until, held.born, *id));
+    pub fn ids(&self) -> impl Iterator<Item = i64> {
+        let ends = self.leases.iter().map(|(id, held)| (held.expires_at, held.granted_in, *id));
         ends.collect::<BTreeSet<_>>().into_iter().map(|(_, _, id)| id)
     }
 
@@ -127,18 +127,18 @@ impl Lessor {
 
     /// Adds a lease that was granted in slot `born`.
     pub fn granted(&mut self, now: Time, id: i64, ttl: Duration, born: Slot) {
-        let until = now + stretched(ttl, self.drift_ppm);
+        let until = now + with_drift_margin(ttl, self.drift_ppm);
         self.ended(id);
         self.deadlines.insert((until, id));
         self.leases.insert(
             id,
-            Held {
+            LeaseTimer {
                 ttl,
-                born,
-                heard: now,
-                until,
+                granted_in: born,
+                granted_at: now,
+                expires_at: until,
                 queued: until,
-                ending: false,
+                expiring: false,
             },
         );
     }
@@ -154,20 +154,20 @@ impl Lessor {
     /// with its full TTL.
     pub fn begin_term(&mut self, now: Time, term: Ballot) {
         self.term = self.term.max(term);
-        if self.keeps_time() {
-            self.arm(now);
+        if self.is_primary() {
+            self.reset_timers(now);
         }
     }
 
-    fn arm(&mut self, now: Time) {
+    fn reset_timers(&mut self, now: Time) {
         self.deadlines.clear();
         let rest = mutated(Mutant::RestArmed);
         let drift_ppm = self.drift_ppm;
         for (id, held) in &mut self.leases {
-            let from = if rest { held.heard } else { now };
-            held.until = from + stretched(held.ttl, drift_ppm);
-            held.queued = held.until;
-            held.ending = false;
+            let from = if rest { held.granted_at } else { now };
+            held.expires_at = from + with_drift_margin(held.ttl, drift_ppm);
+            held.queued = held.expires_at;
+            held.expiring = false;
             self.deadlines.insert((held.queued, *id));
         }
     }
@@ -180,59 +180,59 @@ impl Lessor {
             return;
         }
         self.leads = ballot;
-        self.looked = None;
-        if self.keeps_time() {
-            self.arm(now);
+        self.last_poll = None;
+        if self.is_primary() {
+            self.reset_timers(now);
         }
     }
 
     /// K3: returns the term that must be recorded in the log before this node may run the timers.
     #[must_use]
-    pub fn wants_term(&self) -> Option<Ballot> {
+    pub fn pending_term(&self) -> Option<Ballot> {
         self.leads
             .filter(|ballot| *ballot > self.term && !self.leases.is_empty())
     }
 
-    fn keeps_time(&self) -> bool {
+    fn is_primary(&self) -> bool {
         self.leads
             .is_some_and(|ballot| ballot == self.term || mutated(Mutant::TermUnlogged))
     }
 
     /// K2: handles a keep-alive that arrived at `arrived`, when this node was confirmed as the only leader, under
     /// `ballot`.
-    pub fn renew(&mut self, ballot: Ballot, arrived: Time, id: i64) -> Renewal {
+    pub fn renew(&mut self, ballot: Ballot, arrived: Time, id: i64) -> RenewalResult {
         if self.leads != Some(ballot) {
-            return Renewal::Later;
+            return RenewalResult::Later;
         }
-        let (keeps_time, drift_ppm) = (self.keeps_time(), self.drift_ppm);
+        let (is_primary, drift_ppm) = (self.is_primary(), self.drift_ppm);
         let Some(held) = self.leases.get_mut(&id) else {
-            return Renewal::Unknown;
+            return RenewalResult::Unknown;
         };
         // K5: it is unknown whether a proposed expiry will be chosen.
-        if !keeps_time || (held.ending && !mutated(Mutant::EndingRenewed)) {
-            return Renewal::Later;
+        if !is_primary || (held.expiring && !mutated(Mutant::EndingRenewed)) {
+            return RenewalResult::Later;
         }
-        held.until = held.until.max(arrived + stretched(held.ttl, drift_ppm));
-        if held.ending {
-            held.ending = false;
-            held.queued = held.until;
+        held.expires_at = held.expires_at.max(arrived + with_drift_margin(held.ttl, drift_ppm));
+        if held.expiring {
+            held.expiring = false;
+            held.queued = held.expires_at;
             self.deadlines.insert((held.queued, id));
         }
-        Renewal::Renewed { ttl: held.ttl }
+        RenewalResult::Renewed { ttl: held.ttl }
     }
 
     /// Returns the remaining time of a lease, for a query that arrived while this node led under `ballot`.
     #[must_use]
-    pub fn left(&self, ballot: Ballot, now: Time, id: i64) -> Left {
+    pub fn time_to_live(&self, ballot: Ballot, now: Time, id: i64) -> TimeToLive {
         if self.leads != Some(ballot) {
-            return Left::Later;
+            return TimeToLive::Later;
         }
         match self.leases.get(&id) {
-            None => Left::Unknown,
-            Some(_) if !self.keeps_time() => Left::Later,
-            Some(held) => Left::Left {
+            None => TimeToLive::Unknown,
+            Some(_) if !self.is_primary() => TimeToLive::Later,
+            Some(held) => TimeToLive::TimeToLive {
                 ttl: held.ttl,
-                left: held.until.since(now).min(held.ttl),
+                left: held.expires_at.since(now).min(held.ttl),
             },
         }
     }
@@ -240,16 +240,16 @@ impl Lessor {
     /// Returns up to `most` expired leases, each with the slot of its grant, and the term under which to propose their
     /// expiry. Each lease is returned once, unless it is passed to [`retry_expiry`](Lessor::retry_expiry). Call this
     /// regularly while the leader can reach a quorum, and never while it cannot.
-    pub fn overdue(&mut self, now: Time, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
+    pub fn take_expired(&mut self, now: Time, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
         let paused = self
-            .looked
+            .last_poll
             .replace(now)
-            .map_or(Duration::ZERO, |looked| now.since(looked));
+            .map_or(Duration::ZERO, |last_poll| now.since(last_poll));
         if paused > self.pause {
             // Allow a grace period for the keep-alives that were queued during the pause.
-            self.grace = now + paused.min(self.pause * 4);
+            self.grace_until = now + paused.min(self.pause * 4);
         }
-        let by = self.leads.filter(|_| self.keeps_time() && now >= self.grace)?;
+        let by = self.leads.filter(|_| self.is_primary() && now >= self.grace_until)?;
         let mut found = Vec::new();
         while found.len() < most
             && let Some((at, id)) = self.deadlines.first().copied()
@@ -257,23 +257,23 @@ impl Lessor {
         {
             self.deadlines.remove(&(at, id));
             let Some(held) = self.leases.get_mut(&id) else { continue };
-            if held.until > now {
-                held.queued = held.until;
+            if held.expires_at > now {
+                held.queued = held.expires_at;
                 self.deadlines.insert((held.queued, id));
             } else {
-                held.ending = true;
-                found.push((id, held.born));
+                held.expiring = true;
+                found.push((id, held.granted_in));
             }
         }
         (!found.is_empty()).then_some((by, found))
     }
 
     /// Queues these leases for expiry again, because the proposal may not have been chosen.
-    pub fn again(&mut self, now: Time, leases: &[(i64, Slot)]) {
+    pub fn retry_expiry(&mut self, now: Time, leases: &[(i64, Slot)]) {
         for (id, born) in leases {
             if let Some(held) = self.leases.get_mut(id)
-                && held.born == *born
-                && held.ending
+                && held.granted_in == *born
+                && held.expiring
             {
                 held.queued = now;
                 self.deadlines.insert((now, *id));
@@ -284,7 +284,7 @@ impl Lessor {
 
 /// K1: returns `ttl · (1 + ρ) / (1 − ρ)`, the time that the fastest clock must measure for `ttl` to have elapsed on the
 /// slowest.
-fn stretched(ttl: Duration, drift_ppm: u32) -> Duration {
+fn with_drift_margin(ttl: Duration, drift_ppm: u32) -> Duration {
     let drift = u128::from(drift_ppm).min(MILLION / 2);
     let nanos = (ttl.as_nanos() * (MILLION + drift)).div_ceil(MILLION - drift);
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -318,7 +318,7 @@ mod tests {
     /// Polls every second from `from` on, until a lease expires.
     fn first_end(lessor: &mut Lessor, from: u64) -> (u64, Vec<i64>) {
         for second in from..from + 1000 {
-            if let Some((_, found)) = lessor.overdue(at(second), 100) {
+            if let Some((_, found)) = lessor.take_expired(at(second), 100) {
                 return (second, found.into_iter().map(|(id, _)| id).collect());
             }
         }
@@ -331,10 +331,10 @@ mod tests {
         lessor.lead(at(0), Some(ballot(1)));
         lessor.granted(at(0), 7, seconds(10), Slot(1));
         lessor.granted(at(0), 8, seconds(20), Slot(1));
-        assert_eq!(lessor.wants_term(), Some(ballot(1)));
-        assert_eq!(lessor.renew(ballot(1), at(0), 7), Renewal::Later, "K3");
+        assert_eq!(lessor.pending_term(), Some(ballot(1)));
+        assert_eq!(lessor.renew(ballot(1), at(0), 7), RenewalResult::Later, "K3");
         lessor.begin_term(at(0), ballot(1));
-        assert_eq!(lessor.wants_term(), None);
+        assert_eq!(lessor.pending_term(), None);
         lessor
     }
 
@@ -342,56 +342,56 @@ mod tests {
     fn a_lease_ends_when_it_is_not_kept_alive() {
         let mut lessor = leading(0);
         assert_eq!(first_end(&mut lessor.clone(), 1), (10, vec![7]));
-        assert_eq!(lessor.renew(ballot(1), at(9), 7), Renewal::Renewed { ttl: seconds(10) });
+        assert_eq!(lessor.renew(ballot(1), at(9), 7), RenewalResult::Renewed { ttl: seconds(10) });
         assert_eq!(
-            lessor.left(ballot(1), at(12), 7),
-            Left::Left {
+            lessor.time_to_live(ballot(1), at(12), 7),
+            TimeToLive::TimeToLive {
                 ttl: seconds(10),
                 left: seconds(7)
             }
         );
         assert_eq!(first_end(&mut lessor, 1), (19, vec![7]));
-        assert_eq!(lessor.renew(ballot(1), at(19), 7), Renewal::Later, "K5");
+        assert_eq!(lessor.renew(ballot(1), at(19), 7), RenewalResult::Later, "K5");
         assert_eq!(first_end(&mut lessor, 20), (20, vec![8]));
-        lessor.again(at(21), &[(7, Slot(1)), (8, Slot(2))]);
+        lessor.retry_expiry(at(21), &[(7, Slot(1)), (8, Slot(2))]);
         assert_eq!(first_end(&mut lessor, 21), (21, vec![7]), "8 was granted anew since");
         lessor.ended(7);
-        assert_eq!(lessor.renew(ballot(1), at(22), 7), Renewal::Unknown);
+        assert_eq!(lessor.renew(ballot(1), at(22), 7), RenewalResult::Unknown);
     }
 
     #[test]
     fn a_new_leader_gives_every_lease_the_full_time() {
         let mut lessor = leading(0);
         lessor.lead(at(5), None);
-        assert_eq!(lessor.renew(ballot(1), at(6), 7), Renewal::Later);
-        assert_eq!(lessor.overdue(at(30), 9), None);
+        assert_eq!(lessor.renew(ballot(1), at(6), 7), RenewalResult::Later);
+        assert_eq!(lessor.take_expired(at(30), 9), None);
         lessor.lead(at(40), Some(ballot(3)));
-        assert_eq!(lessor.wants_term(), Some(ballot(3)));
-        assert_eq!(lessor.overdue(at(41), 9), None, "K3");
+        assert_eq!(lessor.pending_term(), Some(ballot(3)));
+        assert_eq!(lessor.take_expired(at(41), 9), None, "K3");
         lessor.begin_term(at(42), ballot(3));
         assert_eq!(
             lessor.renew(ballot(1), at(42), 7),
-            Renewal::Later,
+            RenewalResult::Later,
             "from an earlier term"
         );
         assert_eq!(first_end(&mut lessor, 42), (52, vec![7]));
-        assert!(heeds_expiry(ballot(3), ballot(3)) && !heeds_expiry(ballot(3), ballot(1)));
+        assert!(is_expiry_valid(ballot(3), ballot(3)) && !is_expiry_valid(ballot(3), ballot(1)));
     }
 
     #[test]
-    fn clocks_that_run_wrong_end_nothing_early() {
+    fn clock_drift_expires_no_lease_early() {
         let mut lessor = leading(200_000);
         assert_eq!(first_end(&mut lessor, 1), (15, vec![7]));
     }
 
     #[test]
-    fn a_paused_lessor_hears_keep_alives_first() {
+    fn a_paused_lessor_handles_keep_alives_first() {
         let mut lessor = leading(0);
-        assert_eq!(lessor.overdue(at(1), 9), None);
-        assert_eq!(lessor.overdue(at(100), 9), None);
+        assert_eq!(lessor.take_expired(at(1), 9), None);
+        assert_eq!(lessor.take_expired(at(100), 9), None);
         assert_eq!(
             lessor.renew(ballot(1), at(101), 7),
-            Renewal::Renewed { ttl: seconds(10) }
+            RenewalResult::Renewed { ttl: seconds(10) }
         );
         assert_eq!(first_end(&mut lessor, 101), (106, vec![8]));
     }

@@ -123,26 +123,26 @@ mod value;
 mod witness;
 
 pub use ballot::{Ballot, Slot};
-pub use change::{Change, Objection, Waivers};
-pub use codec::{CodecError, Pieces};
+pub use change::{ConfigChange, ChangeRejection, RiskWaivers};
+pub use codec::{CodecError, EncodedPieces};
 pub use configurations::Configurations;
 //ALIAS pub use deprecated::*;
-pub use effect::{DiskSpace, Doubt, Entry, Input, Logged, Outcome, Output, Record, Refusal, RequestId, Write, WriteId};
-pub use event::{Abandoned, Event, LetGo, ServedBy};
-pub use extent::Extent;
-pub use hand_over::Stays;
-pub use lease::{Echo, LeaseOptions, Moment, Pulse, Release};
-pub use lending::{LendingOptions, LendingStatus, Unlent};
-pub use lessor::{Left, Lessor, Renewal, heeds_expiry};
-pub use message::{ClusterId, Envelope, MemberId, Message, SnapshotId, Urgency, Vote};
-pub use options::{Options, Recovered};
-pub use paths::Path;
-pub use questions::{Inquirer, Question};
-pub use replica::{Replica, Wake};
-pub use status::{MemberProgress, Standing, Status};
+pub use effect::{DiskSpace, UnknownOutcome, Entry, Input, JournalEntry, Outcome, Output, Record, RejectionReason, RequestId, Write, WriteId};
+pub use event::{SnapshotAbortReason, Event, RetentionEndReason, ReadSource};
+pub use extent::DiskWatermark;
+pub use hand_over::TransferRejection;
+pub use lease::{AckTiming, LeaseOptions, ProcessTime, HeartbeatTiming, LeaseRelease};
+pub use lending::{ReadLeaseOptions, ReadLeaseStatus, ReadLeaseDenial};
+pub use lessor::{TimeToLive, Lessor, RenewalResult, is_expiry_valid};
+pub use message::{ClusterId, Envelope, MemberId, Message, SnapshotId, MessagePriority, Vote};
+pub use options::{Options, RecoveredState};
+pub use paths::PeerPath;
+pub use questions::{QueryOrigin, LeaderQuery};
+pub use replica::{Replica, WakeReason};
+pub use status::{MemberProgress, ReplicaRole, Status};
 pub use time::Time;
-pub use value::{Batch, Command, CommandId, MalformedBatch, Value};
+pub use value::{Batch, Command, CommandId, MalformedBatchError, Value};
 
 /// Whether the `mutants` feature is enabled, which lets tests break the protocol's rules. A build that stores real data
 /// must not have it.
-pub const MUTABLE: bool = cfg!(feature = "mutants");
+pub const MUTANTS_ENABLED: bool = cfg!(feature = "mutants");

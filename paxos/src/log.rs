@@ -10,13 +10,13 @@ use alloc::collections::VecDeque;
 use core::hash::{Hash, Hasher};
 
 use crate::ballot::{Ballot, Slot};
-use crate::effect::{Logged, WriteId};
+use crate::effect::{JournalEntry, WriteId};
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;
 
 #[derive(Clone, Debug)]
-struct Cell {
-    logged: Logged,
+struct LogCell {
+    logged: JournalEntry,
     /// The write that makes the entry durable.
     write: WriteId,
 }
@@ -25,13 +25,13 @@ struct Cell {
 pub(crate) struct Log {
     /// `cells[i]` is slot `base + 1 + i`.
     base: Slot,
-    cells: VecDeque<Option<Cell>>,
+    cells: VecDeque<Option<LogCell>>,
     /// Bytes of the values in `cells`.
     bytes: usize,
     trimmed: Slot,
     flushed: Slot,
     applied: Slot,
-    handed: Slot,
+    dispatched: Slot,
     chosen: Slot,
     known: Slot,
 }
@@ -47,7 +47,7 @@ impl Log {
             trimmed,
             flushed: applied,
             applied,
-            handed: applied,
+            dispatched: applied,
             chosen: base,
             known: base,
         }
@@ -69,8 +69,8 @@ impl Log {
     }
 
     /// Returns the last slot passed to the applier.
-    pub(crate) fn handed(&self) -> Slot {
-        self.handed
+    pub(crate) fn dispatched(&self) -> Slot {
+        self.dispatched
     }
 
     /// Returns the end of the chosen prefix, in which the chosen value of every slot is known.
@@ -100,22 +100,22 @@ impl Log {
     }
 
     /// Records that the next slot is passed to the applier.
-    pub(crate) fn raise_handed(&mut self, slot: Slot) {
+    pub(crate) fn raise_dispatched(&mut self, slot: Slot) {
         assert!(
-            slot == self.handed.next() && slot <= self.chosen,
+            slot == self.dispatched.next() && slot <= self.chosen,
             "slot {slot} is dispatched after {}, and {} are chosen",
-            self.handed,
+            self.dispatched,
             self.chosen
         );
-        self.handed = slot;
+        self.dispatched = slot;
     }
 
     /// Records that the state machine has applied the slots up to `slot`.
     pub(crate) fn raise_applied(&mut self, slot: Slot) {
         assert!(
-            slot <= self.handed,
+            slot <= self.dispatched,
             "slot {slot} is reported applied but only {} was dispatched",
-            self.handed
+            self.dispatched
         );
         self.applied = self.applied.max(slot);
     }
@@ -145,18 +145,18 @@ impl Log {
         usize::try_from(distance).ok()
     }
 
-    fn cell(&self, slot: Slot) -> Option<&Cell> {
+    fn cell(&self, slot: Slot) -> Option<&LogCell> {
         self.cells.get(self.index(slot)?)?.as_ref()
     }
 
     /// Returns the content of a slot, if it is in memory.
-    pub(crate) fn at(&self, slot: Slot) -> Option<&Logged> {
+    pub(crate) fn at(&self, slot: Slot) -> Option<&JournalEntry> {
         self.cell(slot).map(|cell| &cell.logged)
     }
 
     /// Returns the value in a slot, if it is in memory.
     pub(crate) fn value(&self, slot: Slot) -> Option<&Value> {
-        self.at(slot).map(Logged::value)
+        self.at(slot).map(JournalEntry::value)
     }
 
     /// Returns the write that makes a slot's cell durable, if the cell is in memory.
@@ -165,7 +165,7 @@ impl Log {
     }
 
     /// Puts a vote or a learned value into a slot above the evicted ones.
-    pub(crate) fn put(&mut self, slot: Slot, logged: Logged, write: WriteId) {
+    pub(crate) fn put(&mut self, slot: Slot, logged: JournalEntry, write: WriteId) {
         let index = self
             .index(slot)
             .unwrap_or_else(|| panic!("slot {slot} is at or below the evicted {}", self.base));
@@ -173,7 +173,7 @@ impl Log {
             self.cells.resize(index + 1, None);
         }
         self.bytes += logged.value().size();
-        if let Some(old) = self.cells[index].replace(Cell { logged, write }) {
+        if let Some(old) = self.cells[index].replace(LogCell { logged, write }) {
             self.bytes -= old.logged.value().size();
         }
     }
@@ -199,7 +199,7 @@ impl Log {
         let open = (self.chosen.0 + 1..=self.last().0).map(Slot);
         let held = open.filter_map(|at| Some((at, self.at(at)?)));
         let others =
-            held.filter(|(at, logged)| *at >= slot || matches!(logged, Logged::Voted(voted, _) if *voted != ballot));
+            held.filter(|(at, logged)| *at >= slot || matches!(logged, JournalEntry::Voted(voted, _) if *voted != ballot));
         self.bytes - others.map(|(_, logged)| logged.value().size()).sum::<usize>()
     }
 
@@ -233,11 +233,11 @@ impl Log {
             trimmed,
             flushed,
             applied,
-            handed,
+            dispatched,
             chosen,
             known,
         } = self;
-        (base, trimmed, flushed, applied, handed, chosen, known).hash(into);
+        (base, trimmed, flushed, applied, dispatched, chosen, known).hash(into);
         for cell in cells {
             let cell = cell.as_ref();
             cell.map(|cell| (&cell.logged, cell.write.0.saturating_sub(persisted.0)))

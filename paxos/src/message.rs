@@ -8,10 +8,10 @@ use bytes::Bytes;
 use quorum::Epoch;
 
 use crate::ballot::{Ballot, Slot};
-use crate::change::{Change, Waivers};
-use crate::effect::Refusal;
-use crate::extent::Extent;
-use crate::lease::{Echo, Moment, Pulse, Release};
+use crate::change::{ConfigChange, RiskWaivers};
+use crate::effect::RejectionReason;
+use crate::extent::DiskWatermark;
+use crate::lease::{AckTiming, ProcessTime, HeartbeatTiming, LeaseRelease};
 pub use crate::member::{ClusterId, MemberId};
 use crate::value::{Command, Value};
 
@@ -55,7 +55,7 @@ pub struct SnapshotId {
 /// The priority of a message. Each priority has its own stream, so messages of different priorities never block each
 /// other.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Debug)]
-pub enum Urgency {
+pub enum MessagePriority {
     /// Small, latency-sensitive messages: heartbeats, votes, elections and read confirmations.
     Control,
     /// Replication of new log entries.
@@ -122,7 +122,7 @@ pub struct Canvass {
     /// The sender's chosen prefix.
     pub chosen: Slot,
     /// A10: the watermark that the sender remembers for the receiver's disk.
-    pub remembered: Extent,
+    pub remembered: DiskWatermark,
 }
 
 /// The response to a pre-vote request, [`Message::Canvass`].
@@ -137,9 +137,9 @@ pub struct CanvassReply {
     /// The chosen prefix of the sender.
     pub chosen: Slot,
     /// A10: the watermark that the sender remembers for the receiver's disk.
-    pub remembered: Extent,
+    pub remembered: DiskWatermark,
     /// The watermarks of all members that the sender knows, which a candidate passes on.
-    pub others: Vec<(MemberId, Extent)>,
+    pub others: Vec<(MemberId, DiskWatermark)>,
 }
 
 /// Phase 1a, for all slots from `from` on (L2).
@@ -150,9 +150,9 @@ pub struct Prepare {
     /// The first slot that the promise must cover, along with all later ones.
     pub from: Slot,
     /// E4: the leases that the previous leader released for this candidate.
-    pub release: Option<Release>,
+    pub release: Option<LeaseRelease>,
     /// A10: the watermark that the sender remembers for the receiver's disk.
-    pub remembered: Extent,
+    pub remembered: DiskWatermark,
 }
 
 /// Phase 1b: one page of a promise (L9).
@@ -262,11 +262,11 @@ pub struct Heartbeat {
     /// R6: every configuration before this one is retired.
     pub oldest: Epoch,
     /// The timing fields for leases and staleness bounds (D3, D6).
-    pub pulse: Pulse,
+    pub pulse: HeartbeatTiming,
     /// A10: the watermark that the leader remembers for the receiver's disk.
-    pub remembered: Extent,
+    pub remembered: DiskWatermark,
     /// The watermarks of all members, for the receiver to remember. Empty in most rounds.
-    pub others: Vec<(MemberId, Extent)>,
+    pub others: Vec<(MemberId, DiskWatermark)>,
 }
 
 /// D1: the sender has promised nothing above `ballot`.
@@ -281,9 +281,9 @@ pub struct HeartbeatAck {
     /// The prefix whose effects are durable at the sender.
     pub flushed: Slot,
     /// The watermark of the sender's disk, which shows what it could recover without a peer (R6, A10).
-    pub extent: Extent,
+    pub extent: DiskWatermark,
     /// The timing fields, and whether the sender could lead (D3, D6, E4).
-    pub echo: Echo,
+    pub echo: AckTiming,
 }
 
 /// E4: a leadership transfer, which asks the receiver to campaign immediately. The leader has stopped proposing, and
@@ -291,7 +291,7 @@ pub struct HeartbeatAck {
 #[derive(Clone, PartialEq, Debug)]
 pub struct HandOver {
     /// The leases that the leader releases.
-    pub release: Release,
+    pub release: LeaseRelease,
     /// C1: every slot up to here is chosen.
     pub chosen: Slot,
 }
@@ -315,7 +315,7 @@ pub struct ForwardRefused {
     /// The boot ID of the process that forwarded the commands.
     pub boot: u64,
     /// Why the commands were rejected.
-    pub reason: Refusal,
+    pub reason: RejectionReason,
     /// Sequence numbers of the rejected commands.
     pub sequences: Vec<u64>,
 }
@@ -329,9 +329,9 @@ pub struct ForwardChange {
     /// Increases with every message that the sender's process forwards. A leader handles each number once.
     pub number: u64,
     /// The change.
-    pub change: Change,
+    pub change: ConfigChange,
     /// The risks that the administrator accepts (R5, R7).
-    pub waivers: Waivers,
+    pub waivers: RiskWaivers,
 }
 
 /// R6: notifies the receiver that the configuration of `epoch` is in force without it, so that it may stop.
@@ -358,7 +358,7 @@ pub struct ReadIndexReply {
     /// The number of the request.
     pub batch: u64,
     /// The prefix, or why the request was rejected.
-    pub result: Result<Slot, Refusal>,
+    pub result: Result<Slot, RejectionReason>,
 }
 
 /// D10: a read lease, which guarantees that no slot above `prefix` is applied anywhere until it expires. Since wire
@@ -366,7 +366,7 @@ pub struct ReadIndexReply {
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadLease {
     /// The start of the lease: the receiver's own timestamp from a response that the leader had received.
-    pub since: Moment,
+    pub since: ProcessTime,
     /// The duration of the lease from `since`.
     pub span: Duration,
     /// The highest slot that may be applied anywhere during the lease.
@@ -392,7 +392,7 @@ pub struct Told {
     /// The number of the query.
     pub number: u64,
     /// The answer, or why there is none.
-    pub result: Result<Bytes, Refusal>,
+    pub result: Result<Bytes, RejectionReason>,
 }
 
 /// C1: requests the chosen values of a range of slots.
@@ -458,7 +458,7 @@ pub struct SnapshotGone {
 
 impl Message {
     /// Returns the message's ballot, if only the leader of that ballot may send the message.
-    pub(crate) fn reign(&self) -> Option<Ballot> {
+    pub(crate) fn leader_ballot(&self) -> Option<Ballot> {
         match self {
             Message::Prepare(Prepare { ballot, .. })
             | Message::Accept(Accept { ballot, .. })
@@ -482,20 +482,20 @@ impl Message {
 
     /// Returns the priority, which selects the stream that carries the message.
     #[must_use]
-    pub fn urgency(&self) -> Urgency {
+    pub fn urgency(&self) -> MessagePriority {
         match self {
             Message::Accept(_)
             | Message::Commit(_)
             | Message::Relay(_)
             | Message::Forward(_)
-            | Message::ForwardChange(_) => Urgency::Replication,
+            | Message::ForwardChange(_) => MessagePriority::Replication,
             Message::Fetch(_)
             | Message::Chosen(_)
             | Message::Trimmed(_)
             | Message::AskSnapshot(_)
             | Message::SnapshotPiece(_)
-            | Message::SnapshotGone(_) => Urgency::Bulk,
-            _ => Urgency::Control,
+            | Message::SnapshotGone(_) => MessagePriority::Bulk,
+            _ => MessagePriority::Control,
         }
     }
 }

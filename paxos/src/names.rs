@@ -14,7 +14,7 @@ use quorum::NodeId;
 
 use crate::context::Context;
 use crate::mutant::{Mutant, mutated};
-use crate::proposals::Proposals;
+use crate::proposals::ProposalTracker;
 use crate::value::{Batch, Command, CommandId, Value};
 
 impl Value {
@@ -58,10 +58,10 @@ impl Value {
     }
 }
 
-impl Proposals {
+impl ProposalTracker {
     /// N9: restores the payloads of this node's own commands in `value`. Returns `None` if one is missing or the
     /// checksum differs.
-    pub(crate) fn completed(&self, cx: &Context, value: &Value, checksum: u64) -> Option<Value> {
+    pub(crate) fn restore_payloads(&self, cx: &Context, value: &Value, checksum: u64) -> Option<Value> {
         let forwarded = |id: &CommandId| {
             self.outstanding
                 .payload(id.sequence)

@@ -9,24 +9,24 @@ use alloc::collections::VecDeque;
 use quorum::Configuration;
 
 use crate::ballot::Ballot;
-use crate::change::{Change, Waivers};
+use crate::change::{ConfigChange, RiskWaivers};
 use crate::context::Context;
-use crate::effect::{Outcome, Output, Refusal, RequestId};
-use crate::forwards::FORWARDED_PATIENCE;
+use crate::effect::{Outcome, Output, RejectionReason, RequestId};
+use crate::forwards::FORWARDED_TIMEOUT;
 use crate::message::{self, MemberId, Message};
-use crate::proposals::Proposals;
+use crate::proposals::ProposalTracker;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::CommandId;
 
 /// The maximum number of changes queued at one node. It is small, because only one change can be made at a time.
-const MAX_CHANGES: usize = 8;
+const MAX_QUEUED_CHANGES: usize = 8;
 
 /// A change that waits to be proposed or forwarded.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedChange {
-    change: Change,
-    waivers: Waivers,
+    change: ConfigChange,
+    waivers: RiskWaivers,
     deadline: Time,
 }
 
@@ -42,22 +42,22 @@ impl QueuedChange {
 
 impl core::hash::Hash for QueuedChange {
     fn hash<H: core::hash::Hasher>(&self, into: &mut H) {
-        let Change { id, configuration } = &self.change;
+        let ConfigChange { id, configuration } = &self.change;
         (id, configuration.fingerprint(), self.waivers, self.deadline).hash(into);
     }
 }
 
 /// The changes of configuration that wait to be proposed or forwarded, oldest first.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Changes(VecDeque<QueuedChange>);
+pub(crate) struct ChangeQueue(VecDeque<QueuedChange>);
 
-impl Changes {
+impl ChangeQueue {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     fn is_full(&self) -> bool {
-        self.0.len() >= MAX_CHANGES
+        self.0.len() >= MAX_QUEUED_CHANGES
     }
 
     /// Queues a change for a retry, ahead of later ones.
@@ -85,7 +85,7 @@ impl Context {
     }
 }
 
-impl Proposals {
+impl ProposalTracker {
     /// Forwards this node's queued changes to the leader.
     pub(crate) fn forward_changes(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         while let Some(queued) = self.changes.0.pop_front() {
@@ -93,15 +93,15 @@ impl Proposals {
                 continue;
             }
             let number = self.forwards.next_number();
-            self.outstanding.keep_change(cx, ballot, Some(number), &queued);
+            self.outstanding.track_change(cx, ballot, Some(number), &queued);
             cx.send_change(leader, ballot, number, queued);
         }
     }
 
     /// Dequeues the oldest change, which the leader must now propose or reject.
-    pub(crate) fn next_queued_change(&mut self, cx: &Context, ballot: Ballot) -> Option<(Change, Waivers)> {
+    pub(crate) fn next_queued_change(&mut self, cx: &Context, ballot: Ballot) -> Option<(ConfigChange, RiskWaivers)> {
         let queued = self.changes.0.pop_front()?;
-        self.outstanding.keep_change(cx, ballot, None, &queued);
+        self.outstanding.track_change(cx, ballot, None, &queued);
         Some((queued.change, queued.waivers))
     }
 
@@ -111,7 +111,7 @@ impl Proposals {
     }
 
     /// Rejects a change that this leader will certainly not propose.
-    pub(crate) fn refuse_change(&mut self, cx: &mut Context, ballot: Ballot, change: &Change, reason: Refusal) {
+    pub(crate) fn reject_change(&mut self, cx: &mut Context, ballot: Ballot, change: &ConfigChange, reason: RejectionReason) {
         let CommandId { origin, boot, sequence } = change.id;
         if origin == cx.me().node {
             self.forget_outstanding(sequence);
@@ -130,15 +130,15 @@ impl Replica {
         &mut self,
         id: RequestId,
         configuration: Configuration,
-        waivers: Waivers,
+        waivers: RiskWaivers,
         deadline: Time,
     ) {
         let refusal = if !self.cx.has_space() {
-            Some(Refusal::NoSpace)
-        } else if self.role.is_ailing() {
-            Some(Refusal::NoQuorum)
+            Some(RejectionReason::NoSpace)
+        } else if self.role.is_leader_without_quorum() {
+            Some(RejectionReason::NoQuorum)
         } else if self.proposals.changes.is_full() {
-            Some(Refusal::Overloaded)
+            Some(RejectionReason::Overloaded)
         } else {
             None
         };
@@ -147,11 +147,11 @@ impl Replica {
         }
         let id = self.cx.command_id(id.0);
         self.proposals.changes.0.push_back(QueuedChange {
-            change: Change { id, configuration },
+            change: ConfigChange { id, configuration },
             waivers,
             deadline,
         });
-        self.proposals.schedule_sweep(&self.cx);
+        self.proposals.schedule_expiry_check(&self.cx);
     }
 
     /// Queues a configuration change that a peer has forwarded.
@@ -162,22 +162,22 @@ impl Replica {
             change,
             waivers,
         } = forward;
-        if change.id.origin != from.node || !self.judges(from.node, change.id.boot, ballot, number) {
+        if change.id.origin != from.node || !self.claim_forward(from.node, change.id.boot, ballot, number) {
             return;
         }
         let full = self.proposals.changes.is_full();
-        if let Some(reason) = self.refusal_of_forward(ballot, full) {
+        if let Some(reason) = self.forward_rejection(ballot, full) {
             let sequences = [change.id.sequence].into();
             return self
                 .cx
                 .send_forward_refused(from, ballot, change.id.boot, reason, sequences);
         }
-        let deadline = self.cx.now + FORWARDED_PATIENCE;
+        let deadline = self.cx.now + FORWARDED_TIMEOUT;
         self.proposals.changes.0.push_back(QueuedChange {
             change,
             waivers,
             deadline,
         });
-        self.proposals.schedule_sweep(&self.cx);
+        self.proposals.schedule_expiry_check(&self.cx);
     }
 }

@@ -7,10 +7,10 @@ use quorum::Configuration;
 
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::Configurations;
-use crate::effect::Logged;
-use crate::extent::Extent;
+use crate::effect::JournalEntry;
+use crate::extent::DiskWatermark;
 use crate::lease::LeaseOptions;
-use crate::lending::LendingOptions;
+use crate::lending::ReadLeaseOptions;
 use crate::message::{ClusterId, MemberId};
 
 /// A replica's options. All durations are on the node's own clock.
@@ -44,7 +44,7 @@ pub struct Options {
     /// a lease must not be restarted with a shorter one, or none, before the old one has expired (D4).
     pub lease: Option<LeaseOptions>,
     /// The options of local reads.
-    pub lending: LendingOptions,
+    pub lending: ReadLeaseOptions,
     /// The leader automatically transfers leadership to a less reluctant node that has been able to lead for this long.
     /// `None` disables that (E4).
     pub hand_back: Option<Duration>,
@@ -101,7 +101,7 @@ impl Options {
             reluctance: 0,
             founds: false,
             lease: None,
-            lending: LendingOptions::default(),
+            lending: ReadLeaseOptions::default(),
             hand_back: None,
             max_batch_bytes: 1 << 20,
             max_inflight_bytes: 64 << 20,
@@ -122,9 +122,9 @@ impl Options {
     }
 }
 
-/// The content of a node's disk at the start. [`Recovered::default`] is an empty disk.
+/// The content of a node's disk at the start. [`RecoveredState::default`] is an empty disk.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Recovered {
+pub struct RecoveredState {
     /// The highest ballot promised.
     pub promised: Ballot,
     /// Every slot up to here is chosen.
@@ -139,10 +139,10 @@ pub struct Recovered {
     /// The size in bytes of the journal's values between `trimmed` and `applied`. An estimate is enough.
     pub log_bytes: u64,
     /// The journal's entries above `applied` and `trimmed`, in slot order.
-    pub log: Vec<(Slot, Logged)>,
+    pub log: Vec<(Slot, JournalEntry)>,
     /// The newer ([`Configurations::newer`]) of the journal's and the state's configurations. `None` if there has been
     /// no change.
     pub configurations: Option<Configurations>,
     /// A10: the last recorded watermarks of the other members' disks.
-    pub heard: Vec<(MemberId, Extent)>,
+    pub heard: Vec<(MemberId, DiskWatermark)>,
 }

@@ -12,27 +12,27 @@ use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::mutant::{Mutant, mutated};
 use crate::operator::QueuedChange;
-use crate::queue::Queued;
+use crate::queue::QueuedCommand;
 use crate::time::Time;
 
 /// A request as it was queued, kept for retransmission and retries.
 #[derive(Clone, Hash, Debug)]
-pub(crate) enum Request {
-    Command(Queued),
+pub(crate) enum QueuedRequest {
+    Command(QueuedCommand),
     Change(QueuedChange),
 }
 
-impl Request {
+impl QueuedRequest {
     /// X2: returns whether an earlier leader may already have proposed the request.
-    pub(crate) fn is_doubted(&self) -> bool {
-        matches!(self, Request::Command(queued) if queued.is_doubted())
+    pub(crate) fn may_be_proposed(&self) -> bool {
+        matches!(self, QueuedRequest::Command(queued) if queued.may_be_proposed())
     }
 }
 
 /// A request that was proposed or forwarded.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Sent {
-    request: Request,
+pub(crate) struct SentRequest {
+    request: QueuedRequest,
     ballot: Ballot,
     /// The number of the message that forwarded the request, or `None` if this node proposed it.
     forward: Option<u64>,
@@ -40,7 +40,7 @@ pub(crate) struct Sent {
     since: Time,
 }
 
-impl Sent {
+impl SentRequest {
     /// Returns the ballot of the leader that received the request.
     pub(crate) fn ballot(&self) -> Ballot {
         self.ballot
@@ -48,32 +48,32 @@ impl Sent {
 
     pub(crate) fn deadline(&self) -> Time {
         match &self.request {
-            Request::Command(queued) => queued.deadline(),
-            Request::Change(queued) => queued.deadline(),
+            QueuedRequest::Command(queued) => queued.deadline(),
+            QueuedRequest::Change(queued) => queued.deadline(),
         }
     }
 
-    pub(crate) fn into_request(self) -> Request {
+    pub(crate) fn into_request(self) -> QueuedRequest {
         self.request
     }
 }
 
 /// When a command completed, and how long its client had waited.
 #[derive(Clone, Copy, Hash, Debug)]
-struct Done {
+struct CompletedCommand {
     at: Time,
     waited: Duration,
 }
 
 /// The requests whose outcome this node awaits, by their sequence numbers.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Outstanding {
-    sent: BTreeMap<u64, Sent>,
+pub(crate) struct OutstandingRequests {
+    sent: BTreeMap<u64, SentRequest>,
     /// E7: this node's most recently completed command.
-    last_done: Option<Done>,
+    last_done: Option<CompletedCommand>,
 }
 
-impl Outstanding {
+impl OutstandingRequests {
     pub(crate) fn is_empty(&self) -> bool {
         self.sent.is_empty()
     }
@@ -83,10 +83,10 @@ impl Outstanding {
     }
 
     /// Tracks this node's own commands until their outcome is known.
-    pub(crate) fn keep_commands(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[Queued]) {
+    pub(crate) fn track_commands(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[QueuedCommand]) {
         for queued in taken.iter().filter(|queued| queued.id().origin == cx.me().node) {
-            let sent = Sent {
-                request: Request::Command(queued.clone()),
+            let sent = SentRequest {
+                request: QueuedRequest::Command(queued.clone()),
                 ballot,
                 forward,
                 since: queued.since(),
@@ -96,10 +96,10 @@ impl Outstanding {
     }
 
     /// Tracks a change that originated at this node until its outcome is known.
-    pub(crate) fn keep_change(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
+    pub(crate) fn track_change(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, queued: &QueuedChange) {
         if queued.id().origin == cx.me().node {
-            let sent = Sent {
-                request: Request::Change(queued.clone()),
+            let sent = SentRequest {
+                request: QueuedRequest::Change(queued.clone()),
                 ballot,
                 forward,
                 since: cx.now,
@@ -109,12 +109,12 @@ impl Outstanding {
     }
 
     /// Records that a command has completed. Returns whether it was outstanding.
-    pub(crate) fn note_done(&mut self, sequence: u64, now: Time) -> bool {
+    pub(crate) fn complete(&mut self, sequence: u64, now: Time) -> bool {
         let Some(sent) = self.sent.remove(&sequence) else {
             return false;
         };
         let waited = now.since(sent.since);
-        self.last_done = Some(Done { at: now, waited });
+        self.last_done = Some(CompletedCommand { at: now, waited });
         true
     }
 
@@ -124,18 +124,18 @@ impl Outstanding {
     }
 
     /// Removes and returns a request that was sent under `ballot`, unless it has since been sent to another leader.
-    pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<Request> {
+    pub(crate) fn take_back(&mut self, sequence: u64, ballot: Ballot) -> Option<QueuedRequest> {
         self.sent.get(&sequence).filter(|sent| sent.ballot == ballot)?;
-        self.sent.remove(&sequence).map(Sent::into_request)
+        self.sent.remove(&sequence).map(SentRequest::into_request)
     }
 
     /// Removes and returns the matching requests, in the order of their sequence numbers.
-    pub(crate) fn take_where(&mut self, mut which: impl FnMut(&Sent) -> bool) -> Vec<(u64, Sent)> {
+    pub(crate) fn take_where(&mut self, mut which: impl FnMut(&SentRequest) -> bool) -> Vec<(u64, SentRequest)> {
         self.sent.extract_if(.., |_, sent| which(sent)).collect()
     }
 
     /// N1: returns the requests that were forwarded under `ballot`, each with the number of its message.
-    pub(crate) fn forwarded(&self, ballot: Ballot) -> impl Iterator<Item = (u64, &Request)> {
+    pub(crate) fn forwarded(&self, ballot: Ballot) -> impl Iterator<Item = (u64, &QueuedRequest)> {
         let under = self.sent.values().filter(move |sent| sent.ballot == ballot);
         under.filter_map(|sent| Some((sent.forward?, &sent.request)))
     }
@@ -143,15 +143,15 @@ impl Outstanding {
     /// N9: returns the payload of a command.
     pub(crate) fn payload(&self, sequence: u64) -> Option<Bytes> {
         match &self.sent.get(&sequence)?.request {
-            Request::Command(queued) => Some(queued.command().payload.clone()),
-            Request::Change(_) => None,
+            QueuedRequest::Command(queued) => Some(queued.command().payload.clone()),
+            QueuedRequest::Change(_) => None,
         }
     }
 
     /// E7: returns whether commands complete so slowly that accepting another would only delay all clients further. A
     /// single stuck command does not count while others complete quickly.
     pub(crate) fn is_overloaded(&self, cx: &Context) -> bool {
-        let (now, silence) = (cx.now, cx.silence());
+        let (now, silence) = (cx.now, cx.effective_timeout());
         let late = |waited: Duration| waited >= silence * 2 + cx.write_within.unwrap_or_default();
         let Some(last) = self.last_done.filter(|last| now.since(last.at) < silence) else {
             return false;

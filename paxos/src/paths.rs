@@ -13,7 +13,7 @@ const ASSUMED_ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// The properties of the network path to a peer.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Path {
+pub struct PeerPath {
     /// Smoothed round trip.
     pub round_trip: Duration,
     /// N6: whether the peer's build supports relaying, both as a relay and as a receiver.
@@ -22,21 +22,21 @@ pub struct Path {
 
 /// The paths to all peers.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Paths {
-    known: Vec<(NodeId, Path)>,
+pub(crate) struct PeerPaths {
+    known: Vec<(NodeId, PeerPath)>,
     /// N1: the last time at which a message may have been lost. It starts as the process's start time.
-    broken: Time,
+    last_loss: Time,
 }
 
-impl Paths {
-    pub(crate) fn new(now: Time) -> Paths {
-        Paths {
+impl PeerPaths {
+    pub(crate) fn new(now: Time) -> PeerPaths {
+        PeerPaths {
             known: Vec::new(),
-            broken: now,
+            last_loss: now,
         }
     }
 
-    pub(crate) fn measured(&mut self, node: NodeId, path: Path) {
+    pub(crate) fn update(&mut self, node: NodeId, path: PeerPath) {
         match self.known.iter_mut().find(|(peer, _)| *peer == node) {
             Some(entry) => entry.1 = path,
             None => self.known.push((node, path)),
@@ -48,7 +48,7 @@ impl Paths {
         self.known.retain(|(peer, _)| *peer != node);
     }
 
-    fn to(&self, node: NodeId) -> Option<Path> {
+    fn to(&self, node: NodeId) -> Option<PeerPath> {
         self.known.iter().find(|(peer, _)| *peer == node).map(|(_, path)| *path)
     }
 
@@ -58,18 +58,18 @@ impl Paths {
     }
 
     /// N1: records that a connection has closed.
-    pub(crate) fn note_break(&mut self, now: Time) {
-        self.broken = now;
+    pub(crate) fn record_loss(&mut self, now: Time) {
+        self.last_loss = now;
     }
 
     /// N1: returns whether a message may have been lost after `moment`.
-    pub(crate) fn broke_after(&self, moment: Time) -> bool {
-        moment < self.broken
+    pub(crate) fn has_loss_after(&self, moment: Time) -> bool {
+        moment < self.last_loss
     }
 
     /// Returns the time since a message may last have been lost.
-    pub(crate) fn whole_for(&self, now: Time) -> Duration {
-        now.since(self.broken)
+    pub(crate) fn time_since_loss(&self, now: Time) -> Duration {
+        now.since(self.last_loss)
     }
 }
 
@@ -86,7 +86,7 @@ impl Context {
     }
 
     /// Returns how long to wait for a response that is not delayed by a disk or a queue.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn response_timeout(&self) -> Duration {
         (self.longest_round_trip() * 2).max(self.options.heartbeat_interval)
     }
 }

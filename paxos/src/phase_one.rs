@@ -7,7 +7,7 @@ use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
-use crate::lease::Release;
+use crate::lease::LeaseRelease;
 use crate::message::{MemberId, Vote};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::value::Value;
@@ -19,9 +19,9 @@ pub(crate) struct PhaseOne {
     /// The first slot that the `Prepare`s cover.
     from: Slot,
     /// E4: the lease release sent with the `Prepare`s, after a leadership transfer.
-    release: Option<Release>,
+    release: Option<LeaseRelease>,
     /// R3: the first slot covered, for members whose promise was requested only for a new configuration.
-    later: BTreeMap<MemberId, Slot>,
+    newcomers: BTreeMap<MemberId, Slot>,
     /// Next slot that a page of each promise must begin at (L9).
     pages: BTreeMap<MemberId, Slot>,
     /// Members with a complete promise.
@@ -34,12 +34,12 @@ pub(crate) struct PhaseOne {
 
 impl PhaseOne {
     /// Starts collecting promises of `ballot` for the slots from `from` on. The earlier slots are known to be chosen.
-    pub(crate) fn new(ballot: Ballot, from: Slot, chosen: Slot, release: Option<Release>) -> PhaseOne {
+    pub(crate) fn new(ballot: Ballot, from: Slot, chosen: Slot, release: Option<LeaseRelease>) -> PhaseOne {
         PhaseOne {
             ballot,
             from,
             release,
-            later: BTreeMap::new(),
+            newcomers: BTreeMap::new(),
             pages: BTreeMap::new(),
             promised: Vec::new(),
             votes: BTreeMap::new(),
@@ -52,7 +52,7 @@ impl PhaseOne {
     }
 
     /// E4: returns the lease release sent with the `Prepare`s.
-    pub(crate) fn release(&self) -> Option<Release> {
+    pub(crate) fn release(&self) -> Option<LeaseRelease> {
         self.release
     }
 
@@ -75,14 +75,14 @@ impl PhaseOne {
 
     /// L9: returns the first slot of the page that is missing from a promise.
     fn expected(&self, from: MemberId) -> Slot {
-        let first = self.later.get(&from).copied().unwrap_or(self.from);
+        let first = self.newcomers.get(&from).copied().unwrap_or(self.from);
         self.pages.get(&from).copied().unwrap_or(first)
     }
 
     /// R3: limits the promise of a member that has not responded yet to the slots from `first` on.
-    pub(crate) fn ask_later(&mut self, member: MemberId, first: Slot) {
+    pub(crate) fn add_newcomer(&mut self, member: MemberId, first: Slot) {
         if !self.pages.contains_key(&member) {
-            self.later.entry(member).or_insert(first);
+            self.newcomers.entry(member).or_insert(first);
         }
     }
 
@@ -94,7 +94,7 @@ impl PhaseOne {
 
     /// L3 ii: returns the members of `configuration` whose promise covers every slot from `first` on.
     fn promisers(&self, configuration: &Configuration, first: Slot) -> NodeSet {
-        let speaks = |member: &&MemberId| self.later.get(member).is_none_or(|from| *from <= first);
+        let speaks = |member: &&MemberId| self.newcomers.get(member).is_none_or(|from| *from <= first);
         let whole = self.promised.iter().filter(speaks);
         whole.filter_map(|member| index_of(configuration, *member)).collect()
     }
@@ -102,7 +102,7 @@ impl PhaseOne {
     /// L3 ii, L9: adds a page of a promise. Returns `Some(Some(slot))` if another page must be requested from `slot`
     /// (mutant `partial-promise`), and `Some(None)` if the promise is complete. Returns `None` if the page is from an
     /// older ballot (`old-promise-counted`), a duplicate (`promise-counted-twice`), or not the expected one.
-    pub(crate) fn take(
+    pub(crate) fn add_page(
         &mut self,
         from: MemberId,
         ballot: Ballot,
@@ -122,7 +122,7 @@ impl PhaseOne {
             wrong!(AdoptByAcceptor if Some(vote.ballot) < top => continue);
             let known = self.votes.get(&vote.slot).map(|(ballot, _)| *ballot);
             let best = self.votes.entry(vote.slot).or_insert((vote.ballot, Value::Noop));
-            let late = self.later.contains_key(&from);
+            let late = self.newcomers.contains_key(&from);
             if outranks(vote.ballot, known) || (late && mutated(Mutant::LatecomerBelieved)) {
                 *best = (vote.ballot, vote.value);
             }

@@ -15,31 +15,31 @@ use quorum::NodeId;
 
 use crate::ballot::Ballot;
 use crate::context::Context;
-use crate::effect::{Doubt, Outcome, Output, Refusal, RequestId};
+use crate::effect::{UnknownOutcome, Outcome, Output, RejectionReason, RequestId};
 use crate::election::Role;
-use crate::forwards::Forwards;
+use crate::forwards::ForwardTracker;
 use crate::mutant::{Mutant, mutated};
-use crate::operator::Changes;
-use crate::outstanding::{Outstanding, Request, Sent};
-use crate::queue::{Queue, Queued};
-use crate::reign::Reign;
+use crate::operator::ChangeQueue;
+use crate::outstanding::{OutstandingRequests, QueuedRequest, SentRequest};
+use crate::queue::{CommandQueue, QueuedCommand};
+use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
 
 /// How often deadlines are checked while any request is waiting.
-const SWEEP: Duration = Duration::from_millis(50);
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The commands that this node is responsible for.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Proposals {
-    pub(crate) queue: Queue,
-    pub(crate) changes: Changes,
-    pub(crate) outstanding: Outstanding,
-    pub(crate) forwards: Forwards,
+pub(crate) struct ProposalTracker {
+    pub(crate) queue: CommandQueue,
+    pub(crate) changes: ChangeQueue,
+    pub(crate) outstanding: OutstandingRequests,
+    pub(crate) forwards: ForwardTracker,
     /// Every outstanding request of a lower ballot has been retried or abandoned.
-    settled: Ballot,
-    sweep_at: Option<Time>,
+    retried_below: Ballot,
+    next_expiry_check: Option<Time>,
 }
 
 impl Context {
@@ -53,7 +53,7 @@ impl Context {
     }
 }
 
-impl Proposals {
+impl ProposalTracker {
     /// Returns how many commands wait to be proposed or forwarded.
     pub(crate) fn queued(&self) -> usize {
         self.queue.len()
@@ -65,9 +65,9 @@ impl Proposals {
         commands >= cx.options.max_queued || queue.bytes() + more > cx.options.max_queued_bytes
     }
 
-    pub(crate) fn schedule_sweep(&mut self, cx: &Context) {
-        if self.sweep_at.is_none() {
-            self.sweep_at = Some(cx.now + SWEEP);
+    pub(crate) fn schedule_expiry_check(&mut self, cx: &Context) {
+        if self.next_expiry_check.is_none() {
+            self.next_expiry_check = Some(cx.now + EXPIRY_CHECK_INTERVAL);
         }
     }
 
@@ -77,12 +77,12 @@ impl Proposals {
     }
 
     /// X2: reports every outstanding request as having an unknown outcome, because this node will never learn it.
-    pub(crate) fn doubt_outstanding(&mut self, cx: &mut Context) {
-        self.give_up(cx, Doubt::LeaderChanged, |_| true);
+    pub(crate) fn abandon_outstanding(&mut self, cx: &mut Context) {
+        self.give_up(cx, UnknownOutcome::LeaderChanged, |_| true);
     }
 
     /// X2: reports the matching outstanding requests as having an unknown outcome.
-    fn give_up(&mut self, cx: &mut Context, doubt: Doubt, which: impl FnMut(&Sent) -> bool) {
+    fn give_up(&mut self, cx: &mut Context, doubt: UnknownOutcome, which: impl FnMut(&SentRequest) -> bool) {
         for (sequence, _) in self.outstanding.take_where(which) {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Unknown(doubt)));
         }
@@ -91,19 +91,19 @@ impl Proposals {
     /// Returns the next batch of a leader.
     pub(crate) fn next_batch(&mut self, cx: &Context, ballot: Ballot) -> Value {
         let taken = self.queue.take(cx.options.max_batch_bytes);
-        self.outstanding.keep_commands(cx, ballot, None, &taken);
-        Value::Commands(Batch::pack(taken.iter().map(Queued::command)))
+        self.outstanding.track_commands(cx, ballot, None, &taken);
+        Value::Commands(Batch::pack(taken.iter().map(QueuedCommand::command)))
     }
 
     /// Completes this node's commands in an entry that is passed to the applier, which responds to their clients.
-    pub(crate) fn note_handed(&mut self, cx: &Context, value: &Value) {
+    pub(crate) fn on_dispatched(&mut self, cx: &Context, value: &Value) {
         let Value::Commands(batch) = value else { return };
-        if self.outstanding.is_empty() && !self.queue.has_doubted() {
+        if self.outstanding.is_empty() && !self.queue.has_retries() {
             return;
         }
         let ids = batch.iter().map(|command| command.id);
         for id in ids.filter(|id| *id == cx.command_id(id.sequence)) {
-            if !self.outstanding.note_done(id.sequence, cx.now) && self.queue.has_doubted() {
+            if !self.outstanding.complete(id.sequence, cx.now) && self.queue.has_retries() {
                 // The command was queued for a retry, which is no longer needed.
                 self.queue.retain(|queued| queued.id() != id);
             }
@@ -112,27 +112,27 @@ impl Proposals {
 
     /// Queues a request for a retry, ahead of later ones. It must not have been proposed, or be deduplicated if it was
     /// (X1).
-    pub(crate) fn ask_anew(&mut self, cx: &Context, request: Request) {
+    pub(crate) fn requeue(&mut self, cx: &Context, request: QueuedRequest) {
         match request {
-            Request::Command(queued) => self.queue.push_front(queued),
-            Request::Change(queued) => self.changes.push_front(queued),
+            QueuedRequest::Command(queued) => self.queue.push_front(queued),
+            QueuedRequest::Change(queued) => self.changes.push_front(queued),
         }
-        self.schedule_sweep(cx);
+        self.schedule_expiry_check(cx);
     }
 
     /// At the end of a leadership term, rejects the queued requests that peers had forwarded. This node's own requests
     /// stay queued.
-    pub(crate) fn return_foreign(&mut self, cx: &mut Context, ballot: Ballot) {
-        self.refuse_queued(cx, ballot, Refusal::NotLeader, false);
+    pub(crate) fn reject_forwarded(&mut self, cx: &mut Context, ballot: Ballot) {
+        self.reject_queued(cx, ballot, RejectionReason::NotLeader, false);
     }
 
     /// E5: rejects this node's own queued requests. Retries that may already be in the log wait for their deadline
     /// instead (X2).
-    pub(crate) fn refuse_own(&mut self, cx: &mut Context, reason: Refusal) {
+    pub(crate) fn reject_own(&mut self, cx: &mut Context, reason: RejectionReason) {
         let me = cx.me().node;
         let mut own = Vec::new();
         self.queue.retain(|queued| {
-            let stays = queued.id().origin != me || queued.is_doubted();
+            let stays = queued.id().origin != me || queued.may_be_proposed();
             if !stays {
                 own.push(queued.id().sequence);
             }
@@ -150,7 +150,7 @@ impl Proposals {
         }
     }
 
-    fn refuse_queued(&mut self, cx: &mut Context, ballot: Ballot, reason: Refusal, own_too: bool) {
+    fn reject_queued(&mut self, cx: &mut Context, ballot: Ballot, reason: RejectionReason, own_too: bool) {
         let me = cx.me().node;
         let mut foreign: BTreeMap<(NodeId, u64), Vec<u64>> = BTreeMap::new();
         let mut own = Vec::new();
@@ -166,7 +166,7 @@ impl Proposals {
         };
         // X2: a command that may already be in the log cannot be rejected. It waits for another leader or for its
         // deadline.
-        self.queue.retain(|queued| queued.is_doubted() || stays(queued.id()));
+        self.queue.retain(|queued| queued.may_be_proposed() || stays(queued.id()));
         self.changes.retain(|queued| stays(queued.id()));
         for sequence in own {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
@@ -181,16 +181,16 @@ impl Proposals {
     }
 
     pub(crate) fn expiry_deadline(&self) -> Time {
-        self.sweep_at.unwrap_or(Time::NEVER)
+        self.next_expiry_check.unwrap_or(Time::NEVER)
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// E3: rejects all waiting requests, because nothing can be chosen without a phase-2 quorum.
-    pub(crate) fn refuse_everything(&mut self) {
+    pub(crate) fn reject_waiting(&mut self) {
         self.proposals
-            .refuse_queued(self.cx, self.leading.ballot(), Refusal::NoQuorum, true);
-        self.refuse_waiting_reads(Refusal::NoQuorum);
+            .reject_queued(self.cx, self.leading.ballot(), RejectionReason::NoQuorum, true);
+        self.reject_waiting_reads(RejectionReason::NoQuorum);
     }
 }
 
@@ -203,36 +203,36 @@ impl Replica {
         };
         let refusal = if !self.cx.has_space() {
             // E5: the client gets its response when this node applies the command, which requires a journal record.
-            Some(Refusal::NoSpace)
-        } else if self.reconfiguration.is_dismissed() {
-            Some(Refusal::NoLeader)
+            Some(RejectionReason::NoSpace)
+        } else if self.reconfiguration.is_removed() {
+            Some(RejectionReason::NoLeader)
         } else if command.encoded_len() > self.cx.options.max_batch_bytes {
-            Some(Refusal::TooLarge)
-        } else if self.role.is_ailing() {
-            Some(Refusal::NoQuorum)
+            Some(RejectionReason::TooLarge)
+        } else if self.role.is_leader_without_quorum() {
+            Some(RejectionReason::NoQuorum)
         } else if self.proposals.queue_is_full(&self.cx, command.encoded_len())
             || self.proposals.outstanding.is_overloaded(&self.cx)
         {
-            Some(Refusal::Overloaded)
+            Some(RejectionReason::Overloaded)
         } else if deadline <= self.cx.now && !mutated(Mutant::LateTaken) {
             // X3: the client has timed out, and may have retried at another node.
-            Some(self.reason_for_waiting())
+            Some(self.timeout_reason())
         } else {
             None
         };
         match refusal {
             Some(refusal) => self.cx.output(Output::Answer(id, Outcome::Refused(refusal))),
             None => {
-                self.proposals.queue.push(Queued::new(command, self.cx.now, deadline));
-                self.proposals.schedule_sweep(&self.cx);
+                self.proposals.queue.push(QueuedCommand::new(command, self.cx.now, deadline));
+                self.proposals.schedule_expiry_check(&self.cx);
             }
         }
     }
 
     /// Forwards the queued requests if another node leads. A leader empties its own queue by proposing.
-    pub(crate) fn settle_proposals(&mut self) {
-        self.doubt_older();
-        if matches!(self.role, Role::Leading(_)) {
+    pub(crate) fn advance_proposals(&mut self) {
+        self.retry_older_ballots();
+        if matches!(self.role, Role::Leader(_)) {
             return;
         }
         let Some((ballot, leader)) = self.election.leader() else {
@@ -245,25 +245,25 @@ impl Replica {
     /// L6: handles requests sent under older ballots that the new leader's phase 1 did not recover. Their outcome is
     /// unknown, because a later leader may still recover them. Commands are retried (X1), but a configuration change is
     /// left to the administrator to repeat.
-    fn doubt_older(&mut self) {
+    fn retry_older_ballots(&mut self) {
         let Some(ballot) = self
             .election
             .recovered(&self.cx)
-            .filter(|ballot| *ballot > self.proposals.settled)
+            .filter(|ballot| *ballot > self.proposals.retried_below)
         else {
             return;
         };
-        self.proposals.settled = ballot;
+        self.proposals.retried_below = ballot;
         let older = self.proposals.outstanding.take_where(|sent| sent.ballot() < ballot);
         // Iterate in reverse, so that requests pushed to the front of the queue keep their order.
         for (sequence, sent) in older.into_iter().rev() {
             if mutated(Mutant::DoubtRefused) {
-                let outcome = Outcome::Refused(Refusal::NotLeader);
+                let outcome = Outcome::Refused(RejectionReason::NotLeader);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));
-            } else if let Request::Command(queued) = sent.into_request() {
-                self.proposals.ask_anew(&self.cx, Request::Command(queued.in_doubt()));
+            } else if let QueuedRequest::Command(queued) = sent.into_request() {
+                self.proposals.requeue(&self.cx, QueuedRequest::Command(queued.into_retry()));
             } else {
-                let outcome = Outcome::Unknown(Doubt::LeaderChanged);
+                let outcome = Outcome::Unknown(UnknownOutcome::LeaderChanged);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));
             }
         }
@@ -276,13 +276,13 @@ impl Replica {
             return;
         }
         let (now, me) = (self.cx.now, self.cx.me().node);
-        let reason = self.reason_for_waiting();
+        let reason = self.timeout_reason();
         let mut expired = Vec::new();
         let mut stays = |deadline: Time, id: CommandId, doubted: bool| {
             let stays = deadline > now;
             if !stays && id.origin == me {
                 let outcome = if doubted {
-                    Outcome::Unknown(Doubt::TimedOut)
+                    Outcome::Unknown(UnknownOutcome::TimedOut)
                 } else {
                     Outcome::Refused(reason)
                 };
@@ -292,7 +292,7 @@ impl Replica {
         };
         self.proposals
             .queue
-            .retain(|queued| stays(queued.deadline(), queued.id(), queued.is_doubted()));
+            .retain(|queued| stays(queued.deadline(), queued.id(), queued.may_be_proposed()));
         self.proposals
             .changes
             .retain(|queued| stays(queued.deadline(), queued.id(), false));
@@ -300,21 +300,21 @@ impl Replica {
             self.cx.output(Output::Answer(RequestId(sequence), outcome));
         }
         self.proposals
-            .give_up(&mut self.cx, Doubt::TimedOut, |sent| sent.deadline() <= now);
+            .give_up(&mut self.cx, UnknownOutcome::TimedOut, |sent| sent.deadline() <= now);
         self.tick_reads(reason);
         let unsent = self.proposals.queue.is_empty() && self.proposals.changes.is_empty();
-        let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.questions.is_idle();
-        self.proposals.sweep_at = (!idle).then_some(now + SWEEP);
+        let idle = unsent && self.proposals.outstanding.is_empty() && self.reads.is_idle() && self.queries.is_idle();
+        self.proposals.next_expiry_check = (!idle).then_some(now + EXPIRY_CHECK_INTERVAL);
     }
 
     /// Returns the rejection for a request that timed out in the queue.
-    fn reason_for_waiting(&self) -> Refusal {
+    fn timeout_reason(&self) -> RejectionReason {
         match (&self.role, self.election.followed()) {
-            (Role::Leading(leading), _) if leading.is_healthy() => Refusal::Overloaded,
-            (Role::Leading(_), _) => Refusal::NoQuorum,
-            (_, None) => Refusal::NoLeader,
-            (_, Some(_)) if !self.election.leader_is_healthy() => Refusal::NoQuorum,
-            (_, Some(_)) => Refusal::NoLeader,
+            (Role::Leader(leading), _) if leading.is_healthy() => RejectionReason::Overloaded,
+            (Role::Leader(_), _) => RejectionReason::NoQuorum,
+            (_, None) => RejectionReason::NoLeader,
+            (_, Some(_)) if !self.election.leader_is_healthy() => RejectionReason::NoQuorum,
+            (_, Some(_)) => RejectionReason::NoLeader,
         }
     }
 }

@@ -9,36 +9,36 @@ use crate::value::{Command, CommandId};
 
 /// A command that waits to be proposed or forwarded.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedCommand {
     command: Command,
     since: Time,
     deadline: Time,
     /// X2: whether an earlier leader may have proposed the command.
-    doubted: bool,
+    may_be_proposed: bool,
 }
 
-impl Queued {
+impl QueuedCommand {
     /// Wraps a command that has arrived at this node at `now`.
-    pub(crate) fn new(command: Command, now: Time, deadline: Time) -> Queued {
-        Queued {
+    pub(crate) fn new(command: Command, now: Time, deadline: Time) -> QueuedCommand {
+        QueuedCommand {
             command,
             since: now,
             deadline,
-            doubted: false,
+            may_be_proposed: false,
         }
     }
 
     /// X2: marks the command as a retry, after the leader that received it was deposed.
-    pub(crate) fn in_doubt(self) -> Queued {
-        Queued {
-            doubted: !mutated(Mutant::DoubtForgotten),
+    pub(crate) fn into_retry(self) -> QueuedCommand {
+        QueuedCommand {
+            may_be_proposed: !mutated(Mutant::DoubtForgotten),
             ..self
         }
     }
 
     /// X2: returns whether the command may already be in the log, so that it must not be rejected.
-    pub(crate) fn is_doubted(&self) -> bool {
-        self.doubted
+    pub(crate) fn may_be_proposed(&self) -> bool {
+        self.may_be_proposed
     }
 
     pub(crate) fn command(&self) -> &Command {
@@ -65,14 +65,14 @@ impl Queued {
 
 /// Commands in order of arrival, with their size.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Queue {
-    commands: VecDeque<Queued>,
+pub(crate) struct CommandQueue {
+    commands: VecDeque<QueuedCommand>,
     bytes: usize,
     /// The number of commands that an earlier leader may have proposed.
-    doubted: usize,
+    retries: usize,
 }
 
-impl Queue {
+impl CommandQueue {
     pub(crate) fn is_empty(&self) -> bool {
         self.commands.is_empty()
     }
@@ -86,24 +86,24 @@ impl Queue {
     }
 
     /// X2: returns whether a command waits that an earlier leader may have proposed.
-    pub(crate) fn has_doubted(&self) -> bool {
-        self.doubted > 0
+    pub(crate) fn has_retries(&self) -> bool {
+        self.retries > 0
     }
 
-    pub(crate) fn push(&mut self, queued: Queued) {
+    pub(crate) fn push(&mut self, queued: QueuedCommand) {
         self.bytes += queued.command.encoded_len();
         self.commands.push_back(queued);
     }
 
     /// Puts a command back, to be tried again before later ones.
-    pub(crate) fn push_front(&mut self, queued: Queued) {
+    pub(crate) fn push_front(&mut self, queued: QueuedCommand) {
         self.bytes += queued.command.encoded_len();
-        self.doubted += usize::from(queued.doubted);
+        self.retries += usize::from(queued.may_be_proposed);
         self.commands.push_front(queued);
     }
 
     /// Takes commands from the front, at least one, at most `max_bytes` if more than one.
-    pub(crate) fn take(&mut self, max_bytes: usize) -> Vec<Queued> {
+    pub(crate) fn take(&mut self, max_bytes: usize) -> Vec<QueuedCommand> {
         let mut taken = Vec::new();
         let mut bytes = 0;
         while let Some(next) = self.commands.front() {
@@ -112,19 +112,19 @@ impl Queue {
                 break;
             }
             self.bytes -= next.command.encoded_len();
-            self.doubted -= usize::from(next.doubted);
+            self.retries -= usize::from(next.may_be_proposed);
             taken.extend(self.commands.pop_front());
         }
         taken
     }
 
-    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&Queued) -> bool) {
-        let (bytes, doubted) = (&mut self.bytes, &mut self.doubted);
+    pub(crate) fn retain(&mut self, mut keep: impl FnMut(&QueuedCommand) -> bool) {
+        let (bytes, retries) = (&mut self.bytes, &mut self.retries);
         self.commands.retain(|queued| {
             let stays = keep(queued);
             if !stays {
                 *bytes -= queued.command.encoded_len();
-                *doubted -= usize::from(queued.doubted);
+                *retries -= usize::from(queued.may_be_proposed);
             }
             stays
         });

@@ -11,7 +11,7 @@ use crate::mutant::{Mutant, mutated};
 use crate::time::Time;
 
 /// The round-trip estimate rises by at most the elapsed time divided by this.
-const RISE: u32 = 16;
+const RISE_DIVISOR: u32 = 16;
 
 /// A guarantee that no slot above `prefix` is applied anywhere before local time `until`.
 #[derive(Copy, Clone, Hash, Debug)]
@@ -30,37 +30,37 @@ impl ReadLease {
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct ReadLeases {
     /// No lease implies another, so later ones have higher slots and expire later.
-    running: Vec<ReadLease>,
+    valid: Vec<ReadLease>,
 }
 
 impl ReadLeases {
     pub(crate) fn add(&mut self, lease: ReadLease, now: Time) {
-        self.running.retain(|known| known.until > now);
-        if lease.until <= now || self.running.iter().any(|known| known.implies(lease)) {
+        self.valid.retain(|known| known.until > now);
+        if lease.until <= now || self.valid.iter().any(|known| known.implies(lease)) {
             return;
         }
-        self.running.retain(|known| !lease.implies(*known));
-        let place = self.running.partition_point(|known| known.prefix < lease.prefix);
-        self.running.insert(place, lease);
+        self.valid.retain(|known| !lease.implies(*known));
+        let place = self.valid.partition_point(|known| known.prefix < lease.prefix);
+        self.valid.insert(place, lease);
     }
 
     /// Returns the lease with the lowest slot among those valid at `at`.
     pub(crate) fn first(&self, at: Time) -> Option<ReadLease> {
-        self.running.iter().copied().find(|lease| lease.until > at)
+        self.valid.iter().copied().find(|lease| lease.until > at)
     }
 
     /// Returns the time until the last lease expires.
-    pub(crate) fn left(&self, now: Time) -> Option<Duration> {
-        let last = self.running.last().filter(|last| last.until > now);
+    pub(crate) fn remaining(&self, now: Time) -> Option<Duration> {
+        let last = self.valid.last().filter(|last| last.until > now);
         last.map(|last| last.until.since(now))
     }
 }
 
 /// D15: how the leader makes several writes visible together, so that readers wait only once for them.
 #[derive(Copy, Clone, Debug)]
-pub(crate) enum Gather {
+pub(crate) enum CoalesceMode {
     /// Keep granting the same prefix for this long, regardless of new proposals.
-    Rest(Duration),
+    Hold(Duration),
     /// Grant new prefixes immediately. If another write follows within this time, the first stays invisible until both
     /// are.
     Join(Duration),
@@ -68,28 +68,28 @@ pub(crate) enum Gather {
 
 /// D15: the prefix for which the leader grants read leases.
 #[derive(Copy, Clone, Hash, Debug, Default)]
-pub(crate) struct Level {
+pub(crate) struct LeasePrefix {
     /// The current prefix, and since when it has been granted.
-    lent: Option<(Slot, Time)>,
+    current: Option<(Slot, Time)>,
     /// The prefix before the writes that are being coalesced, and since when higher ones have been granted.
-    below: Option<(Slot, Time)>,
+    previous: Option<(Slot, Time)>,
 }
 
-impl Level {
+impl LeasePrefix {
     /// Returns the prefix for the next read lease, and optionally a lower prefix whose lease is extended until the last
     /// lease expires. Slots up to `shown` may already be applied.
-    pub(crate) fn next(&mut self, shown: Slot, proposed: Slot, gather: Gather, now: Time) -> (Slot, Option<Slot>) {
+    pub(crate) fn next(&mut self, shown: Slot, proposed: Slot, gather: CoalesceMode, now: Time) -> (Slot, Option<Slot>) {
         let holds =
             |(slot, since): (Slot, Time), span| now < since + span && (slot >= shown || mutated(Mutant::LevelOutlived));
-        match (self.lent, self.below, gather) {
+        match (self.current, self.previous, gather) {
             (Some((slot, _)), ..) if slot == proposed => (slot, None),
-            (Some(lent), _, Gather::Rest(span)) if holds(lent, span) => (lent.0, None),
-            (_, Some(below), Gather::Join(span)) if holds(below, span) => {
-                self.lent = Some((proposed, now));
-                (proposed, Some(below.0))
+            (Some(current), _, CoalesceMode::Hold(span)) if holds(current, span) => (current.0, None),
+            (_, Some(previous), CoalesceMode::Join(span)) if holds(previous, span) => {
+                self.current = Some((proposed, now));
+                (proposed, Some(previous.0))
             }
             _ => {
-                self.below = self.lent.replace((proposed, now)).map(|(slot, _)| (slot, now));
+                self.previous = self.current.replace((proposed, now)).map(|(slot, _)| (slot, now));
                 (proposed, None)
             }
         }
@@ -99,17 +99,17 @@ impl Level {
 /// The estimated heartbeat round trip to a member. Every write waits for the longest one, so a member's late responses
 /// must raise the estimate only slowly.
 #[derive(Copy, Clone, Hash, Debug)]
-pub(crate) struct Distance {
+pub(crate) struct RoundTripEstimate {
     pub(crate) round_trip: Duration,
     /// When the newest answer arrived.
     pub(crate) arrived: Time,
 }
 
-impl Distance {
+impl RoundTripEstimate {
     /// Updates the estimate with the response to a heartbeat that was sent at `sent`. Heartbeats are `interval` apart.
-    pub(crate) fn after(before: Option<Distance>, sent: Time, arrived: Time, interval: Duration) -> Distance {
-        let most = |before: Distance| before.round_trip + arrived.since(before.arrived).min(interval) / RISE;
-        Distance {
+    pub(crate) fn after(before: Option<RoundTripEstimate>, sent: Time, arrived: Time, interval: Duration) -> RoundTripEstimate {
+        let most = |before: RoundTripEstimate| before.round_trip + arrived.since(before.arrived).min(interval) / RISE_DIVISOR;
+        RoundTripEstimate {
             round_trip: arrived.since(sent).min(before.map_or(Duration::MAX, most)),
             arrived,
         }
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_lease_is_the_lowest_that_runs_in_whatever_order_they_came() {
+    fn the_first_lease_is_the_lowest_valid_one_in_any_arrival_order() {
         let all = [(30, 7), (10, 5), (20, 9), (40, 7), (25, 5), (50, 12), (45, 12), (35, 3)];
         for turn in 0..all.len() {
             let mut leases = ReadLeases::default();
@@ -151,14 +151,14 @@ mod tests {
     }
 
     #[test]
-    fn the_late_answers_of_a_frozen_member_make_it_no_farther_and_a_longer_way_does() {
-        let mut distance = Distance::after(None, at(0), at(100), HEARTBEAT);
+    fn the_estimate_ignores_a_frozen_member_and_follows_a_longer_path() {
+        let mut distance = RoundTripEstimate::after(None, at(0), at(100), HEARTBEAT);
         for sent in (50..4_800).step_by(50) {
-            distance = Distance::after(Some(distance), at(sent), at(5_000), HEARTBEAT);
+            distance = RoundTripEstimate::after(Some(distance), at(sent), at(5_000), HEARTBEAT);
             assert!(distance.round_trip < Duration::from_millis(104), "{distance:?}");
         }
         for sent in (5_000..7_000).step_by(50) {
-            distance = Distance::after(Some(distance), at(sent), at(sent + 200), HEARTBEAT);
+            distance = RoundTripEstimate::after(Some(distance), at(sent), at(sent + 200), HEARTBEAT);
         }
         assert_eq!(distance.round_trip, Duration::from_millis(200));
     }

@@ -13,78 +13,78 @@ use quorum::{Epoch, NodeSet, Phase};
 
 use crate::ballot::{Ballot, Slot};
 use crate::context::Context;
-use crate::effect::{Outcome, Output, Refusal, RequestId};
+use crate::effect::{Outcome, Output, RejectionReason, RequestId};
 use crate::election::Role;
-use crate::event::{Event, ServedBy};
-use crate::leader::Leading;
+use crate::event::{Event, ReadSource};
+use crate::leader::LeaderState;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::questions::Question;
-use crate::reign::Reign;
+use crate::questions::LeaderQuery;
+use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 
 #[derive(Clone, Copy, Hash, Debug)]
-struct Waiting {
+struct PendingRead {
     id: RequestId,
     deadline: Time,
 }
 
 /// Reads that were sent to the leader in one `ReadIndex` request.
 #[derive(Clone, Hash, Debug)]
-struct Asked {
+struct ReadBatch {
     ballot: Ballot,
     sent: Time,
-    reads: Vec<Waiting>,
+    reads: Vec<PendingRead>,
 }
 
 /// The reads of this node's clients.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Reads {
+pub(crate) struct ReadTracker {
     /// The reads that have not been sent to a leader yet.
-    waiting: Vec<Waiting>,
+    waiting: Vec<PendingRead>,
     /// The reads sent to another node, by batch number.
-    asked: BTreeMap<u64, Asked>,
+    asked: BTreeMap<u64, ReadBatch>,
     batches: u64,
     /// D14: the sent batches that a read lease covers, each with the prefix after which it needs no response.
-    borrowed: BTreeSet<(Slot, u64)>,
+    leased: BTreeSet<(Slot, u64)>,
     /// The confirmed reads, by the prefix that must be applied before they are served.
-    ready: BTreeMap<Slot, Vec<Waiting>>,
+    ready: BTreeMap<Slot, Vec<PendingRead>>,
     /// The total number of unanswered reads.
     pending: usize,
 }
 
-impl Reads {
+impl ReadTracker {
     pub(crate) fn is_idle(&self) -> bool {
         self.pending == 0
     }
 
     /// At a follower: serves the waiting reads under its read lease for the prefix `borrowed` (D14), or sends them to
     /// the leader.
-    fn take(&mut self, cx: &mut Context, borrowed: Option<Slot>, leader: Option<(Ballot, MemberId)>) {
+    fn take(&mut self, cx: &mut Context, leased: Option<Slot>, leader: Option<(Ballot, MemberId)>) {
         if self.waiting.is_empty() {
             return;
         }
-        if borrowed.is_some_and(|prefix| prefix <= cx.log.applied() || mutated(Mutant::BorrowedUnapplied)) {
-            self.note_taken(cx, ServedBy::Itself);
+        if leased.is_some_and(|prefix| prefix <= cx.log.applied() || mutated(Mutant::BorrowedUnapplied)) {
+            self.report_source(cx, ReadSource::Itself);
             let reads = core::mem::take(&mut self.waiting);
             self.ready(cx, cx.log.applied(), reads);
         } else if let Some((ballot, leader)) = leader {
-            self.note_taken(cx, borrowed.map_or(ServedBy::Leader, |_| ServedBy::ItselfLater));
-            self.put_to(cx, ballot, leader);
-            self.borrowed.extend(borrowed.map(|prefix| (prefix, self.batches)));
+            self.report_source(cx, leased.map_or(ReadSource::Leader, |_| ReadSource::ItselfLater));
+            self.send_read_index(cx, ballot, leader);
+            self.leased.extend(leased.map(|prefix| (prefix, self.batches)));
         }
     }
 
     /// D14: applies a valid read lease for `prefix`, so that no read which has already arrived waits for a higher slot.
-    pub(crate) fn lower_borrowed(&mut self, cx: &mut Context, prefix: Slot) {
-        let higher = self.borrowed.split_off(&(prefix.next(), 0));
-        self.borrowed
+    pub(crate) fn lower_leased_prefix(&mut self, cx: &mut Context, prefix: Slot) {
+        let higher = self.leased.split_off(&(prefix.next(), 0));
+        self.leased
             .extend(higher.into_iter().map(|(_, batch)| (prefix, batch)));
         self.answer_ready_reads(cx);
     }
 
-    fn note_taken(&self, cx: &mut Context, by: ServedBy) {
+    fn report_source(&self, cx: &mut Context, by: ReadSource) {
         if cx.write_within.is_some() {
             let reads = self.waiting.len();
             cx.event(Event::ReadsTaken { reads, by });
@@ -92,11 +92,11 @@ impl Reads {
     }
 
     /// D6: sends one `ReadIndex` request for all waiting reads.
-    fn put_to(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
+    fn send_read_index(&mut self, cx: &mut Context, ballot: Ballot, leader: MemberId) {
         self.batches += 1;
         let (boot, batch, sent) = (cx.options.boot, self.batches, cx.now);
         let reads = core::mem::take(&mut self.waiting);
-        self.asked.insert(batch, Asked { ballot, sent, reads });
+        self.asked.insert(batch, ReadBatch { ballot, sent, reads });
         cx.send(leader, Message::ReadIndex(message::ReadIndex { boot, batch }));
     }
 
@@ -105,12 +105,12 @@ impl Reads {
         if boot != cx.options.boot {
             return;
         }
-        if result == Err(Refusal::NotLeader) {
+        if result == Err(RejectionReason::NotLeader) {
             // This may be a late response from an earlier leader. The request stays pending, and is retransmitted
             // later.
             return;
         }
-        let Some(Asked { reads, .. }) = self.asked.remove(&batch) else {
+        let Some(ReadBatch { reads, .. }) = self.asked.remove(&batch) else {
             return;
         };
         match result {
@@ -119,21 +119,21 @@ impl Reads {
                 wrong!(PrefixNotAwaited => prefix = Slot::ZERO);
                 self.ready(cx, prefix, reads);
             }
-            Err(refusal) => self.refuse_reads(cx, reads, refusal),
+            Err(refusal) => self.reject_reads(cx, reads, refusal),
         }
     }
 
     /// Queues reads to be served once `prefix` is applied.
-    fn ready(&mut self, cx: &mut Context, prefix: Slot, reads: Vec<Waiting>) {
+    fn ready(&mut self, cx: &mut Context, prefix: Slot, reads: Vec<PendingRead>) {
         self.ready.entry(prefix).or_default().extend(reads);
         self.answer_ready_reads(cx);
     }
 
     pub(crate) fn answer_ready_reads(&mut self, cx: &mut Context) {
         let applied = cx.log.applied();
-        while let Some(&(prefix, batch)) = self.borrowed.first().filter(|(prefix, _)| *prefix <= applied) {
-            self.borrowed.pop_first();
-            if let Some(Asked { reads, .. }) = self.asked.remove(&batch) {
+        while let Some(&(prefix, batch)) = self.leased.first().filter(|(prefix, _)| *prefix <= applied) {
+            self.leased.pop_first();
+            if let Some(ReadBatch { reads, .. }) = self.asked.remove(&batch) {
                 self.ready.entry(prefix).or_default().extend(reads);
             }
         }
@@ -148,7 +148,7 @@ impl Reads {
         }
     }
 
-    fn refuse_reads(&mut self, cx: &mut Context, reads: Vec<Waiting>, reason: Refusal) {
+    fn reject_reads(&mut self, cx: &mut Context, reads: Vec<PendingRead>, reason: RejectionReason) {
         for read in reads {
             self.pending -= 1;
             cx.output(Output::Answer(read.id, Outcome::Refused(reason)));
@@ -156,10 +156,10 @@ impl Reads {
     }
 
     /// Rejects the reads whose deadline has passed, except those in this node's own rounds.
-    fn expire(&mut self, cx: &mut Context, reason: Refusal) {
+    fn expire(&mut self, cx: &mut Context, reason: RejectionReason) {
         let now = cx.now;
-        let late = |read: &mut Waiting| read.deadline <= now;
-        let mut expired: Vec<Waiting> = self.waiting.extract_if(.., late).collect();
+        let late = |read: &mut PendingRead| read.deadline <= now;
+        let mut expired: Vec<PendingRead> = self.waiting.extract_if(.., late).collect();
         for reads in self.ready.values_mut() {
             expired.extend(reads.extract_if(.., late));
         }
@@ -168,47 +168,47 @@ impl Reads {
             expired.extend(asked.reads.extract_if(.., late));
         }
         self.asked.retain(|_, asked| !asked.reads.is_empty());
-        self.borrowed.retain(|(_, batch)| self.asked.contains_key(batch));
-        self.refuse_reads(cx, expired, reason);
+        self.leased.retain(|(_, batch)| self.asked.contains_key(batch));
+        self.reject_reads(cx, expired, reason);
     }
 }
 
 /// A request that waits for a confirmation round.
 #[derive(Clone, Hash, Debug)]
-enum Asker {
-    Own(Vec<Waiting>),
+enum RoundWaiter {
+    Own(Vec<PendingRead>),
     Peer {
         peer: MemberId,
         boot: u64,
         batch: u64,
     },
     /// A query, which is passed to the node once it is confirmed (K2).
-    Question(Question),
+    Question(LeaderQuery),
 }
 
 /// A confirmation round in progress.
 #[derive(Clone, Hash, Debug)]
-struct Round {
+struct ReadRound {
     number: u64,
     /// The prefix that the round's reads must see.
     prefix: Slot,
     /// The epoch of the first open slot when the round started.
     epoch: Epoch,
-    askers: Vec<Asker>,
+    waiters: Vec<RoundWaiter>,
 }
 
 /// A leader's rounds of confirmation.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Rounds {
+pub(crate) struct ReadRounds {
     /// The requests that have arrived since the last round started.
-    waiting: Vec<Asker>,
-    open: VecDeque<Round>,
+    waiting: Vec<RoundWaiter>,
+    open: VecDeque<ReadRound>,
     last: Option<Time>,
 }
 
-impl Rounds {
-    fn into_askers(self) -> impl Iterator<Item = Asker> {
-        let open = self.open.into_iter().flat_map(|round| round.askers);
+impl ReadRounds {
+    fn into_waiters(self) -> impl Iterator<Item = RoundWaiter> {
+        let open = self.open.into_iter().flat_map(|round| round.waiters);
         open.chain(self.waiting)
     }
 
@@ -222,11 +222,11 @@ impl Rounds {
     }
 
     /// Removes and returns this node's own reads whose deadline has passed.
-    fn take_expired(&mut self, now: Time) -> Vec<Waiting> {
+    fn take_expired(&mut self, now: Time) -> Vec<PendingRead> {
         let mut expired = Vec::new();
-        let open = self.open.iter_mut().flat_map(|round| &mut round.askers);
+        let open = self.open.iter_mut().flat_map(|round| &mut round.waiters);
         for asker in open.chain(&mut self.waiting) {
-            if let Asker::Own(reads) = asker {
+            if let RoundWaiter::Own(reads) = asker {
                 expired.extend(reads.extract_if(.., |read| read.deadline <= now));
             }
         }
@@ -235,7 +235,7 @@ impl Rounds {
 }
 
 impl Context {
-    fn answer_peer(&mut self, peer: MemberId, boot: u64, batch: u64, result: Result<Slot, Refusal>) {
+    fn answer_peer(&mut self, peer: MemberId, boot: u64, batch: u64, result: Result<Slot, RejectionReason>) {
         self.send(
             peer,
             Message::ReadIndexReply(message::ReadIndexReply { boot, batch, result }),
@@ -243,27 +243,27 @@ impl Context {
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// D1, D2, D5: returns the prefix that a read must see, if the leader holds a lease.
     fn leased_prefix(&self, cx: &Context) -> Option<Slot> {
-        let holds = self.knows_horizon() && self.is_leased(cx, cx.now);
-        holds.then(|| cx.log.chosen().max(self.visible()))
+        let holds = self.knows_horizon() && self.holds_lease(cx, cx.now);
+        holds.then(|| cx.log.chosen().max(self.max_visible()))
     }
 
     /// Queues a peer's reads, or a query, for the next round.
-    fn await_round(&mut self, cx: &Context, asker: Asker) -> Result<(), Refusal> {
+    fn await_round(&mut self, cx: &Context, asker: RoundWaiter) -> Result<(), RejectionReason> {
         if !self.is_healthy() {
-            return Err(Refusal::NoQuorum);
+            return Err(RejectionReason::NoQuorum);
         }
         if self.rounds.waiting.len() >= cx.options.max_queued {
-            return Err(Refusal::Overloaded);
+            return Err(RejectionReason::Overloaded);
         }
         self.rounds.waiting.push(asker);
         Ok(())
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// Serves the leader's own reads under its lease, or queues them for the next round.
     fn take_reads(&mut self) {
         if self.reads.waiting.is_empty() {
@@ -271,16 +271,16 @@ impl Reign<'_> {
         }
         let prefix = self.leading.leased_prefix(self.cx);
         self.reads
-            .note_taken(self.cx, prefix.map_or(ServedBy::Leader, |_| ServedBy::Itself));
+            .report_source(self.cx, prefix.map_or(ReadSource::Leader, |_| ReadSource::Itself));
         let own = core::mem::take(&mut self.reads.waiting);
         if mutated(Mutant::ReadUnconfirmed) {
             self.reads.ready(self.cx, self.cx.log.chosen(), own);
         } else if let Some(prefix) = prefix {
             self.reads.ready(self.cx, prefix, own);
         } else if self.leading.is_healthy() {
-            self.leading.rounds.waiting.push(Asker::Own(own));
+            self.leading.rounds.waiting.push(RoundWaiter::Own(own));
         } else {
-            self.reads.refuse_reads(self.cx, own, Refusal::NoQuorum);
+            self.reads.reject_reads(self.cx, own, RejectionReason::NoQuorum);
         }
     }
 
@@ -297,17 +297,17 @@ impl Reign<'_> {
         let askers = core::mem::take(&mut self.leading.rounds.waiting);
         // D2: reads must wait for the slots that phase 1 recovered, and for those that a witness may know to be chosen
         // (C5).
-        let mut prefix = chosen.max(self.leading.visible());
+        let mut prefix = chosen.max(self.leading.max_visible());
         wrong!(HorizonIgnored => prefix = chosen);
         self.leading.rounds.last = Some(now);
-        let mut number = self.leading.beat.round() + 1;
-        let early = self.leading.beat.round() > 0 && mutated(Mutant::RoundBeforeRead);
-        wrong!(RoundBeforeRead if early => number = self.leading.beat.round());
-        self.leading.rounds.open.push_back(Round {
+        let mut number = self.leading.heartbeat.round() + 1;
+        let early = self.leading.heartbeat.round() > 0 && mutated(Mutant::RoundBeforeRead);
+        wrong!(RoundBeforeRead if early => number = self.leading.heartbeat.round());
+        self.leading.rounds.open.push_back(ReadRound {
             number,
             prefix,
             epoch,
-            askers,
+            waiters: askers,
         });
         if early {
             return self.confirm_rounds();
@@ -331,7 +331,7 @@ impl Reign<'_> {
                     let answered = self
                         .leading
                         .followers
-                        .those(|follower| follower.has_answered(round.number));
+                        .matching(|follower| follower.has_answered(round.number));
                     let members = crate::replica::members(configuration, answered.chain([me]));
                     let voters = configuration.members().len();
                     wrong!(HeadsCounted if members.len() > voters / 2 => return NodeSet::first(voters as u8));
@@ -348,20 +348,20 @@ impl Reign<'_> {
             .rounds
             .open
             .partition_point(|round| round.number <= confirmed);
-        let mut done: Vec<Round> = self.leading.rounds.open.drain(..done).collect();
+        let mut done: Vec<ReadRound> = self.leading.rounds.open.drain(..done).collect();
         // R1: the configuration changed during these rounds, and members that are no longer polled may have elected
         // another leader. Repeat the rounds with the current members.
         let overtaken = done.extract_if(.., |round| round.epoch < epoch && !mutated(Mutant::RoundOutlived));
         self.leading
             .rounds
             .waiting
-            .extend(overtaken.flat_map(|round| round.askers));
-        for Round { prefix, askers, .. } in done {
-            for asker in askers {
+            .extend(overtaken.flat_map(|round| round.waiters));
+        for ReadRound { prefix, waiters, .. } in done {
+            for asker in waiters {
                 match asker {
-                    Asker::Own(reads) => self.reads.ready(self.cx, prefix, reads),
-                    Asker::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Ok(prefix)),
-                    Asker::Question(question) => self.questions.pose(self.cx, prefix, question),
+                    RoundWaiter::Own(reads) => self.reads.ready(self.cx, prefix, reads),
+                    RoundWaiter::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Ok(prefix)),
+                    RoundWaiter::Question(question) => self.queries.confirm(self.cx, prefix, question),
                 }
             }
         }
@@ -369,23 +369,23 @@ impl Reign<'_> {
 
     /// K2: confirms leadership for a query, under the lease or with the next round. The answer need not reflect
     /// anything later.
-    pub(crate) fn confirm_question(&mut self, question: Question) -> Result<(), Refusal> {
+    pub(crate) fn confirm_query(&mut self, question: LeaderQuery) -> Result<(), RejectionReason> {
         if let Some(prefix) = self.leading.leased_prefix(self.cx) {
-            self.questions.pose(self.cx, prefix, question);
+            self.queries.confirm(self.cx, prefix, question);
             return Ok(());
         }
-        wrong!(AnswerUnconfirmed => { self.questions.pose(self.cx, self.cx.log.chosen(), question); return Ok(()) });
-        self.leading.await_round(self.cx, Asker::Question(question))
+        wrong!(AnswerUnconfirmed => { self.queries.confirm(self.cx, self.cx.log.chosen(), question); return Ok(()) });
+        self.leading.await_round(self.cx, RoundWaiter::Question(question))
     }
 
     /// E3: rejects all reads and queries that wait for a round, both local ones and those of peers.
-    pub(crate) fn refuse_waiting_reads(&mut self, reason: Refusal) {
+    pub(crate) fn reject_waiting_reads(&mut self, reason: RejectionReason) {
         let rounds = core::mem::take(&mut self.leading.rounds);
-        for asker in rounds.into_askers() {
+        for asker in rounds.into_waiters() {
             match asker {
-                Asker::Own(reads) => self.reads.refuse_reads(self.cx, reads, reason),
-                Asker::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(reason)),
-                Asker::Question(question) => self.questions.on_told_by_node(self.cx, question.inquirer, Err(reason)),
+                RoundWaiter::Own(reads) => self.reads.reject_reads(self.cx, reads, reason),
+                RoundWaiter::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(reason)),
+                RoundWaiter::Question(question) => self.queries.respond(self.cx, question.inquirer, Err(reason)),
             }
         }
     }
@@ -396,22 +396,22 @@ impl Replica {
     pub(crate) fn on_read(&mut self, id: RequestId, deadline: Time) {
         if self.reads.pending >= self.cx.options.max_queued {
             self.cx
-                .output(Output::Answer(id, Outcome::Refused(Refusal::Overloaded)));
+                .output(Output::Answer(id, Outcome::Refused(RejectionReason::Overloaded)));
             return;
         }
         self.reads.pending += 1;
-        self.reads.waiting.push(Waiting { id, deadline });
-        self.proposals.schedule_sweep(&self.cx);
+        self.reads.waiting.push(PendingRead { id, deadline });
+        self.proposals.schedule_expiry_check(&self.cx);
     }
 
     /// Passes the waiting reads to this node's next round if it leads, and otherwise to the leader.
-    pub(crate) fn settle_reads(&mut self) {
-        self.settle_questions();
-        if let Some(mut reign) = self.reign() {
-            reign.take_reads();
-            reign.open_round();
+    pub(crate) fn advance_reads(&mut self) {
+        self.advance_queries();
+        if let Some(mut leader_cx) = self.leader_context() {
+            leader_cx.take_reads();
+            leader_cx.open_round();
         } else {
-            let borrowed = self.lending.borrowed(self.cx.now);
+            let borrowed = self.read_leases.held(self.cx.now);
             self.reads.take(&mut self.cx, borrowed, self.election.leader());
         }
     }
@@ -419,52 +419,52 @@ impl Replica {
     /// D6: handles a follower's request for the prefix that its reads must see.
     pub(crate) fn on_read_index(&mut self, peer: MemberId, boot: u64, batch: u64) {
         let Some(leading) = self.role.leading_mut() else {
-            return self.cx.answer_peer(peer, boot, batch, Err(Refusal::NotLeader));
+            return self.cx.answer_peer(peer, boot, batch, Err(RejectionReason::NotLeader));
         };
         if let Some(prefix) = leading.leased_prefix(&self.cx) {
             self.cx.answer_peer(peer, boot, batch, Ok(prefix));
-        } else if let Err(refusal) = leading.await_round(&self.cx, Asker::Peer { peer, boot, batch }) {
+        } else if let Err(refusal) = leading.await_round(&self.cx, RoundWaiter::Peer { peer, boot, batch }) {
             self.cx.answer_peer(peer, boot, batch, Err(refusal));
         }
     }
 
     /// At the end of a leadership term, returns the unconfirmed reads for a retry at the next leader. Retrying a read
     /// is harmless.
-    pub(crate) fn return_rounds(&mut self, rounds: Rounds) {
-        for asker in rounds.into_askers() {
+    pub(crate) fn abort_rounds(&mut self, rounds: ReadRounds) {
+        for asker in rounds.into_waiters() {
             match asker {
-                Asker::Own(reads) => self.reads.waiting.extend(reads),
-                Asker::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(Refusal::NotLeader)),
-                Asker::Question(question) => {
-                    self.questions
-                        .on_told_by_node(&mut self.cx, question.inquirer, Err(Refusal::NotLeader))
+                RoundWaiter::Own(reads) => self.reads.waiting.extend(reads),
+                RoundWaiter::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(RejectionReason::NotLeader)),
+                RoundWaiter::Question(question) => {
+                    self.queries
+                        .respond(&mut self.cx, question.inquirer, Err(RejectionReason::NotLeader))
                 }
             }
         }
-        self.proposals.schedule_sweep(&self.cx);
+        self.proposals.schedule_expiry_check(&self.cx);
     }
 
     /// Rejects expired reads, and retransmits requests that are unanswered or were sent to an earlier leader.
-    pub(crate) fn tick_reads(&mut self, reason: Refusal) {
+    pub(crate) fn tick_reads(&mut self, reason: RejectionReason) {
         self.reads.expire(&mut self.cx, reason);
-        self.questions.tick_questions(&mut self.cx, reason);
-        self.ask_again(self.cx.silence());
+        self.queries.expire(&mut self.cx, reason);
+        self.resend_read_index(self.cx.effective_timeout());
         if let Some(leading) = self.role.leading_mut() {
             let expired = leading.rounds.take_expired(self.cx.now);
-            self.reads.refuse_reads(&mut self.cx, expired, reason);
+            self.reads.reject_reads(&mut self.cx, expired, reason);
         }
     }
 
     /// N1: retransmits every unanswered request to the leader.
-    pub(crate) fn repeat_reads(&mut self) {
-        self.questions.forget_put();
-        self.ask_again(Duration::ZERO);
+    pub(crate) fn resend_reads(&mut self) {
+        self.queries.mark_unsent();
+        self.resend_read_index(Duration::ZERO);
     }
 
     /// Retransmits requests that have been unanswered for `timeout`, or were sent to an earlier leader. A request keeps
     /// its number, because a late response is equally valid: its round started after the reads had arrived.
-    fn ask_again(&mut self, patience: Duration) {
-        if matches!(self.role, Role::Leading(_)) {
+    fn resend_read_index(&mut self, timeout: Duration) {
+        if matches!(self.role, Role::Leader(_)) {
             for (_, asked) in core::mem::take(&mut self.reads.asked) {
                 self.reads.waiting.extend(asked.reads);
             }
@@ -476,7 +476,7 @@ impl Replica {
         let (now, boot) = (self.cx.now, self.cx.options.boot);
         let mut again = Vec::new();
         for (batch, asked) in &mut self.reads.asked {
-            if asked.ballot != ballot || now.since(asked.sent) >= patience {
+            if asked.ballot != ballot || now.since(asked.sent) >= timeout {
                 (asked.ballot, asked.sent) = (ballot, now);
                 again.push(*batch);
             }

@@ -14,18 +14,18 @@ use alloc::vec::Vec;
 use quorum::{Configuration, Epoch, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::Slot;
-use crate::change::{Change, Objection, Waivers};
+use crate::change::{ConfigChange, ChangeRejection, RiskWaivers};
 use crate::configurations::may_lead;
 use crate::context::Context;
-use crate::effect::{Outcome, Output, Record, Refusal, RequestId};
+use crate::effect::{Outcome, Output, Record, RejectionReason, RequestId};
 use crate::election::{Election, Role};
 use crate::event::Event;
-use crate::follower::Follower;
-use crate::leader::Leading;
+use crate::follower::FollowerProgress;
+use crate::leader::LeaderState;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::phase_one::PhaseOne;
-use crate::reign::Reign;
+use crate::reign::LeaderContext;
 use crate::replica::{Replica, members};
 use crate::time::Time;
 use crate::value::Value;
@@ -38,18 +38,18 @@ pub(crate) struct Reconfiguration {
     /// The newest epoch reported as in force.
     in_force: u64,
     /// The changes up to this slot were already processed by earlier processes.
-    judged: Slot,
+    replayed: Slot,
     /// R6: the epoch that removed this node, once the node has been notified.
     may_stop: Option<u64>,
 }
 
 impl Reconfiguration {
     /// Creates the state from the epochs and the chosen prefix recovered from disk.
-    pub(crate) fn new(recorded: Epoch, in_force: Epoch, judged: Slot) -> Reconfiguration {
+    pub(crate) fn new(recorded: Epoch, in_force: Epoch, replayed: Slot) -> Reconfiguration {
         Reconfiguration {
             recorded: recorded.0,
             in_force: in_force.0,
-            judged,
+            replayed,
             may_stop: None,
         }
     }
@@ -59,7 +59,7 @@ impl Reconfiguration {
     }
 
     /// R6: records that the configuration of `epoch` excludes this node. Returns whether that is new.
-    pub(crate) fn dismiss(&mut self, epoch: Epoch) -> bool {
+    pub(crate) fn mark_removed(&mut self, epoch: Epoch) -> bool {
         let news = self.may_stop < Some(epoch.0);
         self.may_stop = self.may_stop.max(Some(epoch.0));
         news
@@ -73,19 +73,19 @@ impl Reconfiguration {
 
     /// Returns whether this node may campaign: as far as it knows, it may lead in a configuration that governs an open
     /// slot.
-    pub(crate) fn may_stand(&self, cx: &Context) -> bool {
+    pub(crate) fn may_campaign(&self, cx: &Context) -> bool {
         self.may_stop.is_none() && cx.configurations.may_lead(cx.log.chosen(), cx.me())
     }
 
     /// R6: returns whether this node was removed from the cluster, so that clients must use another node.
-    pub(crate) fn is_dismissed(&self) -> bool {
+    pub(crate) fn is_removed(&self) -> bool {
         self.may_stop.is_some()
     }
 }
 
 /// R3: the slots in which a leader may propose.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Opening {
+pub(crate) struct OpenSlots {
     /// The last open slot. It is `u64::MAX` if a phase-1 quorum of every known configuration has promised.
     last: Slot,
     /// The newest configuration that is open.
@@ -94,11 +94,11 @@ pub(crate) struct Opening {
     asked: Time,
 }
 
-impl Opening {
+impl OpenSlots {
     /// For a leader that begins with these promises.
-    pub(crate) fn new(cx: &Context, phase_one: &PhaseOne) -> Opening {
-        let (last, epoch) = Opening::open_to(cx, phase_one, Epoch(0));
-        Opening {
+    pub(crate) fn new(cx: &Context, phase_one: &PhaseOne) -> OpenSlots {
+        let (last, epoch) = OpenSlots::open_to(cx, phase_one, Epoch(0));
+        OpenSlots {
             last,
             epoch,
             asked: cx.now,
@@ -116,7 +116,7 @@ impl Opening {
     }
 
     /// Returns whether every known configuration that governs an open slot has promised.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn are_all_open(&self) -> bool {
         self.last == Slot(u64::MAX)
     }
 
@@ -140,12 +140,12 @@ impl Opening {
 
 impl Context {
     /// Returns whether every slot before the first of the newest configuration is chosen.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub(crate) fn is_newest_in_force(&self) -> bool {
         self.log.chosen().next() >= self.configurations.newest_from()
     }
 
     /// Returns the configuration from a joining node's join document, until the node has learned it from the log.
-    pub(crate) fn newcomers_guide(&self) -> Option<&Configuration> {
+    pub(crate) fn join_configuration(&self) -> Option<&Configuration> {
         let newest = self.configurations.newest().epoch();
         let introduced = self.options.introduced.as_ref();
         introduced.filter(|introduced| introduced.epoch() > newest)
@@ -158,23 +158,23 @@ impl Context {
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// R3: closes the slots of a newly chosen configuration, until a phase-1 quorum of its members has promised.
     fn on_more_members(&mut self, cx: &Context) {
-        self.followers.meet_peers(cx);
+        self.followers.sync_with_peers(cx);
         let before = Slot(cx.configurations.newest_from().0 - 1);
-        self.opening.last = self.opening.last.min(before);
+        self.open_slots.last = self.open_slots.last.min(before);
     }
 
     /// R3: returns the members whose promises must be requested now, each with the first slot to cover.
     fn unpromised(&mut self, cx: &Context) -> Vec<(MemberId, Slot)> {
         let mut asked = Vec::new();
-        if self.opening.is_whole() || mutated(Mutant::NewcomersLeftAlone) {
+        if self.open_slots.are_all_open() || mutated(Mutant::NewcomersLeftAlone) {
             return asked;
         }
-        self.opening.asked = cx.now;
+        self.open_slots.asked = cx.now;
         for (first, configuration) in cx.configurations.governing(cx.log.chosen()) {
-            if configuration.epoch() <= self.opening.epoch {
+            if configuration.epoch() <= self.open_slots.epoch {
                 continue;
             }
             let members = configuration.members().iter().map(MemberId::of);
@@ -182,7 +182,7 @@ impl Leading {
                 .filter(|member| !self.phase_one.promised().contains(member))
                 .collect();
             for member in &absent {
-                self.phase_one.ask_later(*member, first);
+                self.phase_one.add_newcomer(*member, first);
             }
             asked.extend(self.phase_one.missing(absent));
         }
@@ -192,28 +192,28 @@ impl Leading {
     /// R3: opens every configuration for which a phase-1 quorum has promised, once all slots reported as decided are
     /// learned (L7).
     pub(crate) fn open_configurations(&mut self, cx: &mut Context, election: &mut Election) {
-        if self.opening.is_whole() {
+        if self.open_slots.are_all_open() {
             return;
         }
-        let (last, epoch) = Opening::open_to(cx, &self.phase_one, self.opening.epoch);
-        if epoch <= self.opening.epoch {
+        let (last, epoch) = OpenSlots::open_to(cx, &self.phase_one, self.open_slots.epoch);
+        if epoch <= self.open_slots.epoch {
             return;
         }
-        (self.opening.last, self.opening.epoch) = (last, epoch);
+        (self.open_slots.last, self.open_slots.epoch) = (last, epoch);
         let horizon = self.adopt();
-        election.note_own_horizon(self.ballot(), horizon);
+        election.set_own_horizon(self.ballot(), horizon);
         cx.event(Event::ConfigurationOpened { epoch });
     }
 
     /// R5: rejects `next` if too few of its voters are connected and within one window for a phase-2 quorum, or too few
     /// can promise (R3) for a phase-1 quorum. Nothing could be chosen after such a change, so it could not be undone.
-    fn behind(&self, cx: &Context, next: &Configuration) -> Option<Objection> {
-        let (now, silence) = (cx.now, cx.silence());
+    fn check_caught_up(&self, cx: &Context, next: &Configuration) -> Option<ChangeRejection> {
+        let (now, silence) = (cx.now, cx.effective_timeout());
         // Require an actual response, because every member counts as recently heard at the start of a term.
-        let there = |follower: &Follower| follower.has_answered(1) && follower.silent_for(now) < silence;
-        let near = |follower: &Follower| there(follower) && follower.is_near(cx);
+        let there = |follower: &FollowerProgress| follower.has_answered(1) && follower.silent_for(now) < silence;
+        let near = |follower: &FollowerProgress| there(follower) && follower.is_caught_up(cx);
         let followers =
-            |fit: &dyn Fn(&Follower) -> bool| -> Vec<MemberId> { self.followers.those(fit).chain([cx.me()]).collect() };
+            |fit: &dyn Fn(&FollowerProgress) -> bool| -> Vec<MemberId> { self.followers.matching(fit).chain([cx.me()]).collect() };
         let caught_up = members(next, followers(&near)) & next.universe();
         // Count new members as able to promise, because a node with a new disk may start only after the change.
         let new = next.members().iter().map(MemberId::of);
@@ -229,57 +229,57 @@ impl Leading {
             .into_iter()
             .find(|(phase, there)| !next.is_quorum(*phase, *there));
         let short = short.filter(|_| !mutated(Mutant::BehindAccepted));
-        short.map(|(_, there)| Objection::Behind {
+        short.map(|(_, there)| ChangeRejection::Behind {
             caught_up: there.len() as u8,
             voters: next.universe().len() as u8,
         })
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// Returns the next queued change to propose in `slot`, and rejects the invalid ones before it.
     pub(crate) fn next_change(&mut self, slot: Slot) -> Option<Value> {
         let ballot = self.leading.ballot();
         loop {
             let (change, waivers) = self.proposals.next_queued_change(self.cx, ballot)?;
-            match self.object(slot, &change, waivers) {
+            match self.find_rejection(slot, &change, waivers) {
                 None => return Some(Value::Reconfigure(Box::new(change))),
                 Some(objection) => self
                     .proposals
-                    .refuse_change(self.cx, ballot, &change, Refusal::Change(objection)),
+                    .reject_change(self.cx, ballot, &change, RejectionReason::Change(objection)),
             }
         }
     }
 
     /// R2, R5, R7, R9: returns the reason not to propose a change in `slot`, if there is one.
-    fn object(&self, slot: Slot, change: &Change, waivers: Waivers) -> Option<Objection> {
-        match self.cx.configurations.consider(slot, change) {
-            Err(Objection::Pending { .. }) if mutated(Mutant::PendingIgnored) => return None,
+    fn find_rejection(&self, slot: Slot, change: &ConfigChange, waivers: RiskWaivers) -> Option<ChangeRejection> {
+        match self.cx.configurations.validate_change(slot, change) {
+            Err(ChangeRejection::Pending { .. }) if mutated(Mutant::PendingIgnored) => return None,
             Err(objection) => return Some(objection),
             Ok(_) => {}
         }
-        if let Some(node) = self.extents.returning(self.cx, &change.configuration) {
-            return Some(Objection::EarlierLife { node });
+        if let Some(node) = self.watermarks.find_returning_member(self.cx, &change.configuration) {
+            return Some(ChangeRejection::EarlierLife { node });
         }
         let newest = self.cx.configurations.newest();
-        if self.cx.configurations.are_two() || self.leading.is_changing() || !self.leading.opening.is_whole() {
-            return Some(Objection::Unsettled { newest: newest.epoch() });
+        if self.cx.configurations.has_unretired() || self.leading.is_changing() || !self.leading.open_slots.are_all_open() {
+            return Some(ChangeRejection::Unsettled { newest: newest.epoch() });
         }
         let next = &change.configuration;
-        let behind = (!waivers.behind).then(|| self.leading.behind(self.cx, next)).flatten();
-        let one_disk = || one_disk(next).filter(|_| !waivers.one_disk && one_disk(newest).is_none());
-        let one_zone = || one_zone(next).filter(|_| !waivers.one_zone && one_zone(newest).is_none());
-        wrong!(FrailAccepted if behind.is_none() && (one_disk().is_some() || one_zone().is_some()) => return None);
+        let behind = (!waivers.behind).then(|| self.leading.check_caught_up(self.cx, next)).flatten();
+        let single_disk_quorum = || single_disk_quorum(next).filter(|_| !waivers.one_disk && single_disk_quorum(newest).is_none());
+        let single_zone_quorum = || single_zone_quorum(next).filter(|_| !waivers.one_zone && single_zone_quorum(newest).is_none());
+        wrong!(FrailAccepted if behind.is_none() && (single_disk_quorum().is_some() || single_zone_quorum().is_some()) => return None);
         behind
-            .or_else(|| one_disk().map(|node| Objection::OneDisk { node }))
-            .or_else(|| one_zone().map(|node| Objection::OneZone { node }))
+            .or_else(|| single_disk_quorum().map(|node| ChangeRejection::OneDisk { node }))
+            .or_else(|| single_zone_quorum().map(|node| ChangeRejection::OneZone { node }))
     }
 }
 
 impl Replica {
     /// R2: handles a change chosen in `slot`, which the chosen prefix has just reached.
-    pub(crate) fn on_change_chosen(&mut self, slot: Slot, change: &Change) {
-        let verdict = self.take_change(slot, change);
+    pub(crate) fn on_change_chosen(&mut self, slot: Slot, change: &ConfigChange) {
+        let verdict = self.apply_change(slot, change);
         let epoch = change.configuration.epoch();
         match verdict {
             Ok(from) => {
@@ -287,13 +287,13 @@ impl Replica {
                 self.on_new_configuration();
             }
             // Report nothing for changes that are replayed at process start.
-            Err(_) if slot <= self.reconfiguration.judged => {}
+            Err(_) if slot <= self.reconfiguration.replayed => {}
             Err(objection) => self.cx.event(Event::ChangeVoid { slot, objection }),
         }
         if change.id.origin == self.cx.me().node && change.id.boot == self.cx.options.boot {
             let outcome = match verdict {
                 Ok(from) => Outcome::Reconfigured { epoch, slot, from },
-                Err(objection) => Outcome::Refused(Refusal::Change(objection)),
+                Err(objection) => Outcome::Refused(RejectionReason::Change(objection)),
             };
             if self.proposals.forget_outstanding(change.id.sequence) {
                 self.cx.output(Output::Answer(RequestId(change.id.sequence), outcome));
@@ -302,12 +302,12 @@ impl Replica {
     }
 
     /// R1, R2: applies a change chosen in `slot` if it is valid, and returns the first slot that it governs.
-    fn take_change(&mut self, slot: Slot, change: &Change) -> Result<Slot, Objection> {
+    fn apply_change(&mut self, slot: Slot, change: &ConfigChange) -> Result<Slot, ChangeRejection> {
         let newest = self.cx.configurations.newest().epoch();
-        wrong!(ChangeJudgedLocally if self.cx.configurations.are_two() => return Err(Objection::Unsettled { newest }));
-        let from = match self.cx.configurations.consider(slot, change) {
+        wrong!(ChangeJudgedLocally if self.cx.configurations.has_unretired() => return Err(ChangeRejection::Unsettled { newest }));
+        let from = match self.cx.configurations.validate_change(slot, change) {
             Ok(_) if mutated(Mutant::InForceAtOnce) => slot.next(),
-            Err(Objection::Pending { .. }) if mutated(Mutant::PendingIgnored) => {
+            Err(ChangeRejection::Pending { .. }) if mutated(Mutant::PendingIgnored) => {
                 slot.plus(self.cx.configurations.alpha())
             }
             verdict => verdict?,
@@ -322,18 +322,18 @@ impl Replica {
             self.reconfiguration.may_stop = None;
         }
         match &mut self.role {
-            Role::Leading(leading) => {
+            Role::Leader(leading) => {
                 leading.on_more_members(&self.cx);
                 leading.open_configurations(&mut self.cx, &mut self.election);
-                self.ask_newcomers();
+                self.request_new_promises();
             }
-            Role::Preparing(_) => self.prepare_newcomers(),
-            Role::Follower | Role::Canvassing(_) => {}
+            Role::Candidate(_) => self.prepare_newcomers(),
+            Role::Follower | Role::PreCandidate(_) => {}
         }
     }
 
     /// Persists a new configuration, and reports when it has come into force.
-    pub(crate) fn settle_reconfiguration(&mut self) {
+    pub(crate) fn advance_reconfiguration(&mut self) {
         let newest = self.cx.configurations.newest().epoch();
         if self.reconfiguration.recorded < newest.0 && self.cx.has_space() {
             self.reconfiguration.recorded = newest.0;
@@ -342,19 +342,19 @@ impl Replica {
                 Vec::new(),
             );
         }
-        let complete = self.cx.is_complete();
+        let complete = self.cx.is_newest_in_force();
         if complete && self.reconfiguration.in_force < newest.0 {
             self.reconfiguration.in_force = newest.0;
             self.cx.event(Event::InForce { epoch: newest });
         }
         let unkept = self.learner.recorded().next() < self.cx.configurations.newest_from();
-        if complete && unkept && self.cx.has_space() && self.extents.is_trusted(&self.cx) {
+        if complete && unkept && self.cx.has_space() && self.watermarks.is_trusted(&self.cx) {
             // R6: persist that the old configuration's slots are chosen, so that this disk can recover them without a
             // peer.
             let record = self.learner.chosen_record(self.cx.log.chosen());
             self.write(record.into_iter().collect(), Vec::new());
         }
-        self.settle_retirement();
+        self.advance_retirement();
     }
 
     /// Returns the peers that this node may need to reach, with their addresses. They are the members of all
@@ -372,7 +372,7 @@ impl Replica {
             .map(|(_, configuration)| configuration);
         for member in self
             .cx
-            .newcomers_guide()
+            .join_configuration()
             .into_iter()
             .chain(known)
             .flat_map(Configuration::members)
@@ -386,7 +386,7 @@ impl Replica {
     }
 
     /// R3: requests promises of the current ballot from the members of a configuration that is not open yet.
-    pub(crate) fn ask_newcomers(&mut self) {
+    pub(crate) fn request_new_promises(&mut self) {
         let Some(leading) = self.role.leading_mut() else { return };
         let (ballot, release) = (leading.ballot(), leading.phase_one.release());
         for (to, from) in leading.unpromised(&self.cx) {
@@ -400,33 +400,33 @@ impl Replica {
 
     /// Retransmits `Prepare`s to the members of a new configuration (R3), and `Retired` to removed members (R6).
     pub(crate) fn tick_reconfiguration(&mut self) {
-        let (now, silence) = (self.cx.now, self.cx.silence());
-        if let Role::Leading(leading) = &self.role
-            && now.since(leading.opening.asked) >= silence
+        let (now, silence) = (self.cx.now, self.cx.effective_timeout());
+        if let Role::Leader(leading) = &self.role
+            && now.since(leading.open_slots.asked) >= silence
         {
-            self.ask_newcomers();
+            self.request_new_promises();
         }
         if let Some(leading) = self.role.leading_mut() {
-            leading.say_farewell(&mut self.cx);
+            leading.resend_retired(&mut self.cx);
         }
-        self.settle_retirement();
+        self.advance_retirement();
     }
 }
 
-impl Waivers {
+impl RiskWaivers {
     /// Returns the waivers for the risks that a configuration has (R7), which an administrator must have accepted.
     #[must_use]
-    pub fn taken_by(configuration: &Configuration) -> Waivers {
-        Waivers {
+    pub fn required_by(configuration: &Configuration) -> RiskWaivers {
+        RiskWaivers {
             behind: false,
-            one_disk: one_disk(configuration).is_some(),
-            one_zone: one_zone(configuration).is_some(),
+            one_disk: single_disk_quorum(configuration).is_some(),
+            one_zone: single_zone_quorum(configuration).is_some(),
         }
     }
 }
 
 /// R7: a member that would be a phase-2 quorum by itself.
-fn one_disk(configuration: &Configuration) -> Option<NodeId> {
+fn single_disk_quorum(configuration: &Configuration) -> Option<NodeId> {
     let mut alone = configuration
         .universe()
         .iter()
@@ -437,7 +437,7 @@ fn one_disk(configuration: &Configuration) -> Option<NodeId> {
 }
 
 /// R7: a member whose zone would hold a phase-2 quorum.
-fn one_zone(configuration: &Configuration) -> Option<NodeId> {
+fn single_zone_quorum(configuration: &Configuration) -> Option<NodeId> {
     let members = configuration.members();
     let zone = |of: &Member| -> NodeSet {
         let same = |index: &u8| {

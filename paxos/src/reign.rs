@@ -7,51 +7,51 @@ use crate::acceptor::Acceptor;
 use crate::clock_rate::LeaderClock;
 use crate::context::Context;
 use crate::election::Election;
-use crate::extent::Extents;
-use crate::leader::Leading;
-use crate::lease::Leases;
-use crate::lending::Lending;
-use crate::proposals::Proposals;
-use crate::questions::Questions;
-use crate::reads::Reads;
+use crate::extent::Watermarks;
+use crate::leader::LeaderState;
+use crate::lease::LeaseState;
+use crate::lending::ReadLeaseState;
+use crate::proposals::ProposalTracker;
+use crate::questions::QueryTracker;
+use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
 use crate::replica::Replica;
-use crate::trimming::Trimming;
+use crate::trimming::LogTrimmer;
 
 /// The components of a replica that is the leader.
-pub(crate) struct Reign<'a> {
-    pub(crate) leading: &'a mut Leading,
+pub(crate) struct LeaderContext<'a> {
+    pub(crate) leading: &'a mut LeaderState,
     pub(crate) cx: &'a mut Context,
     pub(crate) acceptor: &'a Acceptor,
     pub(crate) election: &'a mut Election,
-    pub(crate) extents: &'a Extents,
-    pub(crate) leases: &'a mut Leases,
+    pub(crate) watermarks: &'a Watermarks,
+    pub(crate) leases: &'a mut LeaseState,
     pub(crate) leader_clock: &'a mut LeaderClock,
-    pub(crate) lending: &'a mut Lending,
-    pub(crate) trimming: &'a mut Trimming,
+    pub(crate) read_leases: &'a mut ReadLeaseState,
+    pub(crate) trimming: &'a mut LogTrimmer,
     pub(crate) reconfiguration: &'a Reconfiguration,
-    pub(crate) proposals: &'a mut Proposals,
-    pub(crate) reads: &'a mut Reads,
-    pub(crate) questions: &'a mut Questions,
+    pub(crate) proposals: &'a mut ProposalTracker,
+    pub(crate) reads: &'a mut ReadTracker,
+    pub(crate) queries: &'a mut QueryTracker,
 }
 
 impl Replica {
     /// Borrows the leader's components. Returns `None` if this node is not the leader.
-    pub(crate) fn reign(&mut self) -> Option<Reign<'_>> {
-        Some(Reign {
+    pub(crate) fn leader_context(&mut self) -> Option<LeaderContext<'_>> {
+        Some(LeaderContext {
             leading: self.role.leading_mut()?,
             cx: &mut self.cx,
             acceptor: &self.acceptor,
             election: &mut self.election,
-            extents: &self.extents,
+            watermarks: &self.watermarks,
             leases: &mut self.leases,
             leader_clock: &mut self.leader_clock,
-            lending: &mut self.lending,
+            read_leases: &mut self.read_leases,
             trimming: &mut self.trimming,
             reconfiguration: &self.reconfiguration,
             proposals: &mut self.proposals,
             reads: &mut self.reads,
-            questions: &mut self.questions,
+            queries: &mut self.queries,
         })
     }
 }

@@ -20,7 +20,7 @@ use crate::ballot::Slot;
 use crate::configurations::index_of;
 use crate::context::Context;
 use crate::event::Event;
-use crate::leader::Leading;
+use crate::leader::LeaderState;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
@@ -28,64 +28,64 @@ use crate::time::Time;
 use crate::value::Value;
 
 /// How long the leader sends directly to a member that its relay did not reach, or to a relay that did not respond.
-const APART: Duration = Duration::from_secs(5);
+const BYPASS_DURATION: Duration = Duration::from_secs(5);
 
 /// What the leader tracks about a member to detect a failed relay.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(crate) struct Sharing {
+pub(crate) struct RelayState {
     /// N7: until this time, the member neither uses a relay nor acts as one.
-    apart_until: Time,
+    bypass_until: Time,
     /// The highest slot in which the member has voted.
     voted: Slot,
     /// The member's highest vote when its relay got ahead of it, and when that was.
     behind: Option<(Slot, Time)>,
 }
 
-impl Sharing {
-    pub(crate) fn new() -> Sharing {
-        Sharing {
-            apart_until: Time::ZERO,
+impl RelayState {
+    pub(crate) fn new() -> RelayState {
+        RelayState {
+            bypass_until: Time::ZERO,
             voted: Slot::ZERO,
             behind: None,
         }
     }
 
     /// Records the member's vote in `slot`.
-    pub(crate) fn note_vote(&mut self, slot: Slot) {
+    pub(crate) fn record_vote(&mut self, slot: Slot) {
         self.voted = self.voted.max(slot);
     }
 }
 
 /// N8: a member is served through another region's relay only if its round trip is at least this many halves of the
 /// relay's.
-const FARTHER: u32 = 3;
+const MIN_DETOUR_HALVES: u32 = 3;
 
 /// N8: the members whose votes no slot waits for, and the relay in a nearer region that forwards to them.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Onward {
+pub(crate) struct DetourPlan {
     epoch: Option<Epoch>,
     through: Option<MemberId>,
     to: Vec<MemberId>,
-    sources: Sources,
+    sources: TrafficSources,
 }
 
 /// Measures how much of the proposed data originates in the relay's region.
 #[derive(Clone, Copy, Debug, Default)]
-struct Sources {
+struct TrafficSources {
     /// The bytes proposed recently.
     all: usize,
     /// The part of `all` that came from the relay's region.
     relay: usize,
 }
 
-impl Sources {
+impl TrafficSources {
     /// Returns whether the relay's region has sent more than `1 / part` of all bytes.
     fn relay_exceeds(&self, part: usize) -> bool {
         self.relay * part > self.all
     }
 }
 
-impl Hash for Sources {
+impl Hash for TrafficSources {
     fn hash<H: Hasher>(&self, into: &mut H) {
         [2, 4].map(|part| self.relay_exceeds(part)).hash(into);
     }
@@ -94,7 +94,7 @@ impl Hash for Sources {
 impl message::Relay {
     /// Converts this to the plain `Accept` or `Commit` that it carries.
     #[must_use]
-    pub fn into_said(self) -> Message {
+    pub fn into_message(self) -> Message {
         let (ballot, chosen) = (self.ballot, self.chosen);
         match self.proposal {
             Some((slot, value)) => Message::Accept(message::Accept {
@@ -111,7 +111,7 @@ impl message::Relay {
 impl Context {
     /// Groups the members by the region through which they are served. Returns the first member of each group, with the
     /// members to which it forwards. A member that does not satisfy `shares` is a group of its own.
-    fn grouped<'a>(
+    fn group_by_region<'a>(
         &self,
         members: impl Iterator<Item = (MemberId, Option<&'a str>)>,
         shares: impl Fn(MemberId) -> bool,
@@ -133,43 +133,43 @@ impl Context {
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// N6: returns the members to which this leader sends directly, each with the members to which it forwards.
     pub(crate) fn routes(&self, cx: &Context) -> Vec<(MemberId, Vec<MemberId>)> {
         let own = cx.region(cx.me());
         let shares = |member: MemberId| {
             let region = cx.region(member);
-            let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.hears(cx, member);
-            let apart = self.followers.get(member).map(|follower| follower.sharing.apart_until);
+            let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.is_responsive(cx, member);
+            let apart = self.followers.get(member).map(|follower| follower.relay_state.bypass_until);
             able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
         };
-        let (mut far, mut peers) = (self.onward.to.clone(), cx.peers());
+        let (mut far, mut peers) = (self.detour.to.clone(), cx.peers());
         far.retain(|member| peers.contains(member));
         peers.retain(|member| !far.contains(member));
-        let through = self.onward.through.and_then(|relay| cx.region(relay));
+        let through = self.detour.through.and_then(|relay| cx.region(relay));
         let near = peers.into_iter().map(|peer| (peer, cx.region(peer)));
-        cx.grouped(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
+        cx.group_by_region(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
     }
 
     /// N8: finds the members whose votes no slot waits for, because nearer members form a phase-2 quorum with the
     /// leader. The plan is kept while it is approximately right, because after a route change new values wait for those
     /// still on the old route.
-    fn plan_onward(&mut self, cx: &Context) {
+    fn plan_detour(&mut self, cx: &Context) {
         // The region that sends the leader most values should not also relay them. Two thresholds keep the plan from flapping.
-        let part = if self.onward.to.is_empty() { 4 } else { 2 };
-        let source = self.onward.sources.relay_exceeds(part);
-        self.onward.sources.all /= 2;
-        self.onward.sources.relay /= 2;
+        let part = if self.detour.to.is_empty() { 4 } else { 2 };
+        let source = self.detour.sources.relay_exceeds(part);
+        self.detour.sources.all /= 2;
+        self.detour.sources.relay /= 2;
         let newest = cx.configurations.newest();
-        let Onward { epoch, through, to, .. } = &self.onward;
+        let DetourPlan { epoch, through, to, .. } = &self.detour;
         let way = |member: &MemberId| cx.round_trip(member.node);
         let still =
-            |relay: &MemberId| self.hears(cx, *relay) && to.iter().all(|far| way(far) * FARTHER >= way(relay) * 2);
+            |relay: &MemberId| self.is_responsive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2);
         if !to.is_empty() && !source && *epoch == Some(newest.epoch()) && through.as_ref().is_some_and(still) {
             return;
         }
         let mut near = cx.peers();
-        near.retain(|peer| self.hears(cx, *peer));
+        near.retain(|peer| self.is_responsive(cx, *peer));
         near.sort_by_key(way);
         let mut voters = NodeSet::EMPTY;
         voters.extend(index_of(newest, cx.me()));
@@ -178,11 +178,11 @@ impl Leading {
             newest.is_quorum(Phase::Two, voters) || mutated(Mutant::VotesDetoured)
         });
         near.truncate(last.map_or(0, |last| last + 1));
-        let mut onward = Onward {
+        let mut onward = DetourPlan {
             epoch: Some(newest.epoch()),
             through: near.last().copied(),
             to: Vec::new(),
-            sources: self.onward.sources,
+            sources: self.detour.sources,
         };
         if let Some(relay) = onward
             .through
@@ -193,14 +193,14 @@ impl Leading {
             onward.to = cx.peers();
             onward
                 .to
-                .retain(|peer| apart(peer) && way(peer) * 2 >= way(&relay) * FARTHER);
+                .retain(|peer| apart(peer) && way(peer) * 2 >= way(&relay) * MIN_DETOUR_HALVES);
         }
-        self.onward = onward;
+        self.detour = onward;
     }
 
     /// N8: records how many bytes of a new proposal come from the relay's region.
-    pub(crate) fn note_sources(&mut self, cx: &Context, value: &Value, far_origins: &[MemberId]) {
-        let through = self.onward.through.and_then(|relay| cx.region(relay));
+    pub(crate) fn record_sources(&mut self, cx: &Context, value: &Value, far_origins: &[MemberId]) {
+        let through = self.detour.through.and_then(|relay| cx.region(relay));
         let near = |node| {
             far_origins
                 .iter()
@@ -213,8 +213,8 @@ impl Leading {
             }
             _ => 0,
         };
-        self.onward.sources.all += value.size();
-        self.onward.sources.relay += returned;
+        self.detour.sources.all += value.size();
+        self.detour.sources.relay += returned;
     }
 
     /// Sends the proposal, if any, and the chosen prefix to all members.
@@ -255,7 +255,7 @@ impl Leading {
                 named,
             };
             let message = if plain {
-                relay.into_said()
+                relay.into_message()
             } else {
                 Message::Relay(relay)
             };
@@ -266,36 +266,36 @@ impl Leading {
     /// N7, on each heartbeat tick: bypasses a relay for the members that it does not reach, or for all its members if
     /// it does not respond.
     pub(crate) fn check_relays(&mut self, cx: &mut Context) {
-        self.plan_onward(cx);
-        let (now, patience) = (cx.now, cx.patience());
+        self.plan_detour(cx);
+        let (now, timeout) = (cx.now, cx.response_timeout());
         for (head, others) in self.routes(cx) {
             let Some(relay) = self.followers.get(head).copied().filter(|_| !others.is_empty()) else {
                 continue;
             };
-            if relay.silent_for(now) >= patience + cx.options.heartbeat_interval && self.awaits_votes(cx, patience) {
-                self.set_apart(cx, head, head);
-                others.into_iter().for_each(|member| self.repeat_to(cx, member));
+            if relay.silent_for(now) >= timeout + cx.options.heartbeat_interval && self.awaits_votes(cx, timeout) {
+                self.bypass_relay(cx, head, head);
+                others.into_iter().for_each(|member| self.resend_to(cx, member));
                 continue;
             }
             // If the slots are chosen without a member's vote, allow more time, because the vote may only be late.
-            let awaited = self.first_unchosen().is_some_and(|slot| slot <= relay.sharing.voted);
-            let patience = if awaited { patience } else { cx.silence() };
+            let awaited = self.first_unchosen().is_some_and(|slot| slot <= relay.relay_state.voted);
+            let timeout = if awaited { timeout } else { cx.effective_timeout() };
             for member in others {
                 // N8: no slot waits for the votes of distant members.
-                let far = self.onward.to.contains(&member);
-                let patience = if far { cx.silence() * 4 } else { patience };
+                let far = self.detour.to.contains(&member);
+                let timeout = if far { cx.effective_timeout() * 4 } else { timeout };
                 let Some(follower) = self.followers.get_mut(member) else {
                     continue;
                 };
-                let voted = follower.sharing.voted;
-                let since = match follower.sharing.behind {
+                let voted = follower.relay_state.voted;
+                let since = match follower.relay_state.behind {
                     Some((before, since)) if before == voted => since,
                     _ => now,
                 };
-                follower.sharing.behind = (voted < relay.sharing.voted).then_some((voted, since));
-                if follower.sharing.behind.is_some() && now.since(since) >= patience {
-                    self.set_apart(cx, member, head);
-                    self.repeat_to(cx, member);
+                follower.relay_state.behind = (voted < relay.relay_state.voted).then_some((voted, since));
+                if follower.relay_state.behind.is_some() && now.since(since) >= timeout {
+                    self.bypass_relay(cx, member, head);
+                    self.resend_to(cx, member);
                 }
             }
         }
@@ -312,12 +312,12 @@ impl Leading {
         oldest.is_some_and(|(_, proposed)| cx.now.since(proposed) >= span)
     }
 
-    fn set_apart(&mut self, cx: &mut Context, member: MemberId, relay: MemberId) {
+    fn bypass_relay(&mut self, cx: &mut Context, member: MemberId, relay: MemberId) {
         let now = cx.now;
         cx.event(Event::RelayBypassed { member, relay });
         if let Some(follower) = self.followers.get_mut(member) {
-            follower.sharing.apart_until = now + APART;
-            follower.sharing.behind = None;
+            follower.relay_state.bypass_until = now + BYPASS_DURATION;
+            follower.relay_state.behind = None;
         }
     }
 }
@@ -332,7 +332,7 @@ impl Replica {
             return self.cx.event(Event::Misaddressed(from));
         }
         if let (Some(checksum), Some((_, value))) = (relay.named.take(), &mut relay.proposal) {
-            match self.proposals.completed(&self.cx, value, checksum) {
+            match self.proposals.restore_payloads(&self.cx, value, checksum) {
                 Some(whole) => *value = whole,
                 None => return,
             }
@@ -341,12 +341,12 @@ impl Replica {
         let elsewhere =
             |member| self.cx.region(member).is_some() && self.cx.region(member) != self.cx.region(self.cx.me());
         let others = others.into_iter().map(|member| (member, self.cx.region(member)));
-        for (head, to) in self.cx.grouped(others, elsewhere) {
+        for (head, to) in self.cx.group_by_region(others, elsewhere) {
             self.cx
                 .send(head, Message::Relay(message::Relay { to, ..relay.clone() }));
         }
         let witnesses = core::mem::take(&mut relay.witnesses);
-        match relay.into_said() {
+        match relay.into_message() {
             Message::Accept(accept) => self.on_accept(from, accept, &witnesses),
             said => self.on_message(from, said),
         }

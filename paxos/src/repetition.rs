@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 
 use crate::ballot::Slot;
 use crate::context::Context;
-use crate::leader::Leading;
+use crate::leader::LeaderState;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
@@ -22,42 +22,42 @@ use crate::time::Time;
 
 /// One member's recent votes, from which the leader decides what to retransmit.
 #[derive(Clone, Copy, Hash, Debug)]
-pub(crate) struct Voting {
+pub(crate) struct VoteProgress {
     /// When the member last acknowledged an `Accept`, or was sent a retransmission.
     last: Time,
     /// When the member was last sent a retransmission.
-    repeated: Time,
+    resent_at: Time,
     /// The highest slot that the member has acknowledged since then.
     answered: Slot,
 }
 
-impl Voting {
+impl VoteProgress {
     /// Creates the state for a member with no acknowledgements yet.
-    pub(crate) fn new(now: Time) -> Voting {
-        Voting {
+    pub(crate) fn new(now: Time) -> VoteProgress {
+        VoteProgress {
             last: now,
-            repeated: now,
+            resent_at: now,
             answered: Slot::ZERO,
         }
     }
 
     /// Records that the member has acknowledged the `Accept` for `slot`.
-    pub(crate) fn note(&mut self, slot: Slot, now: Time) {
+    pub(crate) fn record(&mut self, slot: Slot, now: Time) {
         self.last = now;
         self.answered = self.answered.max(slot);
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// On each heartbeat tick, retransmits the proposals that members have skipped.
-    pub(crate) fn remind_members(&mut self, cx: &mut Context) {
-        let (now, patience, silence) = (cx.now, cx.patience(), cx.silence());
+    pub(crate) fn resend_skipped(&mut self, cx: &mut Context) {
+        let (now, timeout, silence) = (cx.now, cx.response_timeout(), cx.effective_timeout());
         for member in cx.peers() {
             let unanswered = self.unanswered(cx, member);
             let (Some((first, proposed)), Some((last, _))) = (unanswered.first(), unanswered.last()) else {
                 continue;
             };
-            let Some(voting) = self.followers.get(member).map(|follower| follower.voting) else {
+            let Some(voting) = self.followers.get(member).map(|follower| follower.votes) else {
                 continue;
             };
             // N2: the member has acknowledged a later slot, so it received these and dropped them.
@@ -66,37 +66,37 @@ impl Leading {
             // last, whose response reveals the missing ones. Also resend the end of the lowest gap, because a member
             // whose memory is full (E6) may drop the last slot but not that one.
             let silent = now.since(voting.last.max(*proposed)) >= silence && !mutated(Mutant::SilenceEndured);
-            if passed_over && now.since(voting.repeated) >= patience {
+            if passed_over && now.since(voting.resent_at) >= timeout {
                 let before = unanswered.iter().map(|(slot, _)| *slot);
                 let before = before.take_while(|slot| *slot < voting.answered).collect();
-                self.repeat_accepts(cx, member, before);
+                self.resend_accepts(cx, member, before);
             } else if silent {
                 let gap = unanswered.windows(2).take_while(|pair| pair[0].0.next() == pair[1].0);
                 let mut ends = alloc::vec![*first, first.plus(gap.count() as u64), *last];
                 ends.dedup();
-                self.repeat_accepts(cx, member, ends);
+                self.resend_accepts(cx, member, ends);
             }
         }
     }
 
     /// Retransmits all unacknowledged proposals directly to a member.
-    pub(crate) fn repeat_to(&mut self, cx: &mut Context, member: MemberId) {
+    pub(crate) fn resend_to(&mut self, cx: &mut Context, member: MemberId) {
         let unanswered = self.unanswered(cx, member).into_iter().map(|(slot, _)| slot).collect();
-        self.repeat_accepts(cx, member, unanswered);
+        self.resend_accepts(cx, member, unanswered);
     }
 
     /// N6: retransmits to the members behind the relay `peer`, whose messages may have been lost too.
-    fn repeat_through(&mut self, cx: &mut Context, peer: quorum::NodeId) {
+    fn resend_through(&mut self, cx: &mut Context, peer: quorum::NodeId) {
         for (_, others) in self.routes(cx).into_iter().filter(|(head, _)| head.node == peer) {
-            others.into_iter().for_each(|member| self.repeat_to(cx, member));
+            others.into_iter().for_each(|member| self.resend_to(cx, member));
         }
     }
 
     /// Retransmits the proposals for these slots. L4: the values are unchanged.
-    fn repeat_accepts(&mut self, cx: &mut Context, to: MemberId, slots: Vec<Slot>) {
+    fn resend_accepts(&mut self, cx: &mut Context, to: MemberId, slots: Vec<Slot>) {
         let now = cx.now;
         if let Some(follower) = self.followers.get_mut(to) {
-            follower.voting = Voting::new(now);
+            follower.votes = VoteProgress::new(now);
         }
         for slot in slots {
             self.send_accept(cx, to, slot);
@@ -125,25 +125,25 @@ impl Leading {
 impl Replica {
     /// N1: handles the possible loss of messages between this node and `peer`. Every unanswered message is sent again,
     /// in its original order and with its original number.
-    pub(crate) fn on_broken(&mut self, peer: quorum::NodeId) {
+    pub(crate) fn on_connection_loss(&mut self, peer: quorum::NodeId) {
         wrong!(BreakIgnored => return);
-        self.cx.paths.note_break(self.cx.now);
+        self.cx.paths.record_loss(self.cx.now);
         let members = self.cx.peers();
         for member in members.into_iter().filter(|member| member.node == peer) {
             if let Some(leading) = self.role.leading_mut() {
-                leading.repeat_to(&mut self.cx, member);
+                leading.resend_to(&mut self.cx, member);
             }
-            self.repeat_prepare(member);
+            self.resend_prepare(member);
         }
         if let Some(leading) = self.role.leading_mut() {
-            leading.repeat_through(&mut self.cx, peer);
+            leading.resend_through(&mut self.cx, peer);
         }
-        self.ask_newcomers();
+        self.request_new_promises();
         if self.election.leader().is_some_and(|(_, leader)| leader.node == peer) {
-            self.repeat_forwards();
-            self.repeat_reads();
+            self.resend_forwards();
+            self.resend_reads();
         }
-        self.repeat_fetch(peer);
-        self.snapshots.repeat_pieces(&mut self.cx, peer);
+        self.resend_fetch(peer);
+        self.snapshots.resend_request(&mut self.cx, peer);
     }
 }

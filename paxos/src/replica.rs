@@ -13,31 +13,31 @@ use crate::catch_up::CatchUp;
 use crate::clock_rate::LeaderClock;
 use crate::configurations::{Configurations, index_of};
 use crate::context::Context;
-use crate::effect::{Input, Outcome, Output, Record, Refusal, WriteId};
+use crate::effect::{Input, Outcome, Output, Record, RejectionReason, WriteId};
 use crate::election::{Election, Role};
 use crate::event::Event;
-use crate::extent::{Extent, Extents};
-use crate::hand_over::Succession;
+use crate::extent::{DiskWatermark, Watermarks};
+use crate::hand_over::SuccessionState;
 use crate::harm::and_one_of;
 use crate::learner::Learner;
-use crate::lease::Leases;
-use crate::lending::Lending;
+use crate::lease::LeaseState;
+use crate::lending::ReadLeaseState;
 use crate::log::Log;
 use crate::message::{self, Envelope, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::options::{Options, Recovered};
-use crate::proposals::Proposals;
-use crate::questions::Questions;
-use crate::reads::Reads;
+use crate::options::{Options, RecoveredState};
+use crate::proposals::ProposalTracker;
+use crate::questions::QueryTracker;
+use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
-use crate::snapshot::Snapshots;
+use crate::snapshot::SnapshotFetcher;
 use crate::time::Time;
-use crate::trimming::Trimming;
+use crate::trimming::LogTrimmer;
 use crate::witness::Witness;
 
 /// The reason for a replica's next deadline.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Wake {
+pub enum WakeReason {
     /// No timer is running.
     Never,
     /// The leader, a pre-vote or a campaign times out.
@@ -63,20 +63,20 @@ pub struct Replica {
     pub(crate) role: Role,
     pub(crate) acceptor: Acceptor,
     pub(crate) election: Election,
-    pub(crate) succession: Succession,
+    pub(crate) succession: SuccessionState,
     pub(crate) reconfiguration: Reconfiguration,
-    pub(crate) extents: Extents,
-    pub(crate) leases: Leases,
+    pub(crate) watermarks: Watermarks,
+    pub(crate) leases: LeaseState,
     pub(crate) leader_clock: LeaderClock,
-    pub(crate) lending: Lending,
+    pub(crate) read_leases: ReadLeaseState,
     pub(crate) learner: Learner,
     pub(crate) witness: Witness,
     pub(crate) catch_up: CatchUp,
-    pub(crate) snapshots: Snapshots,
-    pub(crate) trimming: Trimming,
-    pub(crate) proposals: Proposals,
-    pub(crate) reads: Reads,
-    pub(crate) questions: Questions,
+    pub(crate) snapshots: SnapshotFetcher,
+    pub(crate) trimming: LogTrimmer,
+    pub(crate) proposals: ProposalTracker,
+    pub(crate) reads: ReadTracker,
+    pub(crate) queries: QueryTracker,
 }
 
 impl Replica {
@@ -85,14 +85,14 @@ impl Replica {
     /// # Panics
     /// If `recovered` contradicts itself: a journal that lacks a chosen slot which is neither trimmed nor applied.
     #[must_use]
-    pub fn new(options: Options, recovered: Recovered, seed: u64, now: Time) -> Replica {
+    pub fn new(options: Options, recovered: RecoveredState, seed: u64, now: Time) -> Replica {
         let mut log = Log::new(recovered.trimmed, recovered.applied);
         let applied_slots = recovered.applied.0.saturating_sub(recovered.trimmed.0);
-        let trimming = Trimming::new(recovered.applied, applied_slots, recovered.log_bytes);
+        let trimming = LogTrimmer::new(recovered.applied, applied_slots, recovered.log_bytes);
         // A vote implies a promise, whose own record may not have been recovered.
         let mut promised = recovered.promised;
         for (slot, logged) in recovered.log {
-            if let crate::effect::Logged::Voted(ballot, _) = &logged {
+            if let crate::effect::JournalEntry::Voted(ballot, _) = &logged {
                 promised = promised.max(*ballot);
             }
             if slot > log.evicted() {
@@ -103,7 +103,7 @@ impl Replica {
         let configurations = configurations.unwrap_or_else(|| Configurations::new(options.genesis.clone()));
         // A configuration that came with a snapshot is not in the journal, so every start records the newest one again.
         let (recorded, oldest) = (options.genesis.epoch(), configurations.oldest().epoch());
-        let extent = Extent {
+        let extent = DiskWatermark {
             promised: recovered.promised,
             chosen: recovered.recorded,
         };
@@ -111,26 +111,26 @@ impl Replica {
             role: Role::Follower,
             acceptor: Acceptor::new(promised),
             election: Election::new(promised),
-            succession: Succession::default(),
+            succession: SuccessionState::default(),
             reconfiguration: Reconfiguration::new(recorded, oldest, recovered.chosen),
-            extents: Extents::new(extent, recovered.heard),
-            leases: Leases::new(&options, now),
+            watermarks: Watermarks::new(extent, recovered.heard),
+            leases: LeaseState::new(&options, now),
             leader_clock: LeaderClock::default(),
-            lending: Lending::default(),
+            read_leases: ReadLeaseState::default(),
             learner: Learner::default(),
             witness: Witness::default(),
             catch_up: CatchUp::default(),
-            snapshots: Snapshots::default(),
+            snapshots: SnapshotFetcher::default(),
             trimming,
-            proposals: Proposals::default(),
-            reads: Reads::default(),
-            questions: Questions::default(),
+            proposals: ProposalTracker::default(),
+            reads: ReadTracker::default(),
+            queries: QueryTracker::default(),
             cx: Context::new(options, log, configurations, seed, now),
         };
         replica.restore_chosen(recovered.chosen, recovered.recorded);
-        replica.election.await_leader(&mut replica.cx);
+        replica.election.reset_timeout(&mut replica.cx);
         if replica.cx.options.founds && promised == Ballot::default() {
-            replica.election.await_founders(&replica.cx);
+            replica.election.schedule_bootstrap(&replica.cx);
         }
         replica
     }
@@ -147,12 +147,12 @@ impl Replica {
                 waivers,
                 deadline,
             } => self.on_reconfigure(id, configuration, waivers, deadline),
-            Input::Read { id, .. } | Input::Ask { id, .. } if self.reconfiguration.is_dismissed() => {
-                self.cx.output(Output::Answer(id, Outcome::Refused(Refusal::NoLeader)));
+            Input::Read { id, .. } | Input::Ask { id, .. } if self.reconfiguration.is_removed() => {
+                self.cx.output(Output::Answer(id, Outcome::Refused(RejectionReason::NoLeader)));
             }
             Input::Read { id, deadline } => self.on_read(id, deadline),
-            Input::Ask { id, question, deadline } => self.on_inquiry(id, question, deadline),
-            Input::Told { inquirer, answer } => self.questions.on_told_by_node(&mut self.cx, inquirer, Ok(answer)),
+            Input::Ask { id, question, deadline } => self.on_client_query(id, question, deadline),
+            Input::Told { inquirer, answer: respond_after_writes } => self.queries.respond(&mut self.cx, inquirer, Ok(respond_after_writes)),
             Input::Persisted(write) => self.on_persisted(write),
             Input::Applied(slot) => self.on_applied(slot),
             Input::Flushed(slot) => self.on_flushed(slot),
@@ -172,12 +172,12 @@ impl Replica {
             }
             Input::SnapshotRefused { snapshot } => self.on_snapshot_refused(snapshot),
             Input::Space(level) => self.on_space(level),
-            Input::Path { node, path } => self.cx.paths.measured(node, path),
-            Input::Broken { node } => self.on_broken(node),
-            Input::HandOver { id, to } => self.on_wish(id, to),
+            Input::Path { node, path } => self.cx.paths.update(node, path),
+            Input::Broken { node } => self.on_connection_loss(node),
+            Input::HandOver { id, to } => self.on_transfer_request(id, to),
             Input::Reluctance(reluctance) => self.cx.options.reluctance = reluctance,
-            Input::OnLeave(nodes) => self.cx.on_leave = nodes,
-            Input::ReadEverywhere(write_within) => self.on_read_everywhere(write_within),
+            Input::OnLeave(nodes) => self.cx.in_maintenance = nodes,
+            Input::ReadEverywhere(write_within) => self.set_local_reads(write_within),
             Input::Tick => self.on_tick(),
         }
     }
@@ -187,33 +187,33 @@ impl Replica {
     /// Commands and reads that arrived since the last `None` are batched here, so it is more efficient to step many
     /// inputs before draining the outputs.
     pub fn next_output(&mut self) -> Option<Output> {
-        if self.cx.begin_settling() {
-            self.settle();
+        if self.cx.take_needs_advance() {
+            self.advance();
         }
         self.cx.next_output()
     }
 
     /// When to call [`step`](Replica::step) with [`Input::Tick`] if nothing else happens before, and why.
     #[must_use]
-    pub fn deadline(&self) -> (Time, Wake) {
+    pub fn deadline(&self) -> (Time, WakeReason) {
         let candidates = [
-            (self.election_deadline(), Wake::Election),
-            (self.leader_deadline(), Wake::Leader),
-            (self.batch_deadline().min(self.lending_deadline()), Wake::Batch),
+            (self.election_deadline(), WakeReason::Election),
+            (self.leader_deadline(), WakeReason::Leader),
+            (self.batch_deadline().min(self.read_lease_deadline()), WakeReason::Batch),
             (
                 self.catch_up
                     .catch_up_deadline(&self.cx)
                     .min(self.snapshots.snapshot_deadline(&self.cx)),
-                Wake::CatchUp,
+                WakeReason::CatchUp,
             ),
-            (self.proposals.expiry_deadline(), Wake::Expiry),
+            (self.proposals.expiry_deadline(), WakeReason::Expiry),
         ];
         let earliest = candidates
             .into_iter()
             .min_by_key(|(at, _)| *at)
-            .unwrap_or((Time::NEVER, Wake::Never));
+            .unwrap_or((Time::NEVER, WakeReason::Never));
         if earliest.0 == Time::NEVER {
-            (Time::NEVER, Wake::Never)
+            (Time::NEVER, WakeReason::Never)
         } else {
             earliest
         }
@@ -228,13 +228,13 @@ impl Replica {
     }
 
     /// Turns the requests and responses accumulated since the last call into batches, rounds and announcements.
-    fn settle(&mut self) {
-        self.settle_proposals();
-        self.settle_reads();
-        self.settle_leader();
-        self.settle_reconfiguration();
-        self.settle_catch_up();
-        self.settle_snapshot();
+    fn advance(&mut self) {
+        self.advance_proposals();
+        self.advance_reads();
+        self.advance_leader();
+        self.advance_reconfiguration();
+        self.advance_catch_up();
+        self.advance_snapshot();
     }
 
     /// A8: accepts a message only from a member of this cluster, and only for this node's current incarnation.
@@ -250,7 +250,7 @@ impl Replica {
         let stale = votes && epoch < self.cx.configurations.oldest().epoch();
         // A sender that names a configuration which is not known here yet may be a member of it.
         let newer = epoch > self.cx.configurations.newest().epoch();
-        let usurped = message.reign().is_some_and(|ballot| ballot.leader != from.node);
+        let usurped = message.leader_ballot().is_some_and(|ballot| ballot.leader != from.node);
         let here = self.cx.options.me;
         let meant = to == here || (to.node == here.node && mutated(Mutant::EarlierLivesCounted));
         let meant = cluster == self.cx.options.cluster && meant;
@@ -263,7 +263,7 @@ impl Replica {
         if !known || !meant || stale || usurped {
             self.cx.event(Event::Misaddressed(from));
             if meant && !known {
-                self.answer_stranger(from, epoch);
+                self.respond_to_non_member(from, epoch);
             }
             return;
         }
@@ -273,10 +273,10 @@ impl Replica {
     /// Dispatches a message to its handler.
     pub(crate) fn on_message(&mut self, from: MemberId, message: Message) {
         match message {
-            Message::Canvass(canvass) => self.on_canvass(from, canvass),
-            Message::CanvassReply(reply) => self.on_canvass_reply(from, reply),
+            Message::Canvass(canvass) => self.on_pre_vote(from, canvass),
+            Message::CanvassReply(reply) => self.on_pre_vote_reply(from, reply),
             Message::Prepare(prepare) => {
-                self.extents.on_remembered(&mut self.cx, from, prepare.remembered);
+                self.watermarks.on_remembered(&mut self.cx, from, prepare.remembered);
                 self.on_prepare(from, prepare.ballot, prepare.from, prepare.release);
             }
             Message::Promise(promise) => self.on_promise(from, promise),
@@ -295,14 +295,14 @@ impl Replica {
             Message::ReadIndex(question) => self.on_read_index(from, question.boot, question.batch),
             Message::ReadIndexReply(reply) => self.reads.on_read_index_reply(&mut self.cx, reply),
             Message::ReadLease(lease) => self.on_read_lease(lease),
-            Message::Ask(ask) => self.on_ask(from, ask.boot, ask.number, ask.question),
+            Message::Ask(ask) => self.on_query(from, ask.boot, ask.number, ask.question),
             Message::Told(told) => self
-                .questions
-                .on_told(&mut self.cx, told.boot, told.number, told.result),
+                .queries
+                .on_response(&mut self.cx, told.boot, told.number, told.result),
             Message::Fetch(fetch) => self.on_fetch(from, fetch.from, fetch.to),
             Message::Chosen(chosen) => self.on_chosen(from, chosen),
             Message::Trimmed(gone) => self.on_trimmed(from, gone.trimmed),
-            Message::AskSnapshot(ask) => self.on_ask_snapshot(from, ask),
+            Message::AskSnapshot(ask) => self.on_snapshot_request(from, ask),
             Message::SnapshotPiece(piece) => self.on_snapshot_piece(from, piece),
             Message::SnapshotGone(gone) => self.on_snapshot_gone(from, gone.snapshot),
             Message::Retired(_) => unreachable!("`on_envelope` handles it, even from non-members"),
@@ -311,32 +311,32 @@ impl Replica {
 
     fn on_persisted(&mut self, write: WriteId) {
         self.cx.note_persisted(write);
-        self.extents.note_grown(write);
+        self.watermarks.on_persisted(write);
         self.feed_applier();
     }
 
     /// A3: makes `records` durable, and only then releases `then`.
     pub(crate) fn write(&mut self, mut records: Vec<Record>, mut then: Vec<Envelope>) {
-        if crate::MUTABLE {
-            let early = then.extract_if(.., |envelope| self.leaves_early(&records, envelope));
+        if crate::MUTANTS_ENABLED {
+            let early = then.extract_if(.., |envelope| self.is_sent_early(&records, envelope));
             for envelope in early.collect::<Vec<_>>() {
                 self.cx.output(Output::Send(envelope));
             }
         }
         if !records.is_empty() {
-            if self.extents.is_trusted(&self.cx) || mutated(Mutant::JudgedLate) {
+            if self.watermarks.is_trusted(&self.cx) || mutated(Mutant::JudgedLate) {
                 // A10: the watermark must not advance before a peer has confirmed the disk. Otherwise a stale disk
                 // could pass the check at the next start.
                 records.extend(self.learner.chosen_record(self.cx.log.chosen()));
             }
-            records.extend(self.extents.heard_record(&self.cx));
-            self.extents.note_growth(self.cx.next_write(), &records);
+            records.extend(self.watermarks.take_record(&self.cx));
+            self.watermarks.on_write(self.cx.next_write(), &records);
         }
         self.cx.push_write(records, then);
     }
 
     /// Returns whether a mutant sends this message before its records are durable.
-    fn leaves_early(&self, records: &[Record], envelope: &Envelope) -> bool {
+    fn is_sent_early(&self, records: &[Record], envelope: &Envelope) -> bool {
         let own = envelope.to == self.cx.me();
         match &envelope.message {
             _ if records.is_empty() && mutated(Mutant::AnswerOvertakes) => true,
@@ -349,7 +349,7 @@ impl Replica {
     }
 
     /// A3: sends a response that has no records of its own, after the earlier writes that it may depend on.
-    pub(crate) fn answer(&mut self, to: MemberId, message: Message) {
+    pub(crate) fn respond_after_writes(&mut self, to: MemberId, message: Message) {
         let envelope = self.cx.envelope(to, message);
         self.write(Vec::new(), alloc::vec![envelope]);
     }

@@ -14,27 +14,27 @@ use quorum::{Configuration, Epoch, Phase, QuorumSystem};
 use crate::ballot::Slot;
 use crate::configurations::may_lead;
 use crate::context::Context;
-use crate::effect::Refusal;
+use crate::effect::RejectionReason;
 use crate::event::Event;
-use crate::follower::Follower;
-use crate::leader::Leading;
+use crate::follower::FollowerProgress;
+use crate::leader::LeaderState;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::reconfiguration::Reconfiguration;
-use crate::reign::Reign;
+use crate::reign::LeaderContext;
 use crate::replica::{Replica, members};
 
 /// For how many heartbeat rounds the leader notifies a removed member. A member that misses every notice finds out by
 /// probing its peers.
-const FAREWELLS: u32 = 8;
+const RETIRED_NOTICE_ROUNDS: u32 = 8;
 
 /// The leader's state for removing members.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Leaving {
+pub(crate) struct PendingRemovals {
     /// The removed members to notify, each with the number of remaining notices.
-    farewells: BTreeMap<MemberId, u32>,
+    notices: BTreeMap<MemberId, u32>,
     /// R8: whether this leader has already attempted a transfer because it is excluded.
-    offered: bool,
+    transfer_attempted: bool,
 }
 
 impl Context {
@@ -57,7 +57,7 @@ impl Context {
     }
 
     /// R8: returns whether this node, which leads, may not lead in the newest configuration.
-    fn is_left_out(&self) -> bool {
+    fn is_excluded(&self) -> bool {
         !may_lead(self.configurations.newest(), self.me()) && !mutated(Mutant::LeftOutLeads)
     }
 }
@@ -66,8 +66,8 @@ impl Reconfiguration {
     /// Returns whether this node was removed from the configuration, but not yet notified that it may stop.
     pub(crate) fn is_leaving(&self, cx: &Context) -> bool {
         let me = cx.me();
-        cx.is_complete()
-            && !self.is_dismissed()
+        cx.is_newest_in_force()
+            && !self.is_removed()
             && !cx.configurations.knows_newest(me)
             && cx.configurations.newest().epoch() > cx.options.genesis.epoch()
             && cx
@@ -78,11 +78,11 @@ impl Reconfiguration {
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// R6: notifies the removed members again that they may stop.
-    pub(crate) fn say_farewell(&mut self, cx: &mut Context) {
+    pub(crate) fn resend_retired(&mut self, cx: &mut Context) {
         let epoch = cx.configurations.newest().epoch();
-        let farewells = &mut self.leaving.farewells;
+        let farewells = &mut self.removals.notices;
         farewells.retain(|_, left| {
             *left -= 1;
             *left > 0
@@ -93,35 +93,35 @@ impl Leading {
     }
 }
 
-impl Reign<'_> {
+impl LeaderContext<'_> {
     /// R6: returns whether a phase-2 quorum of the newest configuration has durably recorded all earlier slots as
     /// chosen.
-    fn is_kept(&self) -> bool {
+    fn is_old_log_durable(&self) -> bool {
         let (from, newest) = (self.cx.configurations.newest_from(), self.cx.configurations.newest());
         let holds = |prefix: Slot| prefix.next() >= from;
-        let kept_by = |member: MemberId, follower: &Follower| {
+        let kept_by = |member: MemberId, follower: &FollowerProgress| {
             wrong!(RetiredUnkept => return follower.chosen());
-            self.extents.remembered(member).chosen
+            self.watermarks.remembered(member).chosen
         };
         let keepers = self
             .leading
             .followers
             .iter()
             .filter(|(member, follower)| holds(kept_by(*member, follower)));
-        let own = holds(self.extents.own().chosen).then_some(self.cx.me());
+        let own = holds(self.watermarks.own().chosen).then_some(self.cx.me());
         let keepers = members(newest, keepers.map(|(member, _)| member).chain(own));
         newest.is_quorum(Phase::Two, keepers) || mutated(Mutant::RetiredWhenChosen)
     }
 
     /// R6: notifies the removed members that they may stop, and the others that the old configuration is retired.
-    fn dismiss(&mut self, left: Vec<MemberId>) {
+    fn notify_removed(&mut self, left: Vec<MemberId>) {
         let (me, epoch) = (self.cx.me(), self.cx.configurations.newest().epoch());
         self.leading.followers.forget(&left);
         let others: Vec<MemberId> = left.into_iter().filter(|member| *member != me).collect();
         self.leading
-            .leaving
-            .farewells
-            .extend(others.iter().map(|member| (*member, FAREWELLS)));
+            .removals
+            .notices
+            .extend(others.iter().map(|member| (*member, RETIRED_NOTICE_ROUNDS)));
         for member in others {
             self.cx.send(member, Message::Retired(message::Retired { epoch }));
         }
@@ -130,18 +130,18 @@ impl Reign<'_> {
 
     /// R8: makes one attempt to transfer leadership if this leader is excluded and another member could lead. Returns
     /// whether a transfer is in progress.
-    fn gives_way(&mut self) -> bool {
-        if !self.cx.is_left_out() {
+    fn transfer_if_excluded(&mut self) -> bool {
+        if !self.cx.is_excluded() {
             return false;
         }
         let successor = self.leading.best_successor(self.cx, u32::MAX);
-        if self.leading.handing.is_under_way() {
+        if self.leading.transfer.is_in_progress() {
             return true;
         }
-        let tried = core::mem::replace(&mut self.leading.leaving.offered, true);
+        let tried = core::mem::replace(&mut self.leading.removals.transfer_attempted, true);
         match successor {
             Some(successor) if !tried => {
-                self.begin_hand_over(successor, Vec::new());
+                self.begin_transfer(successor, Vec::new());
                 true
             }
             _ => false,
@@ -151,8 +151,8 @@ impl Reign<'_> {
 
 impl Replica {
     /// R6: handles the leader's report that every configuration before `oldest` is retired.
-    pub(crate) fn note_oldest(&mut self, oldest: Epoch) {
-        if self.cx.configurations.are_two() && self.cx.configurations.newest().epoch() <= oldest {
+    pub(crate) fn retire_before(&mut self, oldest: Epoch) {
+        if self.cx.configurations.has_unretired() && self.cx.configurations.newest().epoch() <= oldest {
             self.cx.retire();
         }
     }
@@ -166,21 +166,21 @@ impl Replica {
         } else {
             newest > epoch || self.cx.configurations.knows_newest(self.cx.me())
         };
-        if needed || !self.reconfiguration.dismiss(epoch) {
+        if needed || !self.reconfiguration.mark_removed(epoch) {
             return;
         }
         self.cx.event(Event::MayStop { epoch });
         // This node will learn no more slots, so end all requests instead of letting them wait.
-        self.proposals.refuse_own(&mut self.cx, Refusal::NoLeader);
-        self.proposals.doubt_outstanding(&mut self.cx);
+        self.proposals.reject_own(&mut self.cx, RejectionReason::NoLeader);
+        self.proposals.abandon_outstanding(&mut self.cx);
     }
 
     /// A8, R6: handles a message from a non-member, and notifies the sender if its configuration is known to be
     /// retired.
-    pub(crate) fn answer_stranger(&mut self, from: MemberId, epoch: Epoch) {
+    pub(crate) fn respond_to_non_member(&mut self, from: MemberId, epoch: Epoch) {
         let newest = self.cx.configurations.newest().epoch();
-        let retired = !self.cx.configurations.are_two()
-            && self.cx.is_complete()
+        let retired = !self.cx.configurations.has_unretired()
+            && self.cx.is_newest_in_force()
             && epoch <= newest
             && newest > self.cx.options.genesis.epoch();
         if retired && from.node != self.cx.me().node {
@@ -190,17 +190,17 @@ impl Replica {
 
     /// R6: retires the old configuration once all its slots are chosen and a phase-2 quorum of the new one has recorded
     /// that durably. R8: an excluded leader leaves this to its successor, if there is one.
-    pub(crate) fn settle_retirement(&mut self) {
-        let early = || self.cx.configurations.are_two() && mutated(Mutant::RetiredWhenChosen);
-        let due = self.cx.is_complete() || early();
-        let Some(mut reign) = self.reign() else { return };
-        if !due || reign.gives_way() {
+    pub(crate) fn advance_retirement(&mut self) {
+        let early = || self.cx.configurations.has_unretired() && mutated(Mutant::RetiredWhenChosen);
+        let due = self.cx.is_newest_in_force() || early();
+        let Some(mut leader_cx) = self.leader_context() else { return };
+        if !due || leader_cx.transfer_if_excluded() {
             return;
         }
-        if reign.cx.configurations.are_two() && reign.is_kept() {
+        if leader_cx.cx.configurations.has_unretired() && leader_cx.is_old_log_durable() {
             self.retire_as_leader();
         }
-        self.leave_if_left_out();
+        self.resign_if_excluded();
     }
 
     fn retire_as_leader(&mut self) {
@@ -210,18 +210,18 @@ impl Replica {
         if left.contains(&me) {
             self.on_retired(epoch);
         }
-        if let Some(mut reign) = self.reign() {
-            reign.dismiss(left);
+        if let Some(mut leader_cx) = self.leader_context() {
+            leader_cx.notify_removed(left);
         }
     }
 
     /// R8: an excluded leader that could not transfer leadership steps down, so that the others hold an election.
-    fn leave_if_left_out(&mut self) {
-        if !self.cx.is_left_out() {
+    fn resign_if_excluded(&mut self) {
+        if !self.cx.is_excluded() {
             return;
         }
         let epoch = self.cx.configurations.newest().epoch();
         self.cx.event(Event::LeftOut { epoch });
-        self.hand_in();
+        self.resign();
     }
 }

@@ -17,29 +17,29 @@ use quorum::NodeId;
 use crate::ballot::Slot;
 use crate::context::Context;
 use crate::effect::Output;
-use crate::event::{Abandoned, Event};
+use crate::event::{SnapshotAbortReason, Event};
 use crate::message::{self, MemberId, Message, SnapshotId};
 use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
 
 /// The maximum number of pieces that are requested but not staged yet.
-const WINDOW: u64 = 4;
+const MAX_PIECES_IN_FLIGHT: u64 = 4;
 
 /// The maximum number of pieces served for one request.
-const MAX_PIECES: u64 = 16;
+const MAX_PIECES_PER_REQUEST: u64 = 16;
 
 /// For how many election timeouts a node waits after its disk had no space for a snapshot, so that an administrator can
 /// free some.
-const ROOM_PAUSE: u32 = 60;
+const NO_SPACE_BACKOFF_TIMEOUTS: u32 = 60;
 
 /// After this many consecutive timeouts, the node gives up on a peer.
-const ATTEMPTS: u32 = 4;
+const MAX_ATTEMPTS: u32 = 4;
 
 /// The state of fetching a snapshot.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Snapshots {
-    transfer: Option<Transfer>,
+pub(crate) struct SnapshotFetcher {
+    transfer: Option<SnapshotTransfer>,
     /// When to look for a peer, for a node that lost its state.
     retry_at: Option<Time>,
     /// Peers that could not help since all were asked last.
@@ -48,16 +48,16 @@ pub(crate) struct Snapshots {
 
 /// An incoming snapshot transfer.
 #[derive(Clone, Hash, Debug)]
-struct Transfer {
+struct SnapshotTransfer {
     peer: MemberId,
     /// The snapshot's ID, which is unknown until its first piece arrives.
     snapshot: Option<SnapshotId>,
     /// The number of pieces requested.
-    asked: u64,
+    requested: u64,
     /// The number of pieces passed to the state machine.
     received: u64,
     /// The pieces that arrived out of order, each with its `last` flag and payload. The window bounds their number.
-    early: BTreeMap<u64, (bool, Bytes)>,
+    out_of_order: BTreeMap<u64, (bool, Bytes)>,
     /// The number of pieces staged.
     staged: u64,
     /// The total number of pieces, known once the last has arrived.
@@ -68,7 +68,7 @@ struct Transfer {
     due: Time,
 }
 
-impl Snapshots {
+impl SnapshotFetcher {
     /// Returns the incoming snapshot, and the number of its pieces that are staged.
     pub(crate) fn progress(&self) -> Option<(SnapshotId, u64)> {
         let transfer = self.transfer.as_ref()?;
@@ -91,18 +91,18 @@ impl Snapshots {
     }
 
     /// N1: requests the missing pieces from `peer` again, because they may have been lost.
-    pub(crate) fn repeat_pieces(&mut self, cx: &mut Context, peer: NodeId) {
+    pub(crate) fn resend_request(&mut self, cx: &mut Context, peer: NodeId) {
         if let Some(transfer) = &mut self.transfer
             && transfer.peer.node == peer
             && transfer.awaits_peer()
         {
-            transfer.asked = transfer.received;
-            self.ask_for_pieces(cx);
+            transfer.requested = transfer.received;
+            self.request_pieces(cx);
         }
     }
 
     /// C3: requests a snapshot from the nearest of `peers` that was not tried yet.
-    pub(crate) fn ask_for_snapshot(&mut self, cx: &mut Context, peers: &[MemberId]) {
+    pub(crate) fn request_snapshot(&mut self, cx: &mut Context, peers: &[MemberId]) {
         let untried = |peer: &&MemberId| !self.tried.contains(&peer.node);
         let nearest =
             |peers: &mut dyn Iterator<Item = &MemberId>| peers.min_by_key(|peer| cx.round_trip(peer.node)).copied();
@@ -110,41 +110,41 @@ impl Snapshots {
         let Some(peer) = peer.filter(|_| !mutated(Mutant::NoSnapshot)) else {
             return;
         };
-        self.transfer = Some(Transfer {
+        self.transfer = Some(SnapshotTransfer {
             peer,
             snapshot: None,
-            asked: 0,
+            requested: 0,
             received: 0,
-            early: BTreeMap::new(),
+            out_of_order: BTreeMap::new(),
             staged: 0,
             length: None,
             attempts: 0,
             due: cx.now,
         });
-        self.ask_for_pieces(cx);
+        self.request_pieces(cx);
     }
 
     /// Requests as many pieces as the window allows.
-    fn ask_for_pieces(&mut self, cx: &mut Context) {
-        let (now, patience, least) = (cx.now, cx.snapshot_patience(), cx.least_useful());
+    fn request_pieces(&mut self, cx: &mut Context) {
+        let (now, timeout, least) = (cx.now, cx.snapshot_timeout(), cx.oldest_useful_snapshot());
         let Some(transfer) = &mut self.transfer else {
             return;
         };
-        transfer.due = now + patience * (1 << transfer.attempts.min(ATTEMPTS));
+        transfer.due = now + timeout * (1 << transfer.attempts.min(MAX_ATTEMPTS));
         // Request only the first piece until the snapshot's ID is known, because pieces may be reordered and only the
         // first identifies the snapshot.
-        let window = if transfer.snapshot.is_some() { WINDOW } else { 1 };
+        let window = if transfer.snapshot.is_some() { MAX_PIECES_IN_FLIGHT } else { 1 };
         let to = transfer.staged + window;
-        if transfer.length.is_some() || to <= transfer.asked {
+        if transfer.length.is_some() || to <= transfer.requested {
             return;
         }
         let question = Message::AskSnapshot(message::AskSnapshot {
             least,
             snapshot: transfer.snapshot,
-            from: transfer.asked,
-            count: to - transfer.asked,
+            from: transfer.requested,
+            count: to - transfer.requested,
         });
-        transfer.asked = to;
+        transfer.requested = to;
         let peer = transfer.peer;
         cx.send(peer, question);
     }
@@ -153,13 +153,13 @@ impl Snapshots {
     fn stage_pieces(&mut self, cx: &mut Context, snapshot: SnapshotId) {
         while let Some(transfer) = &mut self.transfer {
             let number = transfer.received;
-            let Some((last, payload)) = transfer.early.remove(&number) else {
+            let Some((last, payload)) = transfer.out_of_order.remove(&number) else {
                 return;
             };
             transfer.received += 1;
             if last {
                 transfer.length = Some(transfer.received);
-                transfer.early.clear();
+                transfer.out_of_order.clear();
             }
             cx.output(Output::StageSnapshot {
                 snapshot,
@@ -182,19 +182,19 @@ impl Snapshots {
         if transfer.is_complete() {
             cx.output(Output::InstallSnapshot { slot: snapshot.slot });
         } else {
-            self.ask_for_pieces(cx);
+            self.request_pieces(cx);
         }
     }
 }
 
-impl Transfer {
+impl SnapshotTransfer {
     fn is_complete(&self) -> bool {
         self.length == Some(self.staged)
     }
 
     /// Returns whether the transfer waits for the peer, as opposed to this node's disk.
     fn awaits_peer(&self) -> bool {
-        self.length.is_none() && self.received < self.asked
+        self.length.is_none() && self.received < self.requested
     }
 }
 
@@ -206,7 +206,7 @@ impl Context {
     }
 
     /// Returns the oldest snapshot that is of any use to this node.
-    fn least_useful(&self) -> Slot {
+    fn oldest_useful_snapshot(&self) -> Slot {
         if self.lacks_state() {
             self.log.trimmed()
         } else {
@@ -216,20 +216,20 @@ impl Context {
 
     /// Returns the timeout for snapshot pieces. It is long, because pieces are large, and on a slow link they queue
     /// behind each other and behind all messages of higher priority.
-    fn snapshot_patience(&self) -> Duration {
-        self.silence() * 2
+    fn snapshot_timeout(&self) -> Duration {
+        self.effective_timeout() * 2
     }
 }
 
 impl Replica {
     /// Schedules a snapshot if the state was lost, and aborts a transfer that is no longer needed.
-    pub(crate) fn settle_snapshot(&mut self) {
+    pub(crate) fn advance_snapshot(&mut self) {
         let overtaken = self.snapshots.transfer.as_ref().is_some_and(|transfer| {
             let known = transfer.snapshot.map(|snapshot| snapshot.slot);
-            !transfer.is_complete() && known.is_some_and(|slot| slot < self.cx.least_useful())
+            !transfer.is_complete() && known.is_some_and(|slot| slot < self.cx.oldest_useful_snapshot())
         });
         if overtaken {
-            self.abandon_snapshot(Abandoned::Overtaken);
+            self.abandon_snapshot(SnapshotAbortReason::Overtaken);
         }
         if self.cx.lacks_state() && !self.snapshots.awaits_snapshot() && self.snapshots.retry_at.is_none() {
             self.snapshots.retry_at = Some(self.cx.now);
@@ -243,25 +243,25 @@ impl Replica {
         self.snapshots.retry_at = None;
         let Some(transfer) = &mut self.snapshots.transfer else {
             let peers = self.sources();
-            return self.snapshots.ask_for_snapshot(&mut self.cx, &peers);
+            return self.snapshots.request_snapshot(&mut self.cx, &peers);
         };
         if transfer.awaits_peer() {
             transfer.attempts += 1;
-            if transfer.attempts >= ATTEMPTS {
-                return self.abandon_snapshot(Abandoned::Silent);
+            if transfer.attempts >= MAX_ATTEMPTS {
+                return self.abandon_snapshot(SnapshotAbortReason::Silent);
             }
             // On a slow link the pieces are still in flight, and another request would only duplicate them. Pieces lost
             // with a connection are requested again immediately (N1). So the node repeats its request only once, just
             // before it gives up.
-            if transfer.attempts + 1 == ATTEMPTS {
-                transfer.asked = transfer.received;
+            if transfer.attempts + 1 == MAX_ATTEMPTS {
+                transfer.requested = transfer.received;
             }
         }
-        self.snapshots.ask_for_pieces(&mut self.cx);
+        self.snapshots.request_pieces(&mut self.cx);
     }
 
     /// Serves a peer's request for snapshot pieces, unless this node's own state is too old or missing.
-    pub(crate) fn on_ask_snapshot(&mut self, peer: MemberId, ask: message::AskSnapshot) {
+    pub(crate) fn on_snapshot_request(&mut self, peer: MemberId, ask: message::AskSnapshot) {
         let message::AskSnapshot {
             least,
             snapshot,
@@ -277,7 +277,7 @@ impl Replica {
             peer,
             snapshot,
             from: if snapshot.is_some() { from } else { 0 },
-            count: count.min(MAX_PIECES),
+            count: count.min(MAX_PIECES_PER_REQUEST),
         });
     }
 
@@ -290,7 +290,7 @@ impl Replica {
         last: bool,
         payload: Bytes,
     ) {
-        self.trimming.note_reader(&self.cx, peer, snapshot, payload.len());
+        self.trimming.record_snapshot_read(&self.cx, peer, snapshot, payload.len());
         let piece = Message::SnapshotPiece(message::SnapshotPiece {
             snapshot,
             number,
@@ -307,25 +307,25 @@ impl Replica {
             last,
             payload,
         } = piece;
-        let (now, patience, least) = (self.cx.now, self.cx.snapshot_patience(), self.cx.least_useful());
+        let (now, timeout, least) = (self.cx.now, self.cx.snapshot_timeout(), self.cx.oldest_useful_snapshot());
         let Some(transfer) = &mut self.snapshots.transfer else {
             return;
         };
         // Ignore duplicates and pieces of other attempts. Only piece 0 may set the snapshot's ID, because any other
         // piece may belong to an earlier snapshot.
         let known = transfer.snapshot.map_or(number == 0, |known| known == snapshot);
-        let wanted = (transfer.received..transfer.asked).contains(&number) && transfer.length.is_none();
+        let wanted = (transfer.received..transfer.requested).contains(&number) && transfer.length.is_none();
         if transfer.peer != from || !known || !wanted || self.cx.space.is_exhausted() {
             return;
         }
         let first = transfer.snapshot.is_none();
         if first && snapshot.slot < least {
-            return self.abandon_snapshot(Abandoned::Old);
+            return self.abandon_snapshot(SnapshotAbortReason::Old);
         }
         transfer.snapshot = Some(snapshot);
-        transfer.early.insert(number, (last, payload));
+        transfer.out_of_order.insert(number, (last, payload));
         transfer.attempts = 0;
-        transfer.due = now + patience;
+        transfer.due = now + timeout;
         if first {
             self.cx.event(Event::SnapshotBegun {
                 peer: from.node,
@@ -339,7 +339,7 @@ impl Replica {
         if let Some(transfer) = &self.snapshots.transfer
             && transfer.snapshot == Some(snapshot)
         {
-            self.abandon_snapshot(Abandoned::Refused);
+            self.abandon_snapshot(SnapshotAbortReason::Refused);
         }
     }
 
@@ -349,7 +349,7 @@ impl Replica {
             && transfer.snapshot == snapshot
             && transfer.length.is_none()
         {
-            self.abandon_snapshot(Abandoned::Gone);
+            self.abandon_snapshot(SnapshotAbortReason::Gone);
         }
     }
 
@@ -361,22 +361,22 @@ impl Replica {
             .progress()
             .is_some_and(|(current, _)| current == snapshot)
         {
-            self.make_room();
+            self.abort_snapshot_for_space();
         }
     }
 
     /// E5: aborts a snapshot transfer that fills the disk. Otherwise its pieces would occupy the space for ever, and
     /// this node would never vote again.
-    pub(crate) fn make_room(&mut self) {
+    pub(crate) fn abort_snapshot_for_space(&mut self) {
         let transfer = self.snapshots.transfer.as_ref();
         if transfer.is_some_and(|transfer| !transfer.is_complete()) {
-            self.abandon_snapshot(Abandoned::NoRoom);
+            self.abandon_snapshot(SnapshotAbortReason::NoRoom);
         }
     }
 
     /// Aborts the transfer and schedules an attempt with the next peer. After all peers have failed, it pauses and
     /// starts over.
-    fn abandon_snapshot(&mut self, reason: Abandoned) {
+    fn abandon_snapshot(&mut self, reason: SnapshotAbortReason) {
         let Some(transfer) = self.snapshots.transfer.take() else {
             return;
         };
@@ -387,10 +387,10 @@ impl Replica {
         let mut pause = Duration::ZERO;
         if !self.sources().into_iter().any(untried) {
             self.snapshots.tried.clear();
-            pause = self.cx.silence();
+            pause = self.cx.effective_timeout();
         }
-        if reason == Abandoned::NoRoom {
-            pause = self.cx.silence() * ROOM_PAUSE;
+        if reason == SnapshotAbortReason::NoRoom {
+            pause = self.cx.effective_timeout() * NO_SPACE_BACKOFF_TIMEOUTS;
         }
         let at = self.cx.now + pause;
         if self.cx.lacks_state() {

@@ -12,7 +12,7 @@
 use core::time::Duration;
 
 use crate::context::Context;
-use crate::effect::{DiskSpace, Refusal, WriteId};
+use crate::effect::{DiskSpace, RejectionReason, WriteId};
 use crate::election::Role;
 use crate::event::Event;
 use crate::mutant::{Mutant, mutated};
@@ -24,25 +24,25 @@ const STALL_TIMEOUTS: u32 = 2;
 
 /// The state of this node's own disk.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Space {
+pub(crate) struct DiskStatus {
     level: DiskSpace,
     /// The oldest write that is not durable, and when it was submitted or became the oldest.
     oldest: Option<(WriteId, Time)>,
 }
 
-impl Space {
+impl DiskStatus {
     pub(crate) fn is_exhausted(&self) -> bool {
         self.level == DiskSpace::Exhausted
     }
 
     /// Records a newly submitted write.
-    pub(crate) fn note_write(&mut self, id: WriteId, now: Time) {
+    pub(crate) fn on_write(&mut self, id: WriteId, now: Time) {
         self.oldest.get_or_insert((id, now));
     }
 
     /// Records that the writes up to `id` are durable. The submission time of the later writes, up to `last`, is not
     /// tracked, so their age restarts at `now`.
-    pub(crate) fn note_persisted(&mut self, id: WriteId, last: WriteId, now: Time) {
+    pub(crate) fn on_persisted(&mut self, id: WriteId, last: WriteId, now: Time) {
         if self.oldest.is_some_and(|(oldest, _)| oldest <= id) {
             let next = WriteId(id.0 + 1);
             self.oldest = (next <= last).then_some((next, now));
@@ -70,7 +70,7 @@ impl Context {
 
     /// Returns whether this node's disk takes so long that another should lead.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.write_age() > self.silence() * STALL_TIMEOUTS
+        self.write_age() > self.effective_timeout() * STALL_TIMEOUTS
     }
 }
 
@@ -88,15 +88,15 @@ impl Replica {
         }
         if before {
             self.cx.event(Event::SpaceRegained);
-            self.election.await_leader(&mut self.cx);
+            self.election.reset_timeout(&mut self.cx);
         } else {
             self.cx.event(Event::SpaceExhausted);
             if self.cx.has_space() {
                 return;
             }
-            self.proposals.refuse_own(&mut self.cx, Refusal::NoSpace);
-            self.make_room();
-            self.hand_in();
+            self.proposals.reject_own(&mut self.cx, RejectionReason::NoSpace);
+            self.abort_snapshot_for_space();
+            self.resign();
         }
     }
 
@@ -109,17 +109,17 @@ impl Replica {
             self.cx.event(Event::Stalled {
                 since: self.cx.write_age(),
             });
-            self.hand_in();
+            self.resign();
         }
     }
 
     /// Stops leading or campaigning. A leader first notifies its followers, so that they do not wait for it (E3).
-    pub(crate) fn hand_in(&mut self) {
-        if let Some(mut reign) = self.reign() {
-            reign.resign();
+    pub(crate) fn resign(&mut self) {
+        if let Some(mut leader_cx) = self.leader_context() {
+            leader_cx.resign();
         }
         if !matches!(self.role, Role::Follower) {
-            self.give_way();
+            self.become_follower();
         }
     }
 }

@@ -8,13 +8,13 @@ use quorum::{Configuration, Epoch, NodeId};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::Configurations;
 use crate::election::Role;
-use crate::lending::{LendingStatus, Unlent};
+use crate::lending::{ReadLeaseStatus, ReadLeaseDenial};
 use crate::message::{MemberId, SnapshotId};
 use crate::replica::Replica;
 
 /// A node's role in leadership.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum ReplicaRole {
     /// The node follows a leader, or waits for one.
     Follower,
     /// The node runs a pre-vote.
@@ -29,7 +29,7 @@ pub enum Standing {
 #[derive(Clone, Debug)]
 pub struct Status {
     /// The node's role.
-    pub standing: Standing,
+    pub standing: ReplicaRole,
     /// The ballot that the node leads under or follows.
     pub leader: Option<Ballot>,
     /// Whether the leader can reach a phase-2 quorum, as far as this node knows (E3).
@@ -62,7 +62,7 @@ pub struct Status {
     /// if this process has no bound yet (D6).
     pub stale: Option<Duration>,
     /// The state of the read leases, while local reads are enabled (D10).
-    pub lending: Option<LendingStatus>,
+    pub lending: Option<ReadLeaseStatus>,
     /// The target of a leadership transfer in progress (E4).
     pub handing_over: Option<NodeId>,
     /// The newest configuration and the one before it, if that is not retired, each with the first slot that it governs (R6).
@@ -101,7 +101,7 @@ pub struct MemberProgress {
     /// it is slower (D8).
     pub clock: i64,
     /// Why the member must read through the leader although local reads are enabled.
-    pub unlent: Option<Unlent>,
+    pub unlent: Option<ReadLeaseDenial>,
 }
 
 impl Replica {
@@ -111,10 +111,10 @@ impl Replica {
         let leading = self.role.leading();
         Status {
             standing: match &self.role {
-                Role::Follower => Standing::Follower,
-                Role::Canvassing(_) => Standing::Canvassing,
-                Role::Preparing(_) => Standing::Preparing,
-                Role::Leading(_) => Standing::Leading,
+                Role::Follower => ReplicaRole::Follower,
+                Role::PreCandidate(_) => ReplicaRole::Canvassing,
+                Role::Candidate(_) => ReplicaRole::Preparing,
+                Role::Leader(_) => ReplicaRole::Leading,
             },
             leader: self.election.followed(),
             healthy: self.election.leader_is_healthy(),
@@ -131,17 +131,17 @@ impl Replica {
             snapshot: self.snapshots.progress(),
             lease: leading.and_then(|leading| leading.lease_left(&self.cx)),
             stale: self.staleness(self.cx.now),
-            lending: self.lending_status(),
-            handing_over: self.handing_over_to(),
+            lending: self.read_lease_status(),
+            handing_over: self.transfer_target(),
             configurations: self.cx.configurations.clone(),
-            opened: leading.map(|leading| leading.opening.epoch()),
+            opened: leading.map(|leading| leading.open_slots.epoch()),
             members: leading.map_or_else(Vec::new, |leading| leading.followers.progress(self)),
             may_stop: self.reconfiguration.may_stop(),
             reluctance: self.cx.options.reluctance,
-            trusted: self.extents.is_trusted(&self.cx),
+            trusted: self.watermarks.is_trusted(&self.cx),
             stalled: self.cx.is_stalled(),
             remembered: self
-                .extents
+                .watermarks
                 .all_remembered(&self.cx)
                 .into_iter()
                 .map(|(member, _)| member)

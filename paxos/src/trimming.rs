@@ -16,48 +16,48 @@ use core::time::Duration;
 use crate::ballot::Slot;
 use crate::context::Context;
 use crate::effect::Output;
-use crate::event::{Event, LetGo};
+use crate::event::{Event, RetentionEndReason};
 use crate::message::{MemberId, SnapshotId};
 use crate::mutant::wrong;
 use crate::reconfiguration::Reconfiguration;
 use crate::time::Time;
 
 /// The maximum number of segments tracked. Beyond that, neighbouring segments are merged.
-const MAX_STRETCHES: usize = 1024;
+const MAX_SEGMENTS: usize = 1024;
 
 /// A segment holds about `trim_bytes` divided by this.
-const FINER: u64 = 4;
+const SEGMENTS_PER_TRIM: u64 = 4;
 
 /// By what factor the log may exceed its byte limit for a peer that receives a snapshot, however small the snapshot is.
-const PATIENCE: u64 = 4;
+const SNAPSHOT_RETENTION_FACTOR: u64 = 4;
 
 /// For how many election timeouts a peer may be idle while it reads or installs a snapshot.
-const HELD_TIMEOUTS: u32 = 32;
+const READER_IDLE_TIMEOUTS: u32 = 32;
 
 /// A peer may also be idle for its reading time so far divided by this, because a snapshot that is slow to read is slow
 /// to install.
-const HELD_PART: u32 = 2;
+const READER_IDLE_DIVISOR: u32 = 2;
 
 /// For how many more election timeouts the log is retained for a peer that has caught up, so that a brief stall does
 /// not force it to start over.
-const LEVEL_TIMEOUTS: u32 = 4;
+const CAUGHT_UP_TIMEOUTS: u32 = 4;
 
 /// Tracks the size of the journal's slots that were passed to the state machine, and the peers that may need them.
 #[derive(Clone, Hash, Debug, Default)]
-pub(crate) struct Trimming {
+pub(crate) struct LogTrimmer {
     /// Every member has applied this prefix durably.
-    everywhere: Slot,
+    flushed_by_all: Slot,
     /// The dispatched slots above the trimmed prefix, in segments, oldest first.
-    stretches: VecDeque<Stretch>,
+    segments: VecDeque<LogSegment>,
     /// The total size of all segments in bytes.
     bytes: u64,
     /// Peers that read a snapshot from this node, and then the log.
-    readers: Vec<Reader>,
+    readers: Vec<SnapshotReader>,
 }
 
 /// A run of consecutive slots, which starts where the previous segment ends.
 #[derive(Clone, Hash, Debug)]
-struct Stretch {
+struct LogSegment {
     to: Slot,
     slots: u64,
     bytes: u64,
@@ -65,7 +65,7 @@ struct Stretch {
 
 /// A peer that got a snapshot from this node.
 #[derive(Clone, Hash, Debug)]
-struct Reader {
+struct SnapshotReader {
     peer: MemberId,
     snapshot: SnapshotId,
     /// The peer will fetch the slots after this one.
@@ -80,12 +80,12 @@ struct Reader {
     caught_up: bool,
 }
 
-impl Trimming {
+impl LogTrimmer {
     /// For a journal that holds `slots` slots up to `to`, with values of so many bytes.
-    pub(crate) fn new(to: Slot, slots: u64, bytes: u64) -> Trimming {
-        let mut trimming = Trimming::default();
+    pub(crate) fn new(to: Slot, slots: u64, bytes: u64) -> LogTrimmer {
+        let mut trimming = LogTrimmer::default();
         if slots > 0 {
-            trimming.stretches.push_back(Stretch { to, slots, bytes });
+            trimming.segments.push_back(LogSegment { to, slots, bytes });
             trimming.bytes = bytes;
         }
         trimming
@@ -99,26 +99,26 @@ impl Trimming {
     /// Adds the next dispatched slot. A segment holds about `slots` slots or `bytes` bytes.
     fn add(&mut self, slot: Slot, size: u64, slots: u64, bytes: u64) {
         self.bytes += size;
-        match self.stretches.back_mut() {
+        match self.segments.back_mut() {
             Some(last) if last.slots < slots && last.bytes < bytes => {
                 last.to = slot;
                 last.slots += 1;
                 last.bytes += size;
             }
-            _ => self.stretches.push_back(Stretch {
+            _ => self.segments.push_back(LogSegment {
                 to: slot,
                 slots: 1,
                 bytes: size,
             }),
         }
-        if self.stretches.len() > MAX_STRETCHES {
+        if self.segments.len() > MAX_SEGMENTS {
             self.merge();
         }
     }
 
     fn merge(&mut self) {
-        let mut merged: VecDeque<Stretch> = VecDeque::with_capacity(MAX_STRETCHES);
-        for (number, stretch) in self.stretches.drain(..).enumerate() {
+        let mut merged: VecDeque<LogSegment> = VecDeque::with_capacity(MAX_SEGMENTS);
+        for (number, stretch) in self.segments.drain(..).enumerate() {
             match merged.back_mut() {
                 Some(last) if number % 2 == 1 => {
                     last.to = stretch.to;
@@ -128,12 +128,12 @@ impl Trimming {
                 _ => merged.push_back(stretch),
             }
         }
-        self.stretches = merged;
+        self.segments = merged;
     }
 
     /// Returns the slot up to which to trim so that the log is within these limits.
     fn beyond(&self, max_slots: u64, max_bytes: u64) -> Slot {
-        let last = self.stretches.back().map_or(Slot::ZERO, |last| last.to);
+        let last = self.segments.back().map_or(Slot::ZERO, |last| last.to);
         self.before(last, max_slots, max_bytes)
     }
 
@@ -142,7 +142,7 @@ impl Trimming {
         let by_slots = Slot(to.0.saturating_sub(max_slots));
         let mut excess = self.bytes_to(to).saturating_sub(max_bytes);
         let mut by_bytes = Slot::ZERO;
-        for stretch in &self.stretches {
+        for stretch in &self.segments {
             if excess == 0 {
                 break;
             }
@@ -153,25 +153,25 @@ impl Trimming {
     }
 
     /// Returns the reason to stop retaining the log for a reader, if there is one.
-    fn let_go(&self, reader: &Reader, now: Time, max_bytes: u64) -> Option<LetGo> {
+    fn retention_end(&self, reader: &SnapshotReader, now: Time, max_bytes: u64) -> Option<RetentionEndReason> {
         if reader.until <= now {
-            return Some(LetGo::Silent);
+            return Some(RetentionEndReason::Silent);
         }
         // Retaining more bytes than this costs more than another snapshot. The number of slots hardly matters.
-        let most = max_bytes.saturating_mul(PATIENCE).max(reader.bytes);
-        (self.beyond(u64::MAX, most) > reader.slot).then_some(LetGo::TooMuch)
+        let most = max_bytes.saturating_mul(SNAPSHOT_RETENTION_FACTOR).max(reader.bytes);
+        (self.beyond(u64::MAX, most) > reader.slot).then_some(RetentionEndReason::TooMuch)
     }
 
     /// Returns the size of the slots up to `to`. A segment that extends beyond `to` counts proportionally.
     fn bytes_to(&self, to: Slot) -> u64 {
-        let whole = self.stretches.iter().take_while(|stretch| stretch.to <= to);
+        let whole = self.segments.iter().take_while(|stretch| stretch.to <= to);
         let (count, bytes) = whole.fold((0, 0), |(count, bytes), stretch| (count + 1, bytes + stretch.bytes));
-        bytes + self.stretches.get(count).map_or(0, |stretch| stretch.share(to).1)
+        bytes + self.segments.get(count).map_or(0, |stretch| stretch.share(to).1)
     }
 
     /// Removes the trimmed slots up to `to` from the segments.
     fn forget(&mut self, to: Slot) {
-        while let Some(stretch) = self.stretches.front_mut() {
+        while let Some(stretch) = self.segments.front_mut() {
             if stretch.to > to {
                 let (slots, bytes) = stretch.share(to);
                 stretch.slots -= slots;
@@ -180,29 +180,29 @@ impl Trimming {
                 return;
             }
             self.bytes -= stretch.bytes;
-            self.stretches.pop_front();
+            self.segments.pop_front();
         }
     }
 
     /// Records the size of an entry that is passed to the applier, and so will eventually be trimmed.
-    pub(crate) fn note_length(&mut self, cx: &Context, slot: Slot, bytes: usize) {
+    pub(crate) fn record_entry(&mut self, cx: &Context, slot: Slot, bytes: usize) {
         let step = cx.options.trim_step.max(1);
-        let most = cx.options.trim_bytes / FINER;
+        let most = cx.options.trim_bytes / SEGMENTS_PER_TRIM;
         self.add(slot, bytes as u64, step, most);
     }
 
     /// C4: records the prefix that every member has durably applied, as reported by the leader.
-    pub(crate) fn note_everywhere(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration, slot: Slot) {
-        self.everywhere = self.everywhere.max(slot);
+    pub(crate) fn record_flushed_by_all(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration, slot: Slot) {
+        self.flushed_by_all = self.flushed_by_all.max(slot);
         self.trim(cx, reconfiguration);
     }
 
     /// C4: records that a peer has read `bytes` of a snapshot, and so will need the slots after it.
-    pub(crate) fn note_reader(&mut self, cx: &Context, peer: MemberId, snapshot: SnapshotId, bytes: usize) {
+    pub(crate) fn record_snapshot_read(&mut self, cx: &Context, peer: MemberId, snapshot: SnapshotId, bytes: usize) {
         if snapshot.slot < cx.log.trimmed() || !cx.has_ample_space() {
             return;
         }
-        let (now, least) = (cx.now, cx.silence() * HELD_TIMEOUTS);
+        let (now, least) = (cx.now, cx.effective_timeout() * READER_IDLE_TIMEOUTS);
         let readers = &mut self.readers;
         // The peer has abandoned any other snapshot.
         readers.retain(|reader| reader.peer != peer || reader.snapshot == snapshot);
@@ -210,7 +210,7 @@ impl Trimming {
             .iter()
             .position(|reader| reader.peer == peer)
             .unwrap_or_else(|| {
-                readers.push(Reader::new(peer, snapshot, now));
+                readers.push(SnapshotReader::new(peer, snapshot, now));
                 readers.len() - 1
             });
         readers[at].bytes = readers[at].bytes.saturating_add(bytes as u64);
@@ -219,29 +219,29 @@ impl Trimming {
 
     /// C4: records that a peer fetches the slots from `from` on, and so has the earlier ones. `all` is whether the
     /// response reaches the end of the chosen prefix.
-    pub(crate) fn note_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
-        let (now, silence) = (cx.now, cx.silence());
+    pub(crate) fn record_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
+        let (now, silence) = (cx.now, cx.effective_timeout());
         if let Some(reader) = self.readers.iter_mut().find(|reader| reader.peer == peer) {
             reader.slot = reader.slot.max(Slot(from.0.saturating_sub(1)));
             reader.caught_up = all;
             if all {
-                reader.until = now + silence * LEVEL_TIMEOUTS;
+                reader.until = now + silence * CAUGHT_UP_TIMEOUTS;
             } else {
-                reader.renew(now, silence * HELD_TIMEOUTS);
+                reader.renew(now, silence * READER_IDLE_TIMEOUTS);
             }
         }
     }
 
     /// C4: stops retaining the log for readers that are idle or cost more than another snapshot, and for all readers if
     /// the disk is low on space.
-    fn let_readers_go(&mut self, cx: &mut Context) {
+    fn release_readers(&mut self, cx: &mut Context) {
         let (now, max_bytes, ample) = (cx.now, cx.options.max_log_bytes, cx.has_ample_space());
         let mut at = 0;
         while let Some(reader) = self.readers.get(at) {
             let why = if ample {
-                self.let_go(reader, now, max_bytes)
+                self.retention_end(reader, now, max_bytes)
             } else {
-                Some(LetGo::NoRoom)
+                Some(RetentionEndReason::NoRoom)
             };
             let Some(reason) = why else {
                 at += 1;
@@ -257,7 +257,7 @@ impl Trimming {
 
     /// C4: returns the slot up to which the limits require the log to be trimmed.
     fn surplus(&mut self, cx: &mut Context) -> Slot {
-        self.let_readers_go(cx);
+        self.release_readers(cx);
         let surplus = self.beyond(cx.options.max_log_slots, cx.options.max_log_bytes);
         let held = self.readers.iter().map(|reader| reader.slot).min();
         held.map_or(surplus, |held| surplus.min(held))
@@ -266,12 +266,12 @@ impl Trimming {
     /// C4: trims slots that are durable in this node's state, if no member will fetch them or the log exceeds its
     /// limits.
     pub(crate) fn trim(&mut self, cx: &mut Context, reconfiguration: &Reconfiguration) {
-        let spare = cx.spare();
-        let mut shared = spare.min(self.everywhere);
+        let trimmable = cx.trimmable();
+        let mut shared = trimmable.min(self.flushed_by_all);
         wrong!(TrimmedAlone => shared = cx.log.flushed());
         let (slots, bytes) = (cx.options.keep_slots, cx.options.keep_bytes);
         let shared = self.before(shared, slots, bytes);
-        let to = shared.max(self.surplus(cx).min(spare));
+        let to = shared.max(self.surplus(cx).min(trimmable));
         let trimmed = cx.log.trimmed();
         if to <= trimmed || reconfiguration.awaits_record(cx) {
             return;
@@ -285,9 +285,9 @@ impl Trimming {
     }
 }
 
-impl Reader {
-    fn new(peer: MemberId, snapshot: SnapshotId, now: Time) -> Reader {
-        Reader {
+impl SnapshotReader {
+    fn new(peer: MemberId, snapshot: SnapshotId, now: Time) -> SnapshotReader {
+        SnapshotReader {
             peer,
             snapshot,
             slot: snapshot.slot,
@@ -300,11 +300,11 @@ impl Reader {
 
     /// Extends the reader's timeout to at least `least` from now.
     fn renew(&mut self, now: Time, least: Duration) {
-        self.until = now + least.max(now.since(self.since) / HELD_PART);
+        self.until = now + least.max(now.since(self.since) / READER_IDLE_DIVISOR);
     }
 }
 
-impl Stretch {
+impl LogSegment {
     /// Returns the number of this segment's slots up to `to`, which must be below its end, and their share of its
     /// bytes.
     fn share(&self, to: Slot) -> (u64, u64) {
@@ -317,7 +317,7 @@ impl Stretch {
 
 impl Context {
     /// C4: returns the prefix that this node no longer needs in its journal, because it is durable in the state.
-    pub(crate) fn spare(&self) -> Slot {
+    pub(crate) fn trimmable(&self) -> Slot {
         wrong!(TrimmedUnflushed => return self.log.applied());
         self.log.flushed()
     }
@@ -327,8 +327,8 @@ impl Context {
 mod tests {
     use super::*;
 
-    fn log(slots: u64) -> Trimming {
-        let mut trimming = Trimming::new(Slot(100), 90, 900);
+    fn log(slots: u64) -> LogTrimmer {
+        let mut trimming = LogTrimmer::new(Slot(100), 90, 900);
         for slot in 101..=100 + slots {
             trimming.add(Slot(slot), 10, 8, 1000);
         }
@@ -370,18 +370,18 @@ mod tests {
         trimming.forget(Slot(104));
         assert_eq!(trimming.bytes(), 960);
         trimming.forget(Slot(200));
-        assert_eq!((trimming.bytes(), trimming.stretches.len()), (0, 0));
+        assert_eq!((trimming.bytes(), trimming.segments.len()), (0, 0));
     }
 
     #[test]
-    fn stretches_are_bounded_and_lose_nothing() {
-        let mut trimming = Trimming::default();
+    fn segments_are_bounded_and_lose_nothing() {
+        let mut trimming = LogTrimmer::default();
         for slot in 1..=10_000 {
             trimming.add(Slot(slot), slot, 1, u64::MAX);
         }
-        assert!(trimming.stretches.len() <= MAX_STRETCHES);
+        assert!(trimming.segments.len() <= MAX_SEGMENTS);
         assert_eq!(
-            trimming.stretches.iter().map(|stretch| stretch.bytes).sum::<u64>(),
+            trimming.segments.iter().map(|stretch| stretch.bytes).sum::<u64>(),
             trimming.bytes()
         );
         assert_eq!(trimming.bytes(), 10_000 * 10_001 / 2);
@@ -389,7 +389,7 @@ mod tests {
         assert_eq!(trimming.bytes(), 0);
     }
 
-    fn reader(slot: u64, bytes: u64, until: u64) -> Reader {
+    fn reader(slot: u64, bytes: u64, until: u64) -> SnapshotReader {
         let peer = MemberId {
             node: quorum::NodeId(3),
             incarnation: quorum::Incarnation(1),
@@ -398,24 +398,24 @@ mod tests {
             slot: Slot(slot),
             serial: 1,
         };
-        Reader {
+        SnapshotReader {
             bytes,
             until: Time(until),
-            ..Reader::new(peer, snapshot, Time(0))
+            ..SnapshotReader::new(peer, snapshot, Time(0))
         }
     }
 
     #[test]
-    fn a_reader_is_let_go_when_it_is_silent_or_the_log_is_dearer_than_its_copy() {
+    fn retention_ends_when_a_reader_is_idle_or_the_log_costs_more_than_a_snapshot() {
         // Ten bytes in each slot from 101 to 200, and 900 below.
         let trimming = log(100);
-        let why = |reader: Reader, now, max_bytes| trimming.let_go(&reader, Time(now), max_bytes);
+        let why = |reader: SnapshotReader, now, max_bytes| trimming.retention_end(&reader, Time(now), max_bytes);
         assert_eq!(why(reader(110, 0, 50), 49, u64::MAX), None);
-        assert_eq!(why(reader(110, 0, 50), 50, u64::MAX), Some(LetGo::Silent));
+        assert_eq!(why(reader(110, 0, 50), 50, u64::MAX), Some(RetentionEndReason::Silent));
         assert_eq!(why(reader(100, 0, 50), 0, 250), None, "four times the limit");
-        assert_eq!(why(reader(100, 0, 50), 0, 200), Some(LetGo::TooMuch));
+        assert_eq!(why(reader(100, 0, 50), 0, 200), Some(RetentionEndReason::TooMuch));
         assert_eq!(why(reader(100, 1000, 50), 0, 1), None, "as much as its snapshot had");
-        assert_eq!(why(reader(100, 900, 50), 0, 1), Some(LetGo::TooMuch));
+        assert_eq!(why(reader(100, 900, 50), 0, 1), Some(RetentionEndReason::TooMuch));
         assert_eq!(why(reader(160, 500, 50), 0, 1), None, "the reader has made progress");
     }
 

@@ -10,7 +10,7 @@ use core::hash::{Hash, Hasher};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorum::NodeId;
 
-use crate::change::Change;
+use crate::change::ConfigChange;
 
 /// The content of a chosen slot.
 #[derive(Clone, PartialEq)]
@@ -20,7 +20,7 @@ pub enum Value {
     /// Client commands, in the order in which they are applied.
     Commands(Batch),
     /// A change of members or of the quorum system, in force from the slot `α` later if it takes effect (R2).
-    Reconfigure(Box<Change>),
+    Reconfigure(Box<ConfigChange>),
 }
 
 impl Value {
@@ -128,17 +128,17 @@ impl Batch {
     ///
     /// # Errors
     /// [`MalformedBatchError`] if the bytes are not a sequence of whole commands.
-    pub fn from_bytes(bytes: Bytes) -> Result<Batch, MalformedBatch> {
+    pub fn from_bytes(bytes: Bytes) -> Result<Batch, MalformedBatchError> {
         let mut rest: &[u8] = &bytes;
         let mut count = 0;
         while !rest.is_empty() {
             if rest.len() < COMMAND_HEADER {
-                return Err(MalformedBatch);
+                return Err(MalformedBatchError);
             }
             rest.advance(COMMAND_HEADER - 4);
             let len = rest.get_u32_le() as usize;
             if rest.len() < len {
-                return Err(MalformedBatch);
+                return Err(MalformedBatchError);
             }
             rest.advance(len);
             count += 1;
@@ -201,12 +201,12 @@ impl fmt::Debug for Batch {
 
 /// The error for bytes that are not a valid batch of commands.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct MalformedBatch;
+pub struct MalformedBatchError;
 
-impl fmt::Display for MalformedBatch {
+impl fmt::Display for MalformedBatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("malformed batch of commands")
     }
 }
 
-impl core::error::Error for MalformedBatch {}
+impl core::error::Error for MalformedBatchError {}

@@ -13,14 +13,14 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
-use crate::lending::Lending;
+use crate::lending::ReadLeaseState;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;
 
 /// A node becomes a witness only if its round trip exceeds this many batch intervals. Below that, the extra messages do
 /// not pay off.
-const FAR: u32 = 4;
+const MIN_ROUND_TRIP_BATCHES: u32 = 4;
 
 /// The votes that a node has received as a witness.
 #[derive(Clone, Hash, Debug, Default)]
@@ -33,8 +33,8 @@ impl Context {
     /// C5: returns the witnesses for a value, which are the distant members whose clients wait for it. There are none
     /// under a leader lease, because the leader then serves reads alone and must be the first to know what is chosen
     /// (D5). The same holds while read leases are valid (D11).
-    pub(crate) fn witnesses(&self, lending: &Lending, far_origins: &[MemberId]) -> Vec<MemberId> {
-        if self.lease().is_some() || (lending.lent_for(self).is_some() && !mutated(Mutant::WitnessWhileLending)) {
+    pub(crate) fn witnesses(&self, lending: &ReadLeaseState, far_origins: &[MemberId]) -> Vec<MemberId> {
+        if self.lease().is_some() || (lending.granted_for(self).is_some() && !mutated(Mutant::WitnessWhileLending)) {
             return Vec::new();
         }
         far_origins.to_vec()
@@ -46,7 +46,7 @@ impl Context {
             return Vec::new();
         };
         let mut members = self.peers();
-        let far = self.options.batch_interval * FAR;
+        let far = self.options.batch_interval * MIN_ROUND_TRIP_BATCHES;
         members.retain(|peer| self.paths.relays(peer.node) && self.round_trip(peer.node) > far);
         if members.is_empty() {
             return Vec::new();
@@ -61,7 +61,7 @@ impl Context {
 
 impl Witness {
     /// C5: records a member's vote in another leader's ballot. Returns whether the vote counts.
-    pub(crate) fn hear_vote(&mut self, cx: &Context, from: MemberId, ballot: Ballot, slot: Slot) -> bool {
+    pub(crate) fn record_vote(&mut self, cx: &Context, from: MemberId, ballot: Ballot, slot: Slot) -> bool {
         // R1: the configuration is known only for the slots within the window.
         let known = cx.log.chosen() < slot && slot <= cx.log.chosen().plus(cx.configurations.alpha());
         let Some(index) = index_of(cx.configurations.of(slot), from).filter(|_| known) else {
@@ -84,7 +84,7 @@ impl Witness {
     /// before it has learned the slot.
     pub(crate) fn is_witnessed(&self, cx: &Context, slot: Slot, ballot: Ballot) -> bool {
         let heard = self.votes.get(&slot).filter(|(of, _)| *of == ballot);
-        let heard = heard.filter(|_| cx.configurations.reach(slot) || mutated(Mutant::RetiredCounted));
+        let heard = heard.filter(|_| cx.configurations.covers(slot) || mutated(Mutant::RetiredCounted));
         heard.is_some_and(|(_, voters)| cx.configurations.of(slot).is_quorum(Phase::Two, *voters))
     }
 

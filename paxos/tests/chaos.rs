@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 
-use paxos::Waivers;
+use paxos::RiskWaivers;
 use quorum::Role;
 use stage::{Cluster, Node, Setup, successor};
 
@@ -15,12 +15,12 @@ const RUNS: u64 = 60;
 const STEPS: usize = 2000;
 
 /// The nodes that are permanently shut down.
-type Gone = BTreeSet<u64>;
+type RemovedNodes = BTreeSet<u64>;
 
 /// A seeded xorshift generator.
-struct Die(u64);
+struct Rng(u64);
 
-impl Die {
+impl Rng {
     fn below(&mut self, bound: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -31,7 +31,7 @@ impl Die {
 
 /// Counts events over all runs, because a run in which nothing happens proves nothing.
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     chosen: usize,
     elections: usize,
     stepped_down: usize,
@@ -45,7 +45,7 @@ struct Seen {
     void: usize,
 }
 
-impl Seen {
+impl Coverage {
     fn count(&mut self, trace: &[String]) {
         for line in trace {
             self.elections += usize::from(line.contains(" leads under "));
@@ -61,16 +61,16 @@ impl Seen {
 }
 
 /// Handles one message: usually it is delivered in order, and sometimes out of order, twice or never.
-fn shake_network(cluster: &mut Cluster, die: &mut Die) {
+fn random_delivery(cluster: &mut Cluster, rng: &mut Rng) {
     if cluster.network.is_empty() {
         return;
     }
-    let at = if die.below(3) == 0 {
-        die.below(cluster.network.len())
+    let at = if rng.below(3) == 0 {
+        rng.below(cluster.network.len())
     } else {
         0
     };
-    match die.below(20) {
+    match rng.below(20) {
         0 => {
             cluster.network.remove(at);
         }
@@ -86,7 +86,7 @@ fn shake_network(cluster: &mut Cluster, die: &mut Die) {
 }
 
 /// Requests a random configuration change at node `name`.
-fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
+fn reconfigure(cluster: &mut Cluster, rng: &mut Rng, name: u64) {
     let Some(replica) = &cluster.node(name).replica else {
         return;
     };
@@ -96,8 +96,8 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
         .iter()
         .map(|member| (member.node.0, member.incarnation.0, member.role))
         .collect();
-    let at = die.below(members.len());
-    match die.below(6) {
+    let at = rng.below(members.len());
+    match rng.below(6) {
         0 => {
             let absent = (1..=7).find(|node| members.iter().all(|(member, ..)| member != node));
             let Some(node) = absent else { return };
@@ -111,17 +111,17 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
         _ => {}
     }
     let voters = members.iter().filter(|(.., role)| role.votes()).count();
-    let phase2 = 1 + die.below(voters.max(1));
-    let system = match die.below(2) {
+    let phase2 = 1 + rng.below(voters.max(1));
+    let system = match rng.below(2) {
         0 => "majority".to_string(),
         _ => format!("counts {}/{phase2}", voters + 1 - phase2),
     };
     let Ok(next) = successor(&newest, &system, &members) else {
         return;
     };
-    let strict = die.below(4) == 0;
-    let waivers = Waivers {
-        behind: !strict && die.below(3) == 0,
+    let strict = rng.below(4) == 0;
+    let waivers = RiskWaivers {
+        behind: !strict && rng.below(3) == 0,
         one_disk: !strict,
         one_zone: !strict,
     };
@@ -129,7 +129,7 @@ fn reconfigure(cluster: &mut Cluster, die: &mut Die, name: u64) {
 }
 
 /// Shuts down removed members immediately and discards their disks (R6), and starts new members.
-fn keep_house(cluster: &mut Cluster, gone: &mut Gone) {
+fn sync_membership(cluster: &mut Cluster, gone: &mut RemovedNodes) {
     let newest = cluster.judge.newest().clone();
     for id in std::mem::take(&mut cluster.dismissed) {
         let node = id.node.0;
@@ -147,13 +147,13 @@ fn keep_house(cluster: &mut Cluster, gone: &mut Gone) {
     }
 }
 
-fn happen(cluster: &mut Cluster, gone: &mut Gone, die: &mut Die, step: usize, seen: &mut Seen) {
-    keep_house(cluster, gone);
+fn random_step(cluster: &mut Cluster, gone: &mut RemovedNodes, rng: &mut Rng, step: usize, seen: &mut Coverage) {
+    sync_membership(cluster, gone);
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     let size = names.len();
-    let name = names[die.below(size)];
-    let other = names[die.below(size)];
-    match die.below(200) {
+    let name = names[rng.below(size)];
+    let other = names[rng.below(size)];
+    match rng.below(200) {
         0 => cluster.crash(name),
         1..5 => {
             if cluster.node(name).replica.is_none() && !gone.contains(&name) {
@@ -168,7 +168,7 @@ fn happen(cluster: &mut Cluster, gone: &mut Gone, die: &mut Die, step: usize, se
         }
         9 => {
             let peers = names.iter().copied();
-            match die.below(3) {
+            match rng.below(3) {
                 0 => cluster.cuts.extend(peers.map(|peer| (name, peer))),
                 1 => cluster.cuts.extend(peers.map(|peer| (peer, name))),
                 _ => cluster.cuts.extend(peers.flat_map(|peer| [(name, peer), (peer, name)])),
@@ -180,17 +180,17 @@ fn happen(cluster: &mut Cluster, gone: &mut Gone, die: &mut Die, step: usize, se
             let asleep = cluster.node(name).asleep;
             cluster.sleep(name, !asleep);
         }
-        62..64 => reconfigure(cluster, die, name),
+        62..64 => reconfigure(cluster, rng, name),
         13..30 if cluster.node(name).replica.is_some() => cluster.propose(name, &format!("c{step}"), 0),
         30..36 if cluster.node(name).replica.is_some() => cluster.read(name),
-        36..60 => cluster.pass(name, Duration::from_millis(1 + die.below(60) as u64)),
-        60..62 => cluster.pass(name, Duration::from_millis(die.below(2500) as u64)),
-        _ => shake_network(cluster, die),
+        36..60 => cluster.pass(name, Duration::from_millis(1 + rng.below(60) as u64)),
+        60..62 => cluster.pass(name, Duration::from_millis(rng.below(2500) as u64)),
+        _ => random_delivery(cluster, rng),
     }
 }
 
 /// Advances all clocks by 10 ms, and delivers the messages in flight.
-fn beat(cluster: &mut Cluster) {
+fn advance_all(cluster: &mut Cluster) {
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     for name in names {
         cluster.pass(name, Duration::from_millis(10));
@@ -222,9 +222,9 @@ fn is_quiet(cluster: &Cluster) -> bool {
 
 /// Heals all faults. Eventually there must be a leader, equal logs and no waiting client, and a new command must
 /// succeed.
-fn heal(cluster: &mut Cluster, gone: &mut Gone) {
+fn heal(cluster: &mut Cluster, gone: &mut RemovedNodes) {
     cluster.cuts.clear();
-    keep_house(cluster, gone);
+    sync_membership(cluster, gone);
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     for name in &names {
         if cluster.node(*name).replica.is_none() && !gone.contains(name) {
@@ -234,30 +234,30 @@ fn heal(cluster: &mut Cluster, gone: &mut Gone) {
         cluster.sleep(*name, false);
     }
     let recovered = (0..6000).any(|_| {
-        beat(cluster);
-        keep_house(cluster, gone);
+        advance_all(cluster);
+        sync_membership(cluster, gone);
         is_quiet(cluster)
     });
     assert!(
         recovered,
         "a minute after everything was healed: {:#?}",
-        standings(cluster)
+        statuses(cluster)
     );
     let shown = cluster.judge.shown();
     let member = cluster.judge.newest().members()[0].node.0;
     cluster.propose(member, "last", 0);
     let done = (0..300).any(|_| {
-        beat(cluster);
+        advance_all(cluster);
         is_quiet(cluster)
     });
     assert!(
         done && cluster.judge.shown() > shown,
         "a fresh command is not done: {:#?}",
-        standings(cluster)
+        statuses(cluster)
     );
 }
 
-fn standings(cluster: &Cluster) -> Vec<String> {
+fn statuses(cluster: &Cluster) -> Vec<String> {
     let standing = |(name, node): (&u64, &Node)| {
         let status = node.replica.as_ref().map(paxos::Replica::status);
         format!("{name} {status:?}")
@@ -265,21 +265,21 @@ fn standings(cluster: &Cluster) -> Vec<String> {
     cluster.nodes.iter().map(standing).collect()
 }
 
-fn run(seed: u64, seen: &mut Seen) {
-    let mut die = Die(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
+fn run(seed: u64, seen: &mut Coverage) {
+    let mut rng = Rng(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1);
     let (size, system) = [
         (3, "majority"),
         (4, "counts 3/2"),
         (5, "counts 4/2"),
         (5, "majority"),
         (5, "counts 2/4"),
-    ][die.below(5)];
-    let alpha = [1, 4, 16][die.below(3)];
+    ][rng.below(5)];
+    let alpha = [1, 4, 16][rng.below(3)];
     let mut setup: Setup = format!("{size} {system} alpha {alpha}").parse().expect("a cluster");
     setup.seed = seed;
-    let (mut cluster, mut gone) = (Cluster::new(setup), Gone::new());
+    let (mut cluster, mut gone) = (Cluster::new(setup), RemovedNodes::new());
     for step in 0..STEPS {
-        happen(&mut cluster, &mut gone, &mut die, step, seen);
+        random_step(&mut cluster, &mut gone, &mut rng, step, seen);
         let trace = cluster.transcript();
         if std::env::var("CHAOS_TRACE").is_ok() {
             trace.iter().for_each(|line| eprintln!("{line}"));
@@ -298,7 +298,7 @@ fn whatever_happens_no_rule_is_broken() {
         .ok()
         .and_then(|runs| runs.parse().ok())
         .unwrap_or(RUNS);
-    let mut seen = Seen::default();
+    let mut seen = Coverage::default();
     for seed in only.map_or(1..=runs, |seed| seed..=seed) {
         let outcome = catch_unwind(AssertUnwindSafe(|| run(seed, &mut seen)));
         if let Err(fault) = outcome {
@@ -308,7 +308,7 @@ fn whatever_happens_no_rule_is_broken() {
     }
     eprintln!("{seen:?}");
     if only.is_none() {
-        let Seen {
+        let Coverage {
             chosen,
             elections,
             stepped_down,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use paxos::{
-    Ballot, Batch, Change, ClusterId, CodecError, Command, CommandId, Configurations, Echo, Envelope, Extent, Logged,
-    MemberId, Message, Moment, Objection, Pulse, Refusal, Release, Slot, SnapshotId, Time, Value, Vote, Waivers,
+    Ballot, Batch, ConfigChange, ClusterId, CodecError, Command, CommandId, Configurations, AckTiming, Envelope, DiskWatermark, JournalEntry,
+    MemberId, Message, ProcessTime, ChangeRejection, HeartbeatTiming, RejectionReason, LeaseRelease, Slot, SnapshotId, Time, Value, Vote, RiskWaivers,
     message,
 };
 use proptest::prelude::*;
@@ -66,8 +66,8 @@ fn configuration() -> impl Strategy<Value = Configuration> {
     })
 }
 
-fn change() -> impl Strategy<Value = Change> {
-    (any::<[u64; 3]>(), configuration()).prop_map(|([origin, boot, sequence], configuration)| Change {
+fn change() -> impl Strategy<Value = ConfigChange> {
+    (any::<[u64; 3]>(), configuration()).prop_map(|([origin, boot, sequence], configuration)| ConfigChange {
         id: CommandId {
             origin: NodeId(origin),
             boot,
@@ -77,17 +77,17 @@ fn change() -> impl Strategy<Value = Change> {
     })
 }
 
-fn objection() -> impl Strategy<Value = Objection> {
+fn objection() -> impl Strategy<Value = ChangeRejection> {
     let (number, counts) = (any::<u64>(), any::<[u8; 2]>());
     (0..8, number, counts).prop_map(|(kind, number, [caught_up, voters])| match kind {
-        0 => Objection::Epoch { newest: Epoch(number) },
-        1 => Objection::Pending { from: Slot(number) },
-        2 => Objection::Alpha { alpha: number },
-        3 => Objection::EarlierLife { node: NodeId(number) },
-        4 => Objection::Unsettled { newest: Epoch(number) },
-        5 => Objection::Behind { caught_up, voters },
-        6 => Objection::OneDisk { node: NodeId(number) },
-        _ => Objection::OneZone { node: NodeId(number) },
+        0 => ChangeRejection::Epoch { newest: Epoch(number) },
+        1 => ChangeRejection::Pending { from: Slot(number) },
+        2 => ChangeRejection::Alpha { alpha: number },
+        3 => ChangeRejection::EarlierLife { node: NodeId(number) },
+        4 => ChangeRejection::Unsettled { newest: Epoch(number) },
+        5 => ChangeRejection::Behind { caught_up, voters },
+        6 => ChangeRejection::OneDisk { node: NodeId(number) },
+        _ => ChangeRejection::OneZone { node: NodeId(number) },
     })
 }
 
@@ -103,11 +103,11 @@ fn vote() -> impl Strategy<Value = Vote> {
     (slot(), ballot(), value()).prop_map(|(slot, ballot, value)| Vote { slot, ballot, value })
 }
 
-fn refusal() -> impl Strategy<Value = Refusal> {
-    use Refusal::{NoLeader, NoQuorum, NoSpace, NotLeader, Overloaded, TooLarge};
+fn refusal() -> impl Strategy<Value = RejectionReason> {
+    use RejectionReason::{NoLeader, NoQuorum, NoSpace, NotLeader, Overloaded, TooLarge};
     prop_oneof![
         6 => prop::sample::select(vec![NoLeader, NoQuorum, NotLeader, Overloaded, TooLarge, NoSpace]),
-        2 => objection().prop_map(Refusal::Change),
+        2 => objection().prop_map(RejectionReason::Change),
     ]
 }
 
@@ -116,7 +116,7 @@ fn log_message() -> impl Strategy<Value = Message> {
     let votes = prop::collection::vec(vote(), 0..4);
     let promise = (ballot(), slot(), prop::option::of(slot()), votes, slot(), slot());
     prop_oneof![
-        (ballot(), slot(), prop::option::of(release()), extent()).prop_map(|(ballot, from, release, remembered)| {
+        (ballot(), slot(), prop::option::of(release()), watermark()).prop_map(|(ballot, from, release, remembered)| {
             Message::Prepare(message::Prepare {
                 remembered,
                 ballot,
@@ -180,18 +180,18 @@ fn snapshot_message() -> impl Strategy<Value = Message> {
     ]
 }
 
-fn release() -> impl Strategy<Value = Release> {
-    (ballot(), any::<u64>()).prop_map(|(ballot, round)| Release { ballot, round })
+fn release() -> impl Strategy<Value = LeaseRelease> {
+    (ballot(), any::<u64>()).prop_map(|(ballot, round)| LeaseRelease { ballot, round })
 }
 
-fn moment() -> impl Strategy<Value = Moment> {
-    any::<[u64; 2]>().prop_map(|[boot, at]| Moment { boot, at: Time(at) })
+fn moment() -> impl Strategy<Value = ProcessTime> {
+    any::<[u64; 2]>().prop_map(|[boot, at]| ProcessTime { boot, at: Time(at) })
 }
 
-fn pulse() -> impl Strategy<Value = Pulse> {
+fn pulse() -> impl Strategy<Value = HeartbeatTiming> {
     let span = any::<u64>().prop_map(Duration::from_nanos);
     let confirmed = any::<Option<u64>>().prop_map(|nanos| nanos.map(Duration::from_nanos));
-    (any::<u64>(), span, confirmed, prop::option::of(moment())).prop_map(|(sent, lease, confirmed, heard)| Pulse {
+    (any::<u64>(), span, confirmed, prop::option::of(moment())).prop_map(|(sent, lease, confirmed, heard)| HeartbeatTiming {
         sent: Time(sent),
         lease,
         confirmed,
@@ -206,16 +206,16 @@ fn member() -> impl Strategy<Value = MemberId> {
     })
 }
 
-fn extent() -> impl Strategy<Value = Extent> {
-    (ballot(), slot()).prop_map(|(promised, chosen)| Extent { promised, chosen })
+fn watermark() -> impl Strategy<Value = DiskWatermark> {
+    (ballot(), slot()).prop_map(|(promised, chosen)| DiskWatermark { promised, chosen })
 }
 
-fn extents() -> impl Strategy<Value = (Extent, Vec<(MemberId, Extent)>)> {
-    (extent(), prop::collection::vec((member(), extent()), 0..4))
+fn watermarks() -> impl Strategy<Value = (DiskWatermark, Vec<(MemberId, DiskWatermark)>)> {
+    (watermark(), prop::collection::vec((member(), watermark()), 0..4))
 }
 
-fn echo() -> impl Strategy<Value = Echo> {
-    (any::<u64>(), any::<bool>(), moment(), any::<Option<u32>>()).prop_map(|(sent, granted, heard, fit)| Echo {
+fn echo() -> impl Strategy<Value = AckTiming> {
+    (any::<u64>(), any::<bool>(), moment(), any::<Option<u32>>()).prop_map(|(sent, granted, heard, fit)| AckTiming {
         sent: Time(sent),
         granted,
         heard,
@@ -234,17 +234,17 @@ fn other_message() -> impl Strategy<Value = Message> {
         any::<bool>(),
         any::<u64>(),
         pulse(),
-        extents(),
+        watermarks(),
     );
     let sequences = prop::collection::vec(any::<u64>(), 0..6);
     let index = prop_oneof![slot().prop_map(Ok), refusal().prop_map(Err)];
     prop_oneof![
-        (any::<u64>(), slot(), extent()).prop_map(|(attempt, chosen, remembered)| Message::Canvass(message::Canvass {
+        (any::<u64>(), slot(), watermark()).prop_map(|(attempt, chosen, remembered)| Message::Canvass(message::Canvass {
             attempt,
             chosen,
             remembered
         })),
-        (any::<u64>(), any::<bool>(), ballot(), slot(), extents()).prop_map(
+        (any::<u64>(), any::<bool>(), ballot(), slot(), watermarks()).prop_map(
             |(attempt, granted, promised, chosen, (remembered, others))| {
                 Message::CanvassReply(message::CanvassReply {
                     attempt,
@@ -272,14 +272,14 @@ fn other_message() -> impl Strategy<Value = Message> {
                 })
             }
         ),
-        (ballot(), any::<u64>(), slot(), slot(), extent(), echo()).prop_map(
-            |(ballot, round, chosen, flushed, extent, echo)| {
+        (ballot(), any::<u64>(), slot(), slot(), watermark(), echo()).prop_map(
+            |(ballot, round, chosen, flushed, watermark, echo)| {
                 Message::HeartbeatAck(message::HeartbeatAck {
                     ballot,
                     round,
                     chosen,
                     flushed,
-                    extent,
+                    extent: watermark,
                     echo,
                 })
             }
@@ -289,7 +289,7 @@ fn other_message() -> impl Strategy<Value = Message> {
                 ballot,
                 number,
                 change,
-                waivers: Waivers {
+                waivers: RiskWaivers {
                     behind,
                     one_disk,
                     one_zone
@@ -370,10 +370,10 @@ fn envelope() -> impl Strategy<Value = Envelope> {
     })
 }
 
-fn logged() -> impl Strategy<Value = Logged> {
+fn logged() -> impl Strategy<Value = JournalEntry> {
     prop_oneof![
-        (ballot(), value()).prop_map(|(ballot, value)| Logged::Voted(ballot, value)),
-        value().prop_map(Logged::Learned),
+        (ballot(), value()).prop_map(|(ballot, value)| JournalEntry::Voted(ballot, value)),
+        value().prop_map(JournalEntry::Learned),
     ]
 }
 
@@ -393,7 +393,7 @@ proptest! {
 
     #[test]
     fn a_journal_entry_survives_the_disk(logged in logged()) {
-        prop_assert_eq!(Logged::decode(logged.encode()), Ok(logged));
+        prop_assert_eq!(JournalEntry::decode(logged.encode()), Ok(logged));
     }
 
     #[test]
@@ -407,20 +407,20 @@ proptest! {
     }
 
     #[test]
-    fn nothing_that_is_cut_off_decodes(envelope in envelope(), logged in logged(), at in any::<prop::sample::Index>()) {
+    fn truncated_input_is_rejected(envelope in envelope(), logged in logged(), at in any::<prop::sample::Index>()) {
         let (wire, disk) = (envelope.encode(), logged.encode());
         prop_assert!(Envelope::decode(wire.slice(..at.index(wire.len()))).is_err());
-        prop_assert!(Logged::decode(disk.slice(..at.index(disk.len()))).is_err());
+        prop_assert!(JournalEntry::decode(disk.slice(..at.index(disk.len()))).is_err());
     }
 
     #[test]
-    fn nothing_with_something_behind_it_decodes(
+    fn trailing_bytes_are_rejected(
         envelope in envelope(),
         logged in logged(),
         more in prop::collection::vec(any::<u8>(), 1..40),
     ) {
         prop_assert_eq!(Envelope::decode(extended(&envelope.encode(), &more)), Err(CodecError::Long));
-        prop_assert_eq!(Logged::decode(extended(&logged.encode(), &more)), Err(CodecError::Long));
+        prop_assert_eq!(JournalEntry::decode(extended(&logged.encode(), &more)), Err(CodecError::Long));
     }
 
     #[test]
@@ -435,13 +435,13 @@ proptest! {
     }
 
     #[test]
-    fn bytes_of_any_kind_are_judged_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let bytes = Bytes::from(bytes);
         // Any input that decodes must encode to the same bytes.
         if let Ok(envelope) = Envelope::decode(bytes.clone()) {
             prop_assert_eq!(envelope.encode(), bytes.clone());
         }
-        if let Ok(logged) = Logged::decode(bytes.clone()) {
+        if let Ok(logged) = JournalEntry::decode(bytes.clone()) {
             prop_assert_eq!(logged.encode(), bytes.clone());
         }
         if let Ok(batch) = Batch::from_bytes(bytes.clone()) {
@@ -464,7 +464,7 @@ proptest! {
 
 /// Trailing bytes are also rejected inside a value: a configuration must fill its declared length.
 #[test]
-fn a_configuration_with_something_behind_it_is_refused() {
+fn trailing_bytes_in_a_configuration_are_rejected() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let configuration = configuration().new_tree(&mut runner).expect("some are valid").current();
     let id = CommandId {
@@ -472,15 +472,15 @@ fn a_configuration_with_something_behind_it_is_refused() {
         boot: 2,
         sequence: 3,
     };
-    let change = Change { id, configuration };
-    let whole = Logged::Learned(Value::Reconfigure(Box::new(change))).encode();
+    let change = ConfigChange { id, configuration };
+    let whole = JournalEntry::Learned(Value::Reconfigure(Box::new(change))).encode();
     // Two tags, then the sender, then the length, then the configuration.
     let length = u32::from_le_bytes(whole[26..30].try_into().expect("four bytes"));
     let mut long = BytesMut::from(&whole[..26]);
     long.put_u32_le(length + 1);
     long.put_slice(&whole[30..]);
     long.put_u8(0);
-    assert_eq!(Logged::decode(long.freeze()), Err(CodecError::Long));
+    assert_eq!(JournalEntry::decode(long.freeze()), Err(CodecError::Long));
 }
 
 /// Encoded configurations round-trip, and inconsistent or truncated ones are rejected.
@@ -502,11 +502,11 @@ fn configurations_that_do_not_follow_each_other_are_refused() {
         sequence: 3,
     };
     let mut both = Configurations::new(first.clone());
-    let change = Change {
+    let change = ConfigChange {
         id,
         configuration: renumbered(epoch + 1),
     };
-    assert_eq!(both.take(Slot(5), &change), Ok(Slot(5 + alpha)));
+    assert_eq!(both.apply_change(Slot(5), &change), Ok(Slot(5 + alpha)));
     assert_eq!(Configurations::decode(both.encode()), Ok(both.clone()));
     let strange = [
         vec![],

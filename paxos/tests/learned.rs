@@ -3,7 +3,7 @@
 //! These tests inject unsolicited values. A real peer only responds to requests, so a response above a gap needs a
 //! restart, but the rule does not depend on that.
 
-use paxos::{ClusterId, Envelope, Logged, Message, Slot, Standing, Value, message};
+use paxos::{ClusterId, Envelope, JournalEntry, Message, Slot, ReplicaRole, Value, message};
 use quorum::Epoch;
 use stage::Cluster;
 
@@ -14,7 +14,7 @@ fn play(cluster: &mut Cluster, commands: &[&str]) {
 }
 
 /// Delivers a message from node `from` to node `to` that reports `value` as chosen in `slot`.
-fn tell(cluster: &mut Cluster, from: u64, to: u64, slot: Slot, value: Value) {
+fn send_chosen(cluster: &mut Cluster, from: u64, to: u64, slot: Slot, value: Value) {
     let envelope = Envelope {
         cluster: ClusterId(1),
         from: cluster.node(from).id,
@@ -30,13 +30,13 @@ fn tell(cluster: &mut Cluster, from: u64, to: u64, slot: Slot, value: Value) {
 }
 
 #[test]
-fn a_leader_gives_way_where_it_has_learned_another_value_than_it_would_propose() {
+fn a_leader_steps_down_if_it_has_learned_a_conflicting_value() {
     let mut cluster = Cluster::new("3 majority".parse().expect("a cluster"));
     play(&mut cluster, &["elect 1", "propose 1 x", "drop *->*"]);
-    tell(&mut cluster, 2, 1, Slot(2), Value::Noop);
+    send_chosen(&mut cluster, 2, 1, Slot(2), Value::Noop);
     play(&mut cluster, &["propose 1 y"]);
-    assert_eq!(cluster.node(1).standing(), Some(Standing::Follower));
-    assert_eq!(cluster.node(1).disk.log[&Slot(2)], Logged::Learned(Value::Noop));
+    assert_eq!(cluster.node(1).standing(), Some(ReplicaRole::Follower));
+    assert_eq!(cluster.node(1).disk.log[&Slot(2)], JournalEntry::Learned(Value::Noop));
     let over = |envelope: &Envelope| matches!(&envelope.message, Message::Accept(message::Accept { slot, .. }) if *slot == Slot(2));
     assert!(!cluster.network.iter().any(over), "{:?}", cluster.network);
 }
@@ -49,12 +49,12 @@ fn a_leader_proposes_what_it_has_learned_if_phase_1_bound_the_slot_to_it() {
     play(&mut cluster, &["deliver 2->3", "drop *->*", "crash 2"]);
     let voted = cluster.node(3).disk.log[&Slot(2)].value().clone();
     play(&mut cluster, &["silence 1 2 3 1s", "campaign 1"]);
-    tell(&mut cluster, 3, 1, Slot(2), voted.clone());
+    send_chosen(&mut cluster, 3, 1, Slot(2), voted.clone());
     play(&mut cluster, &["deliver"]);
-    assert_eq!(cluster.node(1).standing(), Some(Standing::Leading));
+    assert_eq!(cluster.node(1).standing(), Some(ReplicaRole::Leading));
     let chosen = cluster.node(3).disk.log[&Slot(2)].clone();
     assert!(
-        matches!(&chosen, Logged::Voted(ballot, value) if ballot.leader.0 == 1 && *value == voted),
+        matches!(&chosen, JournalEntry::Voted(ballot, value) if ballot.leader.0 == 1 && *value == voted),
         "{chosen:?} after\n{}",
         cluster.transcript().join("\n")
     );

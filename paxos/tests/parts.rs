@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 /// The structs that may expose their fields: the shared context, and two plain values.
-const OPEN: [&str; 3] = ["Context", "ReadLease", "Distance"];
+const EXEMPT_STRUCTS: [&str; 3] = ["Context", "ReadLease", "Distance"];
 
 /// Returns the crate-private structs, each with the types of its `pub(crate)` fields.
 fn structs(source: &str) -> Vec<(String, Vec<String>)> {
@@ -41,12 +41,12 @@ fn structs(source: &str) -> Vec<(String, Vec<String>)> {
 }
 
 #[test]
-fn a_field_that_other_files_reach_is_a_part_with_fields_of_its_own() {
+fn crate_visible_fields_are_components_with_private_state() {
     let files = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("src")).expect("the sources");
     let sources = files.filter_map(|file| fs::read_to_string(file.ok()?.path()).ok());
     let all: BTreeMap<String, Vec<String>> = sources.flat_map(|source| structs(&source)).collect();
     assert!(all["Replica"].len() > 10, "{all:?}");
-    for (name, fields) in all.iter().filter(|(name, _)| !OPEN.contains(&name.as_str())) {
+    for (name, fields) in all.iter().filter(|(name, _)| !EXEMPT_STRUCTS.contains(&name.as_str())) {
         for kind in fields {
             // `Role` is an enum of three components.
             assert!(

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use paxos::{ClusterId, Input, MemberId, Options, Output, Recovered, Replica, RequestId, Slot, Standing, Time, Write};
+use paxos::{ClusterId, Input, MemberId, Options, Output, RecoveredState, Replica, RequestId, Slot, ReplicaRole, Time, Write};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
 const ME: MemberId = MemberId {
@@ -38,13 +38,13 @@ fn options() -> Options {
 }
 
 /// A single-node cluster whose disk syncs immediately and whose state machine never reports progress by itself.
-struct Alone {
+struct SingleNode {
     replica: Replica,
     now: Time,
     handed: Slot,
 }
 
-impl Alone {
+impl SingleNode {
     fn step(&mut self, input: Input) {
         self.replica.step(self.now, input);
         while let Some(output) = self.replica.next_output() {
@@ -63,13 +63,13 @@ impl Alone {
 }
 
 #[test]
-fn what_is_reported_flushed_is_applied_whether_or_not_that_was_reported() {
-    let mut node = Alone {
-        replica: Replica::new(options(), Recovered::default(), 1, Time(0)),
+fn a_flush_report_implies_applied() {
+    let mut node = SingleNode {
+        replica: Replica::new(options(), RecoveredState::default(), 1, Time(0)),
         now: Time(0),
         handed: Slot::ZERO,
     };
-    while node.replica.status().standing != Standing::Leading {
+    while node.replica.status().standing != ReplicaRole::Leading {
         node.now = node.replica.deadline().0;
         node.step(Input::Tick);
     }

@@ -71,8 +71,8 @@ fn difference(expected: &str, seen: &str) -> String {
 
 /// All scripts, or those that `SCRIPT` names.
 fn scripts() -> Vec<PathBuf> {
-    let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
-    let mut paths: Vec<PathBuf> = fs::read_dir(folder)
+    let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
+    let mut paths: Vec<PathBuf> = fs::read_dir(directory)
         .expect("the scripts are there")
         .map(|entry| entry.expect("an entry").path())
         .collect();

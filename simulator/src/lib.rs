@@ -40,7 +40,7 @@ pub use mutant::{
     CATALOGUE, CatalogueError, Chapter, Entry, Expected, Kill, MISSING, MUTANTS, Missing, Mutant, Recorded, Row, book,
     book_file, entries, record, recorded,
 };
-pub use paxos::MUTABLE;
+pub use paxos::MUTANTS_ENABLED;
 pub use plan::reduction::{ParseReductionError, Reduction};
 pub use plan::shrink::{Shrunk, shrink};
 pub use plan::swarm::Plan;

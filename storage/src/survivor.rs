@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use paxos::{Ballot, Configurations, Logged, Slot};
+use paxos::{Ballot, Configurations, JournalEntry, Slot};
 use thiserror::Error;
 
 use crate::inspect::{InspectError, Inspection, Looked, Verdict, hold};
@@ -140,7 +140,7 @@ impl Survivor {
 
     /// Returns the journal's entry of a slot, if it can be read.
     #[must_use]
-    pub fn entry(&self, slot: Slot) -> Option<Logged> {
+    pub fn entry(&self, slot: Slot) -> Option<JournalEntry> {
         self.journal.entry(slot)
     }
 

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use engine::requests::{Failure, Stayed};
-use paxos::{Doubt, Refusal, Stays};
+use paxos::{UnknownOutcome, RejectionReason, TransferRejection};
 use status::NodeStatus;
 use storage::machine::KvError;
 use tonic::{Code, Status};
@@ -69,23 +69,23 @@ pub(super) fn is(status: &Status, reason: KvError) -> bool {
 pub fn of_failure(failure: Failure, status: &NodeStatus) -> Status {
     let unavailable = |text: &str| Status::unavailable(text);
     match failure {
-        Failure::Refused(Refusal::NoLeader) => unavailable("etcdserver: no leader"),
-        Failure::Refused(Refusal::NoQuorum) => unavailable("etcdserver: no quorum"),
-        Failure::Refused(Refusal::NotLeader) => unavailable("etcdserver: leader changed"),
-        Failure::Refused(Refusal::Overloaded) => Status::resource_exhausted("etcdserver: too many requests"),
-        Failure::Refused(Refusal::TooLarge) => of_kv(KvError::TooLarge),
-        Failure::Unknown(Doubt::LeaderChanged) => {
+        Failure::Refused(RejectionReason::NoLeader) => unavailable("etcdserver: no leader"),
+        Failure::Refused(RejectionReason::NoQuorum) => unavailable("etcdserver: no quorum"),
+        Failure::Refused(RejectionReason::NotLeader) => unavailable("etcdserver: leader changed"),
+        Failure::Refused(RejectionReason::Overloaded) => Status::resource_exhausted("etcdserver: too many requests"),
+        Failure::Refused(RejectionReason::TooLarge) => of_kv(KvError::TooLarge),
+        Failure::Unknown(UnknownOutcome::LeaderChanged) => {
             unavailable("etcdserver: request timed out, possibly due to previous leader failure")
         }
-        Failure::Unknown(Doubt::TimedOut) => unavailable(match (status.leader, status.healthy) {
+        Failure::Unknown(UnknownOutcome::TimedOut) => unavailable(match (status.leader, status.healthy) {
             (None, _) => "etcdserver: request timed out, possibly due to previous leader failure",
             (Some(_), false) => "etcdserver: request timed out, possibly due to connection lost",
             (Some(_), true) => "etcdserver: request timed out",
         }),
-        Failure::Refused(Refusal::Change(objection)) => Status::failed_precondition(objection.to_string()),
+        Failure::Refused(RejectionReason::Change(objection)) => Status::failed_precondition(objection.to_string()),
         Failure::Unready(_) => Status::failed_precondition(format!("synod: {failure}")),
         Failure::FollowsCluster(_) => Status::failed_precondition(format!("synod: {}", failure.advised(status))),
-        Failure::Refused(Refusal::NoSpace) => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
+        Failure::Refused(RejectionReason::NoSpace) => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
         Failure::Stopping => unavailable("etcdserver: server stopped"),
     }
 }
@@ -94,9 +94,9 @@ pub fn of_failure(failure: Failure, status: &NodeStatus) -> Status {
 #[must_use]
 pub fn of_read_failure(failure: Failure, status: &NodeStatus) -> Status {
     match failure {
-        Failure::Unknown(Doubt::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
-        Failure::Unknown(Doubt::TimedOut) if status.leader.is_none() => Status::unavailable("etcdserver: no leader"),
-        Failure::Unknown(Doubt::TimedOut) if !status.healthy => Status::unavailable("etcdserver: no quorum"),
+        Failure::Unknown(UnknownOutcome::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
+        Failure::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => Status::unavailable("etcdserver: no leader"),
+        Failure::Unknown(UnknownOutcome::TimedOut) if !status.healthy => Status::unavailable("etcdserver: no quorum"),
         other => of_failure(other, status),
     }
 }
@@ -104,8 +104,8 @@ pub fn of_read_failure(failure: Failure, status: &NodeStatus) -> Status {
 /// Converts a rejected or failed leadership transfer.
 pub(super) fn of_stayed(stayed: Stayed) -> Status {
     match stayed {
-        Stayed::Refused(Stays::NotLeader) => Status::failed_precondition("etcdserver: not leader"),
-        Stayed::Refused(Stays::NoSuchMember | Stays::CannotLead) => {
+        Stayed::Refused(TransferRejection::NotLeader) => Status::failed_precondition("etcdserver: not leader"),
+        Stayed::Refused(TransferRejection::NoSuchMember | TransferRejection::CannotLead) => {
             Status::failed_precondition("etcdserver: bad leader transferee")
         }
         Stayed::TimedOut => Status::unavailable("etcdserver: request timed out"),
@@ -193,42 +193,42 @@ mod tests {
                 "etcdserver: mvcc: required revision has been compacted",
             ),
             (
-                of_failure(Failure::Refused(Refusal::NoLeader), &healthy),
+                of_failure(Failure::Refused(RejectionReason::NoLeader), &healthy),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_failure(Failure::Refused(Refusal::Overloaded), &healthy),
+                of_failure(Failure::Refused(RejectionReason::Overloaded), &healthy),
                 Code::ResourceExhausted,
                 "etcdserver: too many requests",
             ),
             (
-                of_failure(Failure::Unknown(Doubt::TimedOut), &healthy),
+                of_failure(Failure::Unknown(UnknownOutcome::TimedOut), &healthy),
                 Code::Unavailable,
                 "etcdserver: request timed out",
             ),
             (
-                of_failure(Failure::Unknown(Doubt::TimedOut), &no_leader),
+                of_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to previous leader failure",
             ),
             (
-                of_failure(Failure::Unknown(Doubt::TimedOut), &no_quorum),
+                of_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to connection lost",
             ),
             (
-                of_read_failure(Failure::Unknown(Doubt::TimedOut), &no_leader),
+                of_read_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_read_failure(Failure::Unknown(Doubt::TimedOut), &no_quorum),
+                of_read_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: no quorum",
             ),
             (
-                of_failure(Failure::Refused(Refusal::NoSpace), &healthy),
+                of_failure(Failure::Refused(RejectionReason::NoSpace), &healthy),
                 Code::ResourceExhausted,
                 "etcdserver: mvcc: database space exceeded",
             ),

@@ -11,7 +11,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use paxos::Extent;
+use paxos::DiskWatermark;
 use quorum::NodeId;
 use storage::Store;
 use storage::tables::TablesError;
@@ -143,7 +143,7 @@ impl JournalGuard {
 
     /// A10: reports that a peer remembers a higher watermark than this journal has. The node exits, and no later start
     /// opens the journal.
-    pub fn outdated(&self, peer: NodeId, remembered: Extent, held: Extent) {
+    pub fn outdated(&self, peer: NodeId, remembered: DiskWatermark, held: DiskWatermark) {
         let dir = self.dir.display();
         let found = format!(
             "it is an old copy, or its disk has lost what it had synced: it ends at ballot {} and slot {}, and node {peer} remembers \

@@ -38,6 +38,6 @@ pub mod snapshots;
 
 // Fail the build if the core has the feature `mutants`, which cargo's feature unification could enable by accident.
 const _: () = assert!(
-    !paxos::MUTABLE,
+    !paxos::MUTANTS_ENABLED,
     "the feature `mutants` of `paxos` is for tests: build the node without it"
 );

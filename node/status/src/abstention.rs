@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{NodeStatus, Space};
 
-/// An acceptor votes only in slots within this many windows of its chosen prefix (`WINDOWS_AHEAD` in `paxos`).
+/// An acceptor votes only in slots within this many windows of its chosen prefix (`MAX_WINDOWS_AHEAD` in `paxos`).
 pub const VOTING_WINDOWS: u64 = 2;
 
 /// The reason why a connected member does not count towards any quorum of a log.

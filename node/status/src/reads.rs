@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use paxos::Unlent;
+use paxos::ReadLeaseDenial;
 use quorum::everywhere::{LocalReadModel, DEFAULT_MAX_ROUND_TRIP, max_visibility_delay};
 use serde::{Deserialize, Serialize};
 
@@ -53,15 +53,15 @@ pub enum Asking {
     Other,
 }
 
-impl From<Unlent> for Asking {
-    fn from(reason: Unlent) -> Asking {
+impl From<ReadLeaseDenial> for Asking {
+    fn from(reason: ReadLeaseDenial) -> Asking {
         match reason {
-            Unlent::NoLease => Asking::NoLease,
-            Unlent::Changing => Asking::Changing,
-            Unlent::Silent => Asking::Silent,
-            Unlent::Clock => Asking::Clock,
-            Unlent::Distance => Asking::Distance,
-            Unlent::Behind => Asking::Behind,
+            ReadLeaseDenial::NoLease => Asking::NoLease,
+            ReadLeaseDenial::Changing => Asking::Changing,
+            ReadLeaseDenial::Silent => Asking::Silent,
+            ReadLeaseDenial::Clock => Asking::Clock,
+            ReadLeaseDenial::Distance => Asking::Distance,
+            ReadLeaseDenial::Behind => Asking::Behind,
         }
     }
 }

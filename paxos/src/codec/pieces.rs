@@ -6,11 +6,11 @@ use core::ops::{Deref, DerefMut};
 use bytes::{Bytes, BytesMut};
 
 /// Smaller values are copied, because a separate piece would cost more than the copy.
-const SHARED: usize = 4 << 10;
+const MIN_SHARED_BYTES: usize = 4 << 10;
 
 /// The bytes of an encoding, in order. Large values are pieces that share their memory.
 #[derive(Clone, Debug)]
-pub struct Pieces {
+pub struct EncodedPieces {
     /// All pieces but the last; none if there is no large value.
     pub before: Vec<Bytes>,
     /// The last piece, which may be empty.
@@ -41,13 +41,13 @@ impl Encoder {
     }
 
     /// Returns the output of `write` in pieces. `values` is the approximate size of the values, for preallocation.
-    pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Encoder)) -> Pieces {
+    pub(super) fn pieces(values: usize, write: impl FnOnce(&mut Encoder)) -> EncodedPieces {
         let mut out = Encoder {
             before: Some(Vec::new()),
-            last: BytesMut::with_capacity(128 + if values < SHARED { values } else { 0 }),
+            last: BytesMut::with_capacity(128 + if values < MIN_SHARED_BYTES { values } else { 0 }),
         };
         write(&mut out);
-        Pieces {
+        EncodedPieces {
             before: out.before.unwrap_or_default(),
             last: out.last.freeze(),
         }
@@ -55,7 +55,7 @@ impl Encoder {
 
     pub(super) fn put_value(&mut self, value: &Bytes) {
         match &mut self.before {
-            Some(before) if value.len() >= SHARED => before.extend([self.last.split().freeze(), value.clone()]),
+            Some(before) if value.len() >= MIN_SHARED_BYTES => before.extend([self.last.split().freeze(), value.clone()]),
             _ => self.last.extend_from_slice(value),
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{CommandId, Input, Outcome, Refusal, RequestId, Slot, Time, Value, Waivers};
+use paxos::{CommandId, Input, Outcome, RejectionReason, RequestId, Slot, Time, Value, RiskWaivers};
 use quorum::{Configuration, NodeId};
 
 use crate::cluster::Cluster;
@@ -26,7 +26,7 @@ pub(crate) enum Request {
 
 impl Cluster {
     /// Requests a configuration change at a node.
-    pub fn change(&mut self, name: u64, configuration: Configuration, waivers: Waivers) {
+    pub fn change(&mut self, name: u64, configuration: Configuration, waivers: RiskWaivers) {
         let (id, deadline) = self.request(name, Request::Write(format!("epoch {}", configuration.epoch())));
         let input = Input::Reconfigure {
             id,
@@ -63,7 +63,7 @@ impl Cluster {
 
     /// Requests a leadership transfer at a node.
     pub(crate) fn hand_over(&mut self, name: u64, to: Option<NodeId>) {
-        let id = RequestId::apart(0);
+        let id = RequestId::non_command(0);
         self.step(name, Input::HandOver { id, to });
     }
 
@@ -109,7 +109,7 @@ impl Cluster {
 
     pub(crate) fn answer(&mut self, name: u64, id: RequestId, mut outcome: Outcome) {
         if self.has(Flaw::UnknownIsRefused) && matches!(outcome, Outcome::Unknown(_)) {
-            outcome = Outcome::Refused(Refusal::NoLeader);
+            outcome = Outcome::Refused(RejectionReason::NoLeader);
         }
         let node = self.node(name);
         let command = CommandId {

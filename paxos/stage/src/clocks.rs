@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use paxos::{Envelope, Event, Input, Message, Replica, Standing, Time, Wake};
+use paxos::{Envelope, Event, Input, Message, Replica, ReplicaRole, Time, WakeReason};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
@@ -18,9 +18,9 @@ const TICK: Duration = Duration::from_millis(10);
 
 impl Cluster {
     /// Returns the next timer of a node, if it runs and has one.
-    pub(crate) fn deadline(&mut self, name: u64) -> Option<(Time, Wake)> {
+    pub(crate) fn deadline(&mut self, name: u64) -> Option<(Time, WakeReason)> {
         let deadline = self.node(name).replica.as_ref().map(Replica::deadline);
-        deadline.filter(|(_, wake)| *wake != Wake::Never)
+        deadline.filter(|(_, wake)| *wake != WakeReason::Never)
     }
 
     pub(crate) fn is_due(&mut self, name: u64) -> bool {
@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     /// Fires a node's timers one by one until `last` returns true. Returns whether it did.
-    fn pass_until(&mut self, name: u64, last: impl Fn(Wake, Option<Standing>) -> bool) -> bool {
+    fn pass_until(&mut self, name: u64, last: impl Fn(WakeReason, Option<ReplicaRole>) -> bool) -> bool {
         for _ in 0..TIMERS {
             let Some((at, wake)) = self.deadline(name) else { break };
             let node = self.node(name);
@@ -80,7 +80,7 @@ impl Cluster {
 
     /// Advances a node's clock until its election timer fires.
     pub(crate) fn campaign(&mut self, name: u64) {
-        let done = self.pass_until(name, |wake, _| wake == Wake::Election);
+        let done = self.pass_until(name, |wake, _| wake == WakeReason::Election);
         let down = self.node(name).replica.is_none();
         assert!(done || down, "node {name} never reaches its election timeout");
     }
@@ -88,7 +88,7 @@ impl Cluster {
     /// Lets a second pass without a leader, then makes the node campaign and delivers all messages.
     pub(crate) fn elect(&mut self, name: u64) {
         for other in self.names() {
-            if self.node(other).standing() != Some(Standing::Leading) {
+            if self.node(other).standing() != Some(ReplicaRole::Leading) {
                 self.silence(other, Duration::from_secs(1));
             }
         }
@@ -102,7 +102,7 @@ impl Cluster {
         self.names().into_iter().for_each(|other| self.silence(other, LONG));
         let older = self.network.len();
         self.pass_until(name, |wake, standing| {
-            wake == Wake::Election && standing != Some(Standing::Follower)
+            wake == WakeReason::Election && standing != Some(ReplicaRole::Follower)
         });
         let of_canvass = |each: &Envelope| matches!(each.message, Message::Canvass(_) | Message::CanvassReply(_));
         while let Some(at) = self.network[older..].iter().position(of_canvass) {
@@ -117,8 +117,8 @@ impl Cluster {
     /// Advances a node's clock until a timer other than request expiry fires. A leader's connections also close, so it
     /// retransmits its unanswered messages (N1).
     pub(crate) fn wait(&mut self, name: u64) {
-        self.pass_until(name, |wake, _| wake != Wake::Expiry);
-        if self.node(name).standing() == Some(Standing::Leading) {
+        self.pass_until(name, |wake, _| wake != WakeReason::Expiry);
+        if self.node(name).standing() == Some(ReplicaRole::Leading) {
             for peer in self.names().into_iter().filter(|peer| *peer != name) {
                 self.step(name, Input::Broken { node: NodeId(peer) });
             }

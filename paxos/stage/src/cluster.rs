@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use paxos::{
-    Ballot, Configurations, Entry, Envelope, Extent, Input, MemberId, Message, Replica, Slot, Standing, Time, Write,
+    Ballot, Configurations, Entry, Envelope, DiskWatermark, Input, MemberId, Message, Replica, Slot, ReplicaRole, Time, Write,
     message,
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
@@ -51,7 +51,7 @@ pub struct Node {
 impl Node {
     /// Returns the node's role, or `None` while it is down.
     #[must_use]
-    pub fn standing(&self) -> Option<Standing> {
+    pub fn standing(&self) -> Option<ReplicaRole> {
         self.replica.as_ref().map(|replica| replica.status().standing)
     }
 
@@ -251,7 +251,7 @@ pub fn reassurance(name: u64) -> Envelope {
             granted: false,
             promised: Ballot::ZERO,
             chosen: Slot::ZERO,
-            remembered: Extent::default(),
+            remembered: DiskWatermark::default(),
             others: Vec::new(),
         }),
     }

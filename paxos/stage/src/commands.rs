@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use paxos::{DiskSpace, Envelope, Input, LeaseOptions, Message, Path, Standing, Waivers};
+use paxos::{DiskSpace, Envelope, Input, LeaseOptions, Message, PeerPath, ReplicaRole, RiskWaivers};
 use quorum::{NodeId, Role};
 
 use crate::cluster::Cluster;
@@ -161,7 +161,7 @@ impl Cluster {
                 return Err(PreconditionError::NodeDown(name).into());
             }
             ("restart", _) if standing.is_some() => return Err(PreconditionError::NodeRunning(name).into()),
-            ("stand", _) if standing == Some(Standing::Leading) => {
+            ("stand", _) if standing == Some(ReplicaRole::Leading) => {
                 return Err(PreconditionError::AlreadyLeader(name).into());
             }
             ("tick", [long]) => self.pass(name, span(long)?),
@@ -280,7 +280,7 @@ impl Cluster {
     }
 
     fn measure(&mut self, name: u64, peer: u64, round_trip: Duration, relays: bool) {
-        let (node, path) = (NodeId(peer), Path { round_trip, relays });
+        let (node, path) = (NodeId(peer), PeerPath { round_trip, relays });
         self.step(name, Input::Path { node, path });
     }
 
@@ -315,7 +315,7 @@ impl Cluster {
             .as_ref()
             .expect("only a node that runs is asked");
         let next = successor(replica.configuration(), &wanted[..of].join(" "), &members?)?;
-        let waivers = Waivers {
+        let waivers = RiskWaivers {
             behind: forced,
             one_disk: forced,
             one_zone: forced,

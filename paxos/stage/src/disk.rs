@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use paxos::{Configurations, Logged, Record, Recovered, Slot, Value};
+use paxos::{Configurations, JournalEntry, Record, RecoveredState, Slot, Value};
 
 /// A state machine that only lists the values that it has applied.
 #[derive(Clone, Debug, Default)]
@@ -15,9 +15,9 @@ pub(crate) struct Machine {
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
     /// The entries of the journal.
-    pub log: BTreeMap<Slot, Logged>,
+    pub log: BTreeMap<Slot, JournalEntry>,
     /// The journal's other records.
-    pub(crate) found: Recovered,
+    pub(crate) found: RecoveredState,
     /// The configurations that the journal alone knows.
     journal: Option<Configurations>,
     pub(crate) state: Machine,
@@ -27,8 +27,8 @@ impl Disk {
     pub(crate) fn keep(&mut self, record: Record) {
         match record {
             Record::Promised(ballot) => self.found.promised = ballot,
-            Record::Voted { slot, ballot, value } => drop(self.log.insert(slot, Logged::Voted(ballot, value))),
-            Record::Learned { slot, value } => drop(self.log.insert(slot, Logged::Learned(value))),
+            Record::Voted { slot, ballot, value } => drop(self.log.insert(slot, JournalEntry::Voted(ballot, value))),
+            Record::Learned { slot, value } => drop(self.log.insert(slot, JournalEntry::Learned(value))),
             Record::Chosen(slot) => self.found.chosen = slot,
             Record::Configurations(configurations) => {
                 self.journal = Some(configurations.clone());
@@ -68,9 +68,9 @@ impl Disk {
     }
 
     /// Returns what a starting process recovers from this disk.
-    pub(crate) fn recovered(&self) -> Recovered {
+    pub(crate) fn recovered(&self) -> RecoveredState {
         let above = self.log.range(self.state.applied.next()..);
-        Recovered {
+        RecoveredState {
             log: above.map(|(slot, logged)| (*slot, logged.clone())).collect(),
             recorded: self.found.chosen,
             applied: self.state.applied,

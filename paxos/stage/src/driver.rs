@@ -168,7 +168,7 @@ impl Cluster {
         }
         if let Value::Reconfigure(change) = &value {
             // A rejected change is a valid result too, and leaves the configurations unchanged.
-            let _ = node.configurations.take(slot, change);
+            let _ = node.configurations.apply_change(slot, change);
             let expected = self.judge.as_of(slot);
             assert_eq!(
                 node.configurations, expected,

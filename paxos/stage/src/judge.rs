@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use paxos::{Ballot, Change, CommandId, Configurations, MemberId, Record, Slot, Value};
+use paxos::{Ballot, ConfigChange, CommandId, Configurations, MemberId, Record, Slot, Value};
 use quorum::{Configuration, NodeId, Phase, QuorumSystem};
 
 use crate::disk::{Disk, Machine};
@@ -256,7 +256,7 @@ impl Judge {
         while let Some(value) = self.chosen.get(&self.prefix.next()) {
             self.prefix = self.prefix.next();
             let Value::Reconfigure(change) = value else { continue };
-            let Change {
+            let ConfigChange {
                 configuration: next, ..
             } = &**change;
             let (_, from, newest) = &self.configurations[self.configurations.len() - 1];

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::mem::discriminant;
 
-use paxos::{Envelope, Input, Logged, Message};
+use paxos::{Envelope, Input, JournalEntry, Message};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
@@ -49,7 +49,7 @@ impl Cluster {
         self.step(name, Input::Receive(envelope));
         let Some((ballot, slot)) = asked else { return };
         let node = self.node(name);
-        let voted = matches!(node.disk.log.get(&slot), Some(Logged::Voted(last, _)) if *last == ballot);
+        let voted = matches!(node.disk.log.get(&slot), Some(JournalEntry::Voted(last, _)) if *last == ballot);
         if !voted && node.replica.is_some() {
             let held = node.holds;
             self.note(name, Step::Abstained(held));

@@ -1,6 +1,6 @@
 //! The steps of a node, as recorded by the cluster.
 
-use paxos::{Ballot, Envelope, Event, Extent, Logged, Outcome, Record, Slot, Value, Write};
+use paxos::{Ballot, Envelope, Event, DiskWatermark, JournalEntry, Outcome, Record, Slot, Value, Write};
 use quorum::NodeId;
 
 /// Something that a node did, or that happened to it.
@@ -39,11 +39,11 @@ pub enum Step {
     /// The node crashed, and lost these records.
     Crashed(Vec<Record>),
     /// The node restarted, and recovered this promise and these entries.
-    Restarted(Ballot, Vec<(Slot, Logged)>),
+    Restarted(Ballot, Vec<(Slot, JournalEntry)>),
     /// The node got an empty disk. The flag is whether it has a new incarnation.
     Wiped(bool),
     /// The node exited because its disk has the first watermark, but this peer remembers the second (A10).
-    Condemned(Extent, NodeId, Extent),
+    Condemned(DiskWatermark, NodeId, DiskWatermark),
     /// A whole line for the transcript.
     Said(String),
 }

@@ -1,6 +1,6 @@
 //! Formats the nodes' steps as the lines of a script.
 
-use paxos::{Envelope, Event, Extent, Logged, Outcome, Record, Refusal, ServedBy, Standing, Status, Value, Write};
+use paxos::{Envelope, Event, DiskWatermark, JournalEntry, Outcome, Record, RejectionReason, ReadSource, ReplicaRole, Status, Value, Write};
 
 use crate::cluster::{Cluster, Node};
 use crate::step::Step;
@@ -38,7 +38,7 @@ impl Cluster {
 }
 
 fn line(name: u64, step: &Step) -> Option<String> {
-    let extent = |extent: &Extent| format!("promised {}, chosen {}", extent.promised, extent.chosen);
+    let extent = |extent: &DiskWatermark| format!("promised {}, chosen {}", extent.promised, extent.chosen);
     let words = match step {
         Step::Said(line) => return Some(line.clone()),
         Step::Wrote(it, false) => write(it),
@@ -115,8 +115,8 @@ fn state(node: &Node) -> String {
         );
     };
     let entries = node.disk.log.iter().map(|(slot, logged)| match logged {
-        Logged::Voted(ballot, voted) => format!("s{slot} {} in {ballot}", value(voted)),
-        Logged::Learned(learned) => format!("s{slot} {} learned", value(learned)),
+        JournalEntry::Voted(ballot, voted) => format!("s{slot} {} in {ballot}", value(voted)),
+        JournalEntry::Learned(learned) => format!("s{slot} {} learned", value(learned)),
     });
     let log = match entries.len() {
         0 => "empty".to_owned(),
@@ -136,11 +136,11 @@ fn standing(status: &Status) -> String {
         .leader
         .map_or("no leader".to_string(), |ballot| ballot.to_string());
     match status.standing {
-        Standing::Leading if status.healthy => format!("leads {ballot}"),
-        Standing::Leading => format!("leads {ballot}, no quorum"),
-        Standing::Follower => format!("follows {ballot}"),
-        Standing::Canvassing => "canvasses".to_string(),
-        Standing::Preparing => format!("prepares {}", status.promised),
+        ReplicaRole::Leading if status.healthy => format!("leads {ballot}"),
+        ReplicaRole::Leading => format!("leads {ballot}, no quorum"),
+        ReplicaRole::Follower => format!("follows {ballot}"),
+        ReplicaRole::Canvassing => "canvasses".to_string(),
+        ReplicaRole::Preparing => format!("prepares {}", status.promised),
     }
 }
 
@@ -162,9 +162,9 @@ fn event(event: &Event) -> String {
             format!("has not transferred leadership to {to}: {reason}")
         }
         Event::ReadsTaken { by, .. } => match by {
-            ServedBy::Itself => "serves the read locally",
-            ServedBy::ItselfLater => "waits for the slot of its read lease",
-            ServedBy::Leader => "has no lease for the read",
+            ReadSource::Itself => "serves the read locally",
+            ReadSource::ItselfLater => "waits for the slot of its read lease",
+            ReadSource::Leader => "has no lease for the read",
         }
         .to_string(),
         Event::PrepareWithheld { ballot, wait } => format!("does not answer {ballot} for {}ms", wait.as_millis()),
@@ -214,7 +214,7 @@ fn outcome(outcome: &Outcome) -> String {
         }
         Outcome::HandedOver(to) => format!("{to} leads"),
         Outcome::Stays(reason) => format!("no, {reason}"),
-        Outcome::Refused(Refusal::Change(objection)) => format!("refused, {objection}"),
+        Outcome::Refused(RejectionReason::Change(objection)) => format!("refused, {objection}"),
         Outcome::Refused(refusal) => format!("refused, {refusal:?}"),
         Outcome::Unknown(doubt) => format!("unknown, {doubt:?}"),
     }

@@ -1,6 +1,6 @@
 //! Describes nodes, ballots, values and messages for scripts, scenario diagrams and the explorer's paths.
 
-use paxos::{Ballot, Command, Message, Release, Slot, SnapshotId, Value, Vote, message};
+use paxos::{Ballot, Command, Message, LeaseRelease, Slot, SnapshotId, Value, Vote, message};
 use quorum::NodeId;
 
 /// How nodes and commands are named in descriptions.
@@ -122,7 +122,7 @@ impl Words {
         }
     }
 
-    fn release(self, release: Release) -> String {
+    fn release(self, release: LeaseRelease) -> String {
         format!("{} up to round {}", self.ballot(release.ballot), release.round)
     }
 
@@ -141,7 +141,7 @@ impl Words {
         let to: Vec<String> = relay.to.iter().map(|member| (self.node)(member.node)).collect();
         let named = only(relay.named.is_some(), ", own by name");
         let onward = only(!to.is_empty(), format!(", for {} too", to.join(" ")));
-        format!("Relay of {}{named}{onward}", self.message(&relay.clone().into_said()))
+        format!("Relay of {}{named}{onward}", self.message(&relay.clone().into_message()))
     }
 
     fn heartbeat(self, beat: &message::Heartbeat) -> String {

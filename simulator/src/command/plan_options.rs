@@ -79,7 +79,7 @@ fn parse_mutant(name: &str) -> anyhow::Result<Mutant> {
 
 /// Parses the name of a mutant of the core.
 pub(super) fn parse_core_mutant(name: &str) -> anyhow::Result<Mutant> {
-    if !paxos::MUTABLE {
+    if !paxos::MUTANTS_ENABLED {
         bail!("this build has no mutants of the core; build with `--features mutants`");
     }
     let mutant = parse_mutant(name)?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use simulator::{Failure, MUTABLE, Plan, Reduction, run, shrink, tell};
+use simulator::{Failure, MUTANTS_ENABLED, Plan, Reduction, run, shrink, tell};
 
 use super::host::{clock_seed, revision};
 use super::plan_options::Choice;
@@ -149,7 +149,7 @@ fn shrink_failure(arguments: &Arguments, plan: &Plan, failure: Box<Failure>) -> 
     let allowed = Duration::from_secs(arguments.shrink);
     let shrunk = shrink(plan, &failure, || begun.elapsed() < allowed);
     let command = |reduction: &Reduction| {
-        let features = if MUTABLE { " --features mutants" } else { "" };
+        let features = if MUTANTS_ENABLED { " --features mutants" } else { "" };
         format!(
             "cargo run --release -p simulator{features} --bin simulate -- --seed {}{}",
             failure.seed,

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::{
-    Ballot, ClusterId, CommandId, Entry, Envelope, Event, Input, Message, Options, Output, Path, Record, Replica,
-    RequestId, Slot, Standing, Time, Waivers, Write, message,
+    Ballot, ClusterId, CommandId, Entry, Envelope, Event, Input, Message, Options, Output, PeerPath, Record, Replica,
+    RequestId, Slot, ReplicaRole, Time, RiskWaivers, Write, message,
 };
 use quorum::Configuration;
 
@@ -112,7 +112,7 @@ impl Node {
             handed: Slot::ZERO,
         };
         for peer in NodeIndex::all(node.surroundings.nodes).filter(|peer| *peer != host) {
-            let path = Path {
+            let path = PeerPath {
                 round_trip: Duration::ZERO,
                 relays: false,
             };
@@ -145,9 +145,9 @@ impl Node {
     pub(super) fn reign(&self) -> Option<(Ballot, bool)> {
         let status = self.replica.status();
         match status.standing {
-            Standing::Preparing => Some((status.promised, false)),
-            Standing::Leading => Some((status.promised, true)),
-            Standing::Follower | Standing::Canvassing => None,
+            ReplicaRole::Preparing => Some((status.promised, false)),
+            ReplicaRole::Leading => Some((status.promised, true)),
+            ReplicaRole::Follower | ReplicaRole::Canvassing => None,
         }
     }
 
@@ -271,7 +271,7 @@ impl Node {
         let input = Input::Reconfigure {
             id: RequestId(id.sequence),
             configuration,
-            waivers: Waivers {
+            waivers: RiskWaivers {
                 behind: true,
                 one_disk: true,
                 one_zone: true,

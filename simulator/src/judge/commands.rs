@@ -75,7 +75,7 @@ impl Commands {
             }
             None => {
                 boot.apart += 1;
-                RequestId::apart(boot.apart)
+                RequestId::non_command(boot.apart)
             }
         }
     }

@@ -194,7 +194,7 @@ impl Reference {
             Command::LeaseExpire(LeaseExpire { term, leases }) => {
                 let mut ended = 0;
                 // Use the core's own decision, so that a bug in it shows up as a lease that expires early (K1).
-                let heeded = paxos::heeds_expiry(self.term, ballot(*term));
+                let heeded = paxos::is_expiry_valid(self.term, ballot(*term));
                 for (id, born) in leases.iter().filter(|_| heeded) {
                     if self.leases.get(id) == Some(&Slot(*born)) {
                         self.leases.remove(id);

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use paxos::{Ballot, Event as ReplicaEvent, Message, Record, Release, Slot, Value, Vote, Write, WriteId, message};
+use paxos::{Ballot, Event as ReplicaEvent, Message, Record, LeaseRelease, Slot, Value, Vote, Write, WriteId, message};
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
 use crate::judge::ledger::same;
@@ -120,7 +120,7 @@ impl SpecTrace {
             | Message::Commit(message::Commit { ballot, chosen })
             | Message::Heartbeat(message::Heartbeat { ballot, chosen, .. })
             | Message::HandOver(message::HandOver {
-                release: Release { ballot, .. },
+                release: LeaseRelease { ballot, .. },
                 chosen,
             }) => {
                 let ballot = self.ballot(*ballot);

@@ -203,7 +203,7 @@ impl Entry {
         let events = if enough { 0 } else { events };
         for seed in seed.into_iter().chain(0..) {
             // A mutant counts as surviving only if its mutated code has run.
-            let enough = row.hits > 0 || !paxos::MUTABLE || row.survived >= events * UNASKED;
+            let enough = row.hits > 0 || !paxos::MUTANTS_ENABLED || row.survived >= events * UNASKED;
             if row.kill.is_some() || (row.survived >= events && enough) {
                 break;
             }
@@ -260,7 +260,7 @@ impl Row {
                 kill.property.name(),
                 kill.seed
             )),
-            (Expected::Survives(_), None) if paxos::MUTABLE && self.hits == 0 => {
+            (Expected::Survives(_), None) if paxos::MUTANTS_ENABLED && self.hits == 0 => {
                 Some(format!("{name} was never triggered in {} events", self.survived))
             }
             (Expected::Survives(_), None) => None,

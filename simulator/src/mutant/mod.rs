@@ -100,7 +100,7 @@ impl Mutant {
 
     /// Returns every mutant in this build.
     pub fn all() -> impl Iterator<Item = Mutant> {
-        let inner = paxos::MUTABLE.then(|| {
+        let inner = paxos::MUTANTS_ENABLED.then(|| {
             let core = paxos::mutant::Mutant::ALL.iter().copied().map(Mutant::Core);
             core.chain(Slip::ALL.iter().copied().map(Mutant::Store))
         });

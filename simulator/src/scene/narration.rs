@@ -1,7 +1,7 @@
 //! Describes the steps of a scenario. A diagram shows less than a script: messages only when they arrive, and records
 //! only when they are durable.
 
-use paxos::{Ballot, Event, Logged, Outcome, Record, Slot};
+use paxos::{Ballot, Event, JournalEntry, Outcome, Record, Slot};
 use quorum::NodeId;
 use stage::{Cluster, Step, Words, list};
 
@@ -121,11 +121,11 @@ fn crashed(records: &[Record]) -> String {
     }
 }
 
-fn restarted(promised: Ballot, log: &[(Slot, Logged)]) -> String {
+fn restarted(promised: Ballot, log: &[(Slot, JournalEntry)]) -> String {
     let promise = (promised > Ballot::ZERO).then(|| format!("promised {}", WORDS.ballot(promised)));
     let entries = log.iter().map(|(slot, logged)| match logged {
-        Logged::Voted(ballot, value) => format!("voted {}", WORDS.vote(*slot, *ballot, value)),
-        Logged::Learned(value) => format!("learned {} in slot {slot}", WORDS.value(value)),
+        JournalEntry::Voted(ballot, value) => format!("voted {}", WORDS.vote(*slot, *ballot, value)),
+        JournalEntry::Learned(value) => format!("learned {} in slot {slot}", WORDS.value(value)),
     });
     let found: Vec<String> = promise.into_iter().chain(entries).collect();
     format!("restarts and finds on its disk: {}", list(&found))

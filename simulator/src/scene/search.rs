@@ -1,7 +1,7 @@
 //! Finds scenarios: runs random commands on a tiny cluster until a property is violated, then removes every command
 //! that the violation does not need.
 
-use paxos::{Message, Standing};
+use paxos::{Message, ReplicaRole};
 use stage::{Cluster, Words};
 
 use super::{Performance, Scene, play};
@@ -113,7 +113,7 @@ impl Hunt {
         let mut names: Vec<u64> = cluster.nodes.keys().copied().collect();
         let who = *random.pick(&names);
         let node = &cluster.nodes[&who];
-        let leads = |name: &u64| cluster.nodes[name].standing() == Some(Standing::Leading);
+        let leads = |name: &u64| cluster.nodes[name].standing() == Some(ReplicaRole::Leading);
         let leaders: Vec<u64> = names.iter().copied().filter(leads).collect();
         let turn = |verb: &str| Some(format!("{verb} {who}"));
         match kind? {

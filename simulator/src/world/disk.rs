@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use paxos::{Ballot, Envelope, Recovered, Slot, Value, Write};
+use paxos::{Ballot, Envelope, RecoveredState, Slot, Value, Write};
 
 use crate::random::Random;
 use crate::world::store::Store;
@@ -215,7 +215,7 @@ impl Disk {
 
     /// Recovers the journal for a starting process. The state machine is durable up to `applied`, and its last
     /// installed snapshot is of slot `installed`. Fails if the journal cannot be opened (A6).
-    pub(crate) fn recover(&self, applied: Slot, installed: Slot) -> Result<Recovered, RecoveryError> {
+    pub(crate) fn recover(&self, applied: Slot, installed: Slot) -> Result<RecoveredState, RecoveryError> {
         let store = &self.store;
         if store.gone {
             return Err(RecoveryError::MissingJournal);
@@ -237,7 +237,7 @@ impl Disk {
                 _ => {}
             }
         }
-        Ok(Recovered {
+        Ok(RecoveredState {
             promised: store.promised,
             chosen,
             recorded: store.chosen,

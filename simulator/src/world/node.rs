@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, Wake};
+use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
 use crate::judge::coverage::CrashPoint;
@@ -91,7 +91,7 @@ pub(crate) struct Process {
     pub(crate) changes: BTreeSet<u64>,
     /// The time of the scheduled wake-up. `deadline` is the replica's deadline that it is for.
     pub(crate) wake: Moment,
-    pub(crate) deadline: (Time, Wake),
+    pub(crate) deadline: (Time, WakeReason),
     /// The number of consecutive wake-ups during which no time passed.
     pub(crate) idle_wakes: u32,
     /// The crash point at which the process will crash, and how often it passes that point first.

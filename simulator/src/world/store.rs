@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use paxos::{Ballot, Configurations, Extent, Logged, MemberId, Record, Recovered, Slot};
+use paxos::{Ballot, Configurations, DiskWatermark, JournalEntry, MemberId, Record, RecoveredState, Slot};
 
 use crate::judge::slots::Slots;
 
@@ -12,10 +12,10 @@ pub(crate) struct Store {
     pub(crate) promised: Ballot,
     pub(crate) chosen: Slot,
     pub(crate) trimmed: Slot,
-    pub(crate) log: Slots<Logged>,
+    pub(crate) log: Slots<JournalEntry>,
     pub(crate) configurations: Option<Configurations>,
     /// The disk watermarks of the other nodes (A10).
-    pub(crate) heard: Vec<(MemberId, Extent)>,
+    pub(crate) heard: Vec<(MemberId, DiskWatermark)>,
     /// The slots whose entries are corrupt.
     pub(crate) rotten: BTreeSet<Slot>,
     /// Whether the metadata that every start reads is corrupt.
@@ -28,15 +28,15 @@ impl Store {
     pub(crate) fn keep(&mut self, record: &Record) {
         match record {
             Record::Promised(ballot) => self.promised = *ballot,
-            Record::Voted { slot, ballot, value } => self.enter(*slot, Logged::Voted(*ballot, value.clone())),
-            Record::Learned { slot, value } => self.enter(*slot, Logged::Learned(value.clone())),
+            Record::Voted { slot, ballot, value } => self.enter(*slot, JournalEntry::Voted(*ballot, value.clone())),
+            Record::Learned { slot, value } => self.enter(*slot, JournalEntry::Learned(value.clone())),
             Record::Chosen(slot) => self.chosen = *slot,
             Record::Configurations(configurations) => self.configurations = Some(configurations.clone()),
             Record::Heard(heard) => self.heard.clone_from(heard),
         }
     }
 
-    fn enter(&mut self, slot: Slot, logged: Logged) {
+    fn enter(&mut self, slot: Slot, logged: JournalEntry) {
         self.rotten.remove(&slot);
         self.log.put(slot, logged);
     }
@@ -49,7 +49,7 @@ impl Store {
     }
 
     /// Returns the entry of a slot. Fails if the entry is corrupt.
-    pub(crate) fn read(&self, slot: Slot) -> Result<Option<&Logged>, Slot> {
+    pub(crate) fn read(&self, slot: Slot) -> Result<Option<&JournalEntry>, Slot> {
         if self.rotten.contains(&slot) {
             return Err(slot);
         }
@@ -57,9 +57,9 @@ impl Store {
     }
 
     /// Returns the recovered data for a process whose state is durable up to `applied`. Ignores corruption.
-    pub(crate) fn recovered(&self, applied: Slot) -> Recovered {
+    pub(crate) fn recovered(&self, applied: Slot) -> RecoveredState {
         let above = self.log.range(applied.next(), self.log.last());
-        Recovered {
+        RecoveredState {
             promised: self.promised,
             chosen: self.chosen,
             recorded: self.chosen,

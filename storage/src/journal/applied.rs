@@ -17,7 +17,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use paxos::{Recovered, Slot};
+use paxos::{RecoveredState, Slot};
 
 use super::{Journal, OpenError};
 
@@ -49,7 +49,7 @@ impl Journal {
     ///
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
-    pub fn recall_applied(&self, recovered: &mut Recovered) -> Result<(), OpenError> {
+    pub fn recall_applied(&self, recovered: &mut RecoveredState) -> Result<(), OpenError> {
         let last = self.engine.marks().map_err(|error| self.engine_error(&error))?.process;
         let mark = fs::read(self.place.join(FILE)).ok();
         if let Some((process, slot)) = mark.as_deref().and_then(decode)
@@ -80,7 +80,7 @@ impl Journal {
 /// Returns the last slot of the contiguous entries that follow the chosen prefix. No earlier process can have applied a
 /// later slot (C2).
 #[must_use]
-pub fn last_without_gap(recovered: &Recovered) -> Slot {
+pub fn last_without_gap(recovered: &RecoveredState) -> Slot {
     let slots = recovered.log.iter().map(|(slot, _)| *slot);
     slots.fold(
         recovered.chosen,

@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::ControlFlow;
 
-use paxos::{Ballot, Configurations, Extent, Logged, MemberId, Slot};
+use paxos::{Ballot, Configurations, DiskWatermark, JournalEntry, MemberId, Slot};
 use thiserror::Error;
 
 use crate::background::BackgroundError;
@@ -87,7 +87,7 @@ pub(super) struct Marks {
     /// The configurations, if there was a change.
     pub(super) configurations: Option<Configurations>,
     /// A10: the known watermarks of the other members' disks.
-    pub(super) heard: Vec<(MemberId, Extent)>,
+    pub(super) heard: Vec<(MemberId, DiskWatermark)>,
     /// The newest process number of this node (X1), or 0 if none was assigned.
     pub(super) process: u64,
 }
@@ -96,14 +96,14 @@ pub(super) struct Marks {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Changes {
     /// Entries, in order; later ones replace earlier ones.
-    pub(super) entries: Vec<(Slot, Logged)>,
+    pub(super) entries: Vec<(Slot, JournalEntry)>,
     /// The new promised ballot, if it changed.
     pub(super) promised: Option<Ballot>,
     pub(super) chosen: Option<Slot>,
     /// The configurations, if they changed.
     pub(super) configurations: Option<Configurations>,
     /// The known watermarks of the other members' disks, if they changed.
-    pub(super) heard: Option<Vec<(MemberId, Extent)>>,
+    pub(super) heard: Option<Vec<(MemberId, DiskWatermark)>>,
     /// The last slot to trim.
     pub(super) trimmed: Option<Slot>,
     /// The number of a new process.

@@ -4,7 +4,7 @@
 //! or the block of another slot, independently of the engine's checks.
 
 use bytes::{Bytes, BytesMut};
-use paxos::{Logged, Pieces, Slot};
+use paxos::{JournalEntry, EncodedPieces, Slot};
 
 use crate::values::Place;
 
@@ -25,17 +25,17 @@ const CHECKSUM: usize = 4;
 const PLACE: u8 = 0xfe;
 
 /// Encodes a slot's entry to `bytes`, whose memory is reused for all entries.
-pub(super) fn encode(slot: Slot, logged: &Logged, bytes: &mut BytesMut) {
+pub(super) fn encode(slot: Slot, logged: &JournalEntry, bytes: &mut BytesMut) {
     bytes.clear();
     bytes.extend_from_slice(&[0; CHECKSUM]);
-    logged.encode_behind(bytes);
+    logged.encode_into(bytes);
     let (head, content) = bytes.split_at_mut(CHECKSUM);
     head.copy_from_slice(&checksum(slot, content).to_le_bytes());
 }
 
 /// Encodes a slot's entry without copying a large batch. Returns the checksum and the remaining bytes in pieces.
-pub(super) fn pieces(slot: Slot, logged: &Logged) -> ([u8; CHECKSUM], Vec<Bytes>) {
-    let Pieces { mut before, last } = logged.pieces();
+pub(super) fn pieces(slot: Slot, logged: &JournalEntry) -> ([u8; CHECKSUM], Vec<Bytes>) {
+    let EncodedPieces { mut before, last } = logged.pieces();
     before.extend(Some(last).filter(|last| !last.is_empty()));
     let sum = before
         .iter()
@@ -44,8 +44,8 @@ pub(super) fn pieces(slot: Slot, logged: &Logged) -> ([u8; CHECKSUM], Vec<Bytes>
 }
 
 /// Verifies and decodes a slot's entry.
-pub(super) fn decode(slot: Slot, bytes: &[u8]) -> Result<Logged, EntryError> {
-    Logged::decode(Bytes::copy_from_slice(checked(slot, bytes)?))
+pub(super) fn decode(slot: Slot, bytes: &[u8]) -> Result<JournalEntry, EntryError> {
+    JournalEntry::decode(Bytes::copy_from_slice(checked(slot, bytes)?))
         .map_err(|error| EntryError::Undecodable(error.to_string()))
 }
 
@@ -92,7 +92,7 @@ mod tests {
             round: 3,
             leader: NodeId(2),
         };
-        let logged = Logged::Voted(ballot, Value::Commands(Batch::pack([])));
+        let logged = JournalEntry::Voted(ballot, Value::Commands(Batch::pack([])));
         let mut bytes = BytesMut::from(&b"another entry"[..]);
         encode(Slot(7), &logged, &mut bytes);
         let (sum, rest) = pieces(Slot(7), &logged);

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 
-use paxos::{Ballot, Configurations, Extent, Logged, MemberId, Slot};
+use paxos::{Ballot, Configurations, DiskWatermark, JournalEntry, MemberId, Slot};
 use rocksdb::DB;
 
 use super::error::OpenError;
@@ -27,7 +27,7 @@ pub struct JournalFindings {
     /// The last trimmed slot.
     pub trimmed: Slot,
     /// The watermarks of the other members' disks that this node knew (A10).
-    pub heard: Vec<(MemberId, Extent)>,
+    pub heard: Vec<(MemberId, DiskWatermark)>,
     /// The contiguous ranges of existing slots.
     runs: Vec<(Slot, Slot)>,
     /// The highest existing slot.
@@ -85,7 +85,7 @@ impl JournalView {
     }
 
     /// Returns the entry of a slot, if it exists and is undamaged.
-    pub(crate) fn entry(&self, slot: Slot) -> Option<Logged> {
+    pub(crate) fn entry(&self, slot: Slot) -> Option<JournalEntry> {
         let mut found = None;
         let scanned = scan_entries((&self.db, &self.dir, &self.unindexed), slot, slot, &mut |_, bytes| {
             found = entry::decode(slot, bytes).ok();

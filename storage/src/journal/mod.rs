@@ -57,7 +57,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use paxos::{Configurations, Envelope, Logged, Recovered, Slot, Value, Write, WriteId};
+use paxos::{Configurations, Envelope, JournalEntry, RecoveredState, Slot, Value, Write, WriteId};
 use prometheus::Registry;
 
 use alarm::Watch;
@@ -210,7 +210,7 @@ impl Journal {
     ///
     /// # Errors
     /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
-    pub fn recover(&self, applied: Slot) -> Result<Recovered, OpenError> {
+    pub fn recover(&self, applied: Slot) -> Result<RecoveredState, OpenError> {
         self.recover_beside(applied, Slot::ZERO)
     }
 
@@ -227,7 +227,7 @@ impl Journal {
     ///
     /// # Errors
     /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
-    pub fn recover_beside(&self, applied: Slot, installed: Slot) -> Result<Recovered, OpenError> {
+    pub fn recover_beside(&self, applied: Slot, installed: Slot) -> Result<RecoveredState, OpenError> {
         assert!(
             installed <= applied,
             "C3: a state that was installed at slot {installed} has applied only up to slot {applied}"
@@ -239,7 +239,7 @@ impl Journal {
         if trimmed > marks.trimmed {
             self.queue.trim_at_once(trimmed);
         }
-        Ok(Recovered {
+        Ok(RecoveredState {
             promised: marks.promised,
             chosen,
             recorded: marks.chosen,
@@ -254,7 +254,7 @@ impl Journal {
 
     /// Returns the entries above both `trimmed` and `applied`, and the total size of the entries between those two
     /// slots. Fails if an entry between `trimmed` and `chosen` is missing.
-    fn scan_log(&self, trimmed: Slot, applied: Slot, chosen: Slot) -> Result<(Vec<(Slot, Logged)>, u64), OpenError> {
+    fn scan_log(&self, trimmed: Slot, applied: Slot, chosen: Slot) -> Result<(Vec<(Slot, JournalEntry)>, u64), OpenError> {
         let mut next = trimmed.next();
         let mut log = Vec::new();
         let mut log_bytes = 0;
@@ -370,7 +370,7 @@ impl Journal {
                     return ControlFlow::Break(());
                 }
                 match entry::decode(slot, encoded) {
-                    Ok(Logged::Voted(_, value) | Logged::Learned(value)) => {
+                    Ok(JournalEntry::Voted(_, value) | JournalEntry::Learned(value)) => {
                         bytes += value.size();
                         if bytes > max_bytes && !values.is_empty() {
                             return ControlFlow::Break(());

@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::BytesMut;
-use paxos::{Logged, Slot};
+use paxos::{JournalEntry, Slot};
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options, WriteBatch, WriteOptions,
 };
@@ -235,7 +235,7 @@ impl RocksEngine {
     /// in `changes`.
     fn commit_rows(
         &self,
-        entries: &[(Slot, Logged)],
+        entries: &[(Slot, JournalEntry)],
         changes: &Changes,
         scratch: &mut Scratch,
     ) -> Result<(), EngineError> {
@@ -467,7 +467,7 @@ mod tests {
                 },
                 payload: vec![7; (slot * 37) % 5000].into(),
             };
-            let logged = Logged::Learned(Value::Commands(Batch::pack([&command])));
+            let logged = JournalEntry::Learned(Value::Commands(Batch::pack([&command])));
             let entries = (0..1 + slot % 3).map(|entry| (Slot((slot * 4 + entry) as u64), logged.clone()));
             let changes = Changes {
                 entries: entries.collect(),

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use paxos::{Ballot, Configurations, Extent, MemberId, Slot};
+use paxos::{Ballot, Configurations, DiskWatermark, MemberId, Slot};
 use quorum::NodeId;
 use rocksdb::{DB, ReadOptions, WriteBatch};
 
@@ -51,7 +51,7 @@ pub(super) fn put_marks(batch: &mut WriteBatch, changes: &Changes) {
         batch.put(CONFIGURATIONS, configurations.encode());
     }
     if let Some(heard) = &changes.heard {
-        batch.put(HEARD, Extent::encode_all(heard));
+        batch.put(HEARD, DiskWatermark::encode_all(heard));
     }
     if let Some(process) = changes.process {
         batch.put(PROCESS, process.to_be_bytes());
@@ -99,9 +99,9 @@ fn configurations(db: &DB) -> Result<Option<Configurations>, EngineError> {
 }
 
 /// Reads the watermarks of the other members' disks. The list is empty if they were never recorded (A10).
-fn read_peer_watermarks(db: &DB) -> Result<Vec<(MemberId, Extent)>, EngineError> {
+fn read_peer_watermarks(db: &DB) -> Result<Vec<(MemberId, DiskWatermark)>, EngineError> {
     let bytes = db.get(HEARD)?;
-    let decoded = bytes.map_or(Ok(Vec::new()), |bytes| Extent::decode_all(bytes.into()));
+    let decoded = bytes.map_or(Ok(Vec::new()), |bytes| DiskWatermark::decode_all(bytes.into()));
     decoded.map_err(|error| EngineError::invalid_row(HEARD, error))
 }
 

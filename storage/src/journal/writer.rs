@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use paxos::{Logged, Record, Slot, Write, WriteId};
+use paxos::{JournalEntry, Record, Slot, Write, WriteId};
 
 use super::Hooks;
 use super::alarm::Alarm;
@@ -196,9 +196,9 @@ impl Writer {
                 if ballot > self.marks.promised {
                     self.promise(ballot, changes);
                 }
-                self.enter(slot, Logged::Voted(ballot, value), changes);
+                self.enter(slot, JournalEntry::Voted(ballot, value), changes);
             }
-            Record::Learned { slot, value } => self.enter(slot, Logged::Learned(value), changes),
+            Record::Learned { slot, value } => self.enter(slot, JournalEntry::Learned(value), changes),
             Record::Chosen(slot) => {
                 if slot > self.marks.chosen {
                     self.marks.chosen = slot;
@@ -215,7 +215,7 @@ impl Writer {
         changes.promised = Some(ballot);
     }
 
-    fn enter(&mut self, slot: Slot, logged: Logged, changes: &mut Changes) {
+    fn enter(&mut self, slot: Slot, logged: JournalEntry, changes: &mut Changes) {
         assert!(
             slot > self.marks.trimmed,
             "A7: slot {slot} must not be written, because everything up to {} is trimmed",

@@ -3,7 +3,7 @@
 //! The state machine only stores them. The core decides from the log whether a change takes effect. It starts from the
 //! stored configurations, both after a restart and after installing a peer's snapshot.
 
-use paxos::{Change, Configurations, Slot};
+use paxos::{ConfigChange, Configurations, Slot};
 use quorum::{Configuration, Epoch};
 
 use super::keys;
@@ -40,7 +40,7 @@ impl Governance {
     }
 
     /// Applies a configuration change that was chosen in `slot`. Returns the new epoch if the change takes effect.
-    pub(super) fn take(&mut self, slot: Slot, change: &Change) -> Option<Epoch> {
+    pub(super) fn take(&mut self, slot: Slot, change: &ConfigChange) -> Option<Epoch> {
         let mut configurations = self.configurations.clone().unwrap_or_else(|| {
             let genesis = self.genesis.clone();
             Configurations::new(genesis.unwrap_or_else(|| {
@@ -48,7 +48,7 @@ impl Governance {
             }))
         });
         // The error is dropped, because the core reports it to the node that proposed the change.
-        configurations.take(slot, change).ok()?;
+        configurations.apply_change(slot, change).ok()?;
         self.configurations = Some(configurations);
         self.unwritten = true;
         Some(change.configuration.epoch())

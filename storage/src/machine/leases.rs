@@ -270,7 +270,7 @@ impl<T: Tables> Machine<T> {
     pub(super) fn expire(&mut self, expire: &LeaseExpire) -> Result<Reply, TablesError> {
         let term = ballot(expire.term);
         let mut ended = 0;
-        if paxos::heeds_expiry(self.leases.term, term) {
+        if paxos::is_expiry_valid(self.leases.term, term) {
             for (id, born) in &expire.leases {
                 let meant = self.leases.all.get(id).is_some_and(|lease| lease.born.0 == *born);
                 if meant && self.end_lease(*id)? {

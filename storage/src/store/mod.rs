@@ -11,7 +11,7 @@ pub(crate) use volume::is_own;
 
 use std::path::{Path, PathBuf};
 
-use paxos::Recovered;
+use paxos::RecoveredState;
 use prometheus::Registry;
 use quorum::NodeId;
 use thiserror::Error;
@@ -28,7 +28,7 @@ pub struct Store {
     /// The state machine, with the changes that were durable when the store was opened.
     pub machine: Machine<RocksTables>,
     /// The recovered state from which the Paxos core starts.
-    pub recovered: Recovered,
+    pub recovered: RecoveredState,
 }
 
 /// Options of a store.
@@ -222,7 +222,7 @@ impl Store {
         expected: &Identity,
         settings: StoreSettings,
         journal: &Journal,
-    ) -> Result<(Machine<RocksTables>, Recovered), StoreError> {
+    ) -> Result<(Machine<RocksTables>, RecoveredState), StoreError> {
         let load = |tables: RocksTables| {
             tables.share_values(journal.files());
             let installed = installed(&tables)?;

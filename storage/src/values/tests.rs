@@ -215,8 +215,8 @@ impl Node {
     /// Returns the slots above the applied one, with the rounds of their votes.
     fn votes(&self) -> Vec<(u64, u64)> {
         let votes = self.store.recovered.log.iter().map(|(slot, logged)| match logged {
-            paxos::Logged::Voted(ballot, _) => (slot.0, ballot.round),
-            paxos::Logged::Learned(_) => (slot.0, 0),
+            paxos::JournalEntry::Voted(ballot, _) => (slot.0, ballot.round),
+            paxos::JournalEntry::Learned(_) => (slot.0, 0),
         });
         votes.collect()
     }

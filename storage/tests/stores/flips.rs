@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use crate::common::folder::{self, copy, entry_of};
 use crate::common::{await_write, ballot, hooks, identity, write};
-use paxos::{Entry, Extent, Logged, MemberId, Record, Slot};
+use paxos::{Entry, DiskWatermark, JournalEntry, MemberId, Record, Slot};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use storage::journal::{Journal, JournalSettings};
@@ -103,7 +103,7 @@ fn make(dir: &Path) {
                 node: NodeId(1),
                 incarnation: Incarnation(1),
             };
-            let extent = Extent {
+            let extent = DiskWatermark {
                 promised: ballot,
                 chosen: Slot(slot),
             };
@@ -152,7 +152,7 @@ fn of_journal(journal: &Journal, applied: Slot) -> Result<Content, String> {
     let values = journal
         .load(recovered.trimmed.next(), recovered.chosen, usize::MAX)
         .map_err(|error| error.to_string())?;
-    let values = values.into_iter().map(|value| Logged::Learned(value).encode());
+    let values = values.into_iter().map(|value| JournalEntry::Learned(value).encode());
     content.insert(b"values".to_vec(), values.collect::<Vec<_>>().concat());
     Ok(content)
 }
@@ -202,7 +202,7 @@ fn read_all(dir: &Path) -> Result<Content, String> {
     Ok(content)
 }
 
-fn replay(machine: &mut Machine<RocksTables>, recovered: &paxos::Recovered) -> Result<(), String> {
+fn replay(machine: &mut Machine<RocksTables>, recovered: &paxos::RecoveredState) -> Result<(), String> {
     let chosen = recovered.log.iter().filter(|(slot, _)| *slot <= recovered.chosen);
     let entries: Vec<Entry> = chosen
         .map(|(slot, logged)| Entry {

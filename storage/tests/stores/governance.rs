@@ -1,6 +1,6 @@
 //! The log's configurations are part of the state: changes are checked in log order, stored, and included in snapshots.
 
-use paxos::{Change, ClusterId, CommandId, Configurations, Entry, Slot, Value};
+use paxos::{ConfigChange, ClusterId, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use storage::machine::{Machine, is_governance};
 use storage::snapshot::{MemorySink, Origin, Source, Staging};
@@ -37,7 +37,7 @@ fn change(slot: u64, epoch: u64, nodes: u64) -> Entry {
     let configuration = configuration(epoch, nodes);
     Entry {
         slot: Slot(slot),
-        value: Value::Reconfigure(Box::new(Change { id, configuration })),
+        value: Value::Reconfigure(Box::new(ConfigChange { id, configuration })),
     }
 }
 

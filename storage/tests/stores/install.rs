@@ -7,7 +7,7 @@ use std::sync::mpsc::Receiver;
 
 use crate::common::folder::{self, copy, entry, run};
 use crate::common::{Said, await_write, ballot, identity, voted, write};
-use paxos::{ClusterId, Entry, Logged, Record, Slot};
+use paxos::{ClusterId, Entry, JournalEntry, Record, Slot};
 use quorum::{Epoch, NodeId};
 use storage::machine::{Machine, Progress};
 use storage::snapshot::{Origin, RocksSink, RocksSinkOptions, Source, Staging};
@@ -86,7 +86,7 @@ fn assert_installed(dir: &Path) {
         assert_eq!(recovered.promised, ballot(3), "the promise stays");
         let log: Vec<_> = recovered.log.iter().map(|(slot, logged)| (slot.0, logged)).collect();
         assert!(
-            matches!(log[..], [(130, Logged::Voted(at, _))] if *at == ballot(2)),
+            matches!(log[..], [(130, JournalEntry::Voted(at, _))] if *at == ballot(2)),
             "the vote above stays: {log:?}"
         );
         assert!(!dir.join("incoming").exists() && !dir.join("state.damaged").exists());

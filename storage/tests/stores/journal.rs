@@ -2,7 +2,7 @@
 
 use crate::common::folder::copy;
 use crate::common::*;
-use paxos::{Configurations, Logged, Record, Recovered, Slot, Value};
+use paxos::{Configurations, JournalEntry, Record, RecoveredState, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use storage::journal::{Identity, Journal, JournalError, JournalSettings, LoadError, OpenError, SubmitError};
 
@@ -10,7 +10,7 @@ use storage::journal::{Identity, Journal, JournalError, JournalSettings, LoadErr
 fn what_was_written_is_recovered() {
     let dir = tempfile::tempdir().expect("a folder");
     let (journal, heard) = fresh(dir.path());
-    assert_eq!(journal.recover(Slot(0)), Ok(Recovered::default()));
+    assert_eq!(journal.recover(Slot(0)), Ok(RecoveredState::default()));
     let learned = Record::Learned {
         slot: Slot(3),
         value: value(3, 10),
@@ -28,14 +28,14 @@ fn what_was_written_is_recovered() {
         (1..=4).map(accepted).collect::<Vec<_>>(),
         "messages leave in the order of their writes"
     );
-    let vote = |slot, round| (Slot(slot), Logged::Voted(ballot(round), value(slot, 100)));
+    let vote = |slot, round| (Slot(slot), JournalEntry::Voted(ballot(round), value(slot, 100)));
     let recovered = journal.recover(Slot(1)).expect("an intact journal");
     let (least, most) = (value(1, 100).size() as u64, value(1, 100).size() as u64 + 100);
     assert!(
         (least..most).contains(&recovered.log_bytes),
         "the applied slot 1 is there still"
     );
-    let expected = Recovered {
+    let expected = RecoveredState {
         // A2: the vote of round 6 is a promise as well.
         promised: ballot(6),
         chosen: Slot(3),
@@ -43,7 +43,7 @@ fn what_was_written_is_recovered() {
         applied: Slot(1),
         trimmed: Slot(0),
         log_bytes: recovered.log_bytes,
-        log: vec![vote(2, 6), (Slot(3), Logged::Learned(value(3, 10))), vote(5, 4)],
+        log: vec![vote(2, 6), (Slot(3), JournalEntry::Learned(value(3, 10))), vote(5, 4)],
         configurations: None,
         heard: Vec::new(),
     };

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use engine::requests::Failure;
-use paxos::{Doubt, Refusal};
+use paxos::{UnknownOutcome, RejectionReason};
 use proto::etcdserverpb::RangeResponse;
 use storage::machine::{Range, Revision, Summary, Wanted};
 use tokio::time::timeout_at;
@@ -173,10 +173,10 @@ impl Api {
     }
 
     fn full(&self) -> Status {
-        of_failure(Failure::Refused(Refusal::Overloaded), &self.status())
+        of_failure(Failure::Refused(RejectionReason::Overloaded), &self.status())
     }
 
     fn late(&self) -> Status {
-        of_read_failure(Failure::Unknown(Doubt::TimedOut), &self.status())
+        of_read_failure(Failure::Unknown(UnknownOutcome::TimedOut), &self.status())
     }
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use client::survey::region::newly_decisive;
 use engine::requests::Failure;
-use paxos::{Objection, Refusal, Waivers};
+use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse, MemberPromoteRequest,
@@ -206,7 +206,7 @@ impl Api {
         let asked = self
             .inner
             .requests
-            .reconfigure(configuration.clone(), Waivers::NONE, deadline);
+            .reconfigure(configuration.clone(), RiskWaivers::NONE, deadline);
         match asked.await {
             Ok(_) => Ok((configuration, output)),
             Err(failure) => Err(refusal(failure, kind, &self.status())),
@@ -248,13 +248,13 @@ fn refusal(failure: Failure, kind: ChangeKind, status: &NodeStatus) -> Status {
     match failure {
         Failure::Unready(node) if is_permanent(node) => Status::failed_precondition(own),
         Failure::Unready(_) => unready(),
-        Failure::Refused(Refusal::Change(objection)) => match objection {
-            Objection::Behind { .. } if kind == ChangeKind::Add && all_vote => Status::failed_precondition(
+        Failure::Refused(RejectionReason::Change(objection)) => match objection {
+            ChangeRejection::Behind { .. } if kind == ChangeKind::Add && all_vote => Status::failed_precondition(
                 "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
                  (synod member join NAME), start it, and then promote it",
             ),
-            Objection::Behind { .. } => unready(),
-            Objection::Pending { .. } | Objection::Unsettled { .. } => Status::unavailable(own),
+            ChangeRejection::Behind { .. } => unready(),
+            ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } => Status::unavailable(own),
             _ => Status::failed_precondition(own),
         },
         failure => of_failure(failure, status),

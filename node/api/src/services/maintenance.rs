@@ -8,7 +8,7 @@ use base::worker::yield_to_others;
 use bytes::Bytes;
 use engine::requests::Stayed;
 use futures_util::stream::{Stream, StreamExt, iter};
-use paxos::{ClusterId, Stays};
+use paxos::{ClusterId, TransferRejection};
 use proto::etcdserverpb::alarm_request::AlarmAction;
 use proto::etcdserverpb::maintenance_server::Maintenance;
 use proto::etcdserverpb::{
@@ -180,7 +180,7 @@ impl Maintenance for Api {
                 header: Some(self.header(self.inner.store.revision())),
             })),
             // etcd returns an empty response in this case, from which clients can tell that leadership did not move.
-            Err(Stayed::Refused(Stays::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
+            Err(Stayed::Refused(TransferRejection::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
             Err(error) => Err(of_stayed(error)),
         }
     }

@@ -1,6 +1,6 @@
 //! Decides the value of a slot from the remaining disks.
 
-use paxos::{Ballot, Logged, Value};
+use paxos::{Ballot, JournalEntry, Value};
 use quorum::{Configuration, NodeId, NodeSet, QuorumSystem as _};
 
 /// The entry of a slot on one disk.
@@ -13,7 +13,7 @@ pub(super) struct Witness {
     /// Whether the slot is in this disk's chosen prefix.
     pub(super) knows_chosen: bool,
     /// The vote or chosen value in its journal.
-    pub(super) logged: Option<Logged>,
+    pub(super) logged: Option<JournalEntry>,
 }
 
 /// The outcome for one slot.
@@ -54,14 +54,14 @@ pub(super) fn decide(configuration: Option<&Configuration>, witnesses: &[Witness
     };
     for witness in witnesses {
         match &witness.logged {
-            Some(Logged::Learned(value)) => say(value)?,
-            Some(Logged::Voted(_, value)) if witness.knows_chosen => say(value)?,
+            Some(JournalEntry::Learned(value)) => say(value)?,
+            Some(JournalEntry::Voted(_, value)) if witness.knows_chosen => say(value)?,
             _ => {}
         }
     }
     let mut votes: Vec<(Ballot, &Value, NodeId, Option<u8>)> = Vec::new();
     for witness in witnesses {
-        if let Some(Logged::Voted(ballot, value)) = &witness.logged {
+        if let Some(JournalEntry::Voted(ballot, value)) = &witness.logged {
             votes.push((*ballot, value, witness.node, witness.index));
         }
     }
@@ -139,7 +139,7 @@ mod tests {
         }
     }
 
-    fn witness(node: u64, knows_chosen: bool, logged: Option<Logged>) -> Witness {
+    fn witness(node: u64, knows_chosen: bool, logged: Option<JournalEntry>) -> Witness {
         Witness {
             node: NodeId(node),
             index: Some(node as u8 - 1),
@@ -149,15 +149,15 @@ mod tests {
     }
 
     fn vote(node: u64, round: u64, number: u64) -> Witness {
-        witness(node, false, Some(Logged::Voted(ballot(round), value(number))))
+        witness(node, false, Some(JournalEntry::Voted(ballot(round), value(number))))
     }
 
     #[test]
     fn what_one_disk_knows_to_be_chosen_is_chosen() {
         let five = members(5);
-        let learned = witness(1, false, Some(Logged::Learned(value(7))));
+        let learned = witness(1, false, Some(JournalEntry::Learned(value(7))));
         assert_eq!(decide(Some(&five), &[learned]), Ok(Fate::Chosen(value(7))));
-        let known = witness(2, true, Some(Logged::Voted(ballot(1), value(7))));
+        let known = witness(2, true, Some(JournalEntry::Voted(ballot(1), value(7))));
         // A later ballot has the chosen value, and votes of earlier ballots do not count.
         let others = [vote(3, 9, 7), vote(4, 1, 7)];
         let all = [std::slice::from_ref(&known), &others].concat();
@@ -169,7 +169,7 @@ mod tests {
         assert_eq!(
             decide(
                 Some(&five),
-                &[known, witness(1, false, Some(Logged::Learned(value(8))))]
+                &[known, witness(1, false, Some(JournalEntry::Learned(value(8))))]
             ),
             Err(Contradiction)
         );

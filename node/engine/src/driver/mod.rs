@@ -31,7 +31,7 @@ mod vote_checks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Event, Input, Outcome, Output, Path, Question, Refusal, Replica, Slot, Time, Write};
+use paxos::{Event, Input, Outcome, Output, PeerPath, LeaderQuery, RejectionReason, Replica, Slot, Time, Write};
 use quorum::NodeId;
 use status::Abstention;
 use storage::journal::{Journal, SubmitError};
@@ -173,7 +173,7 @@ impl Driver {
         self.requests.close();
         while let Ok(request) = self.requests.try_recv() {
             if let Input::Propose { id, .. } = request {
-                self.waiters.outcome(id, Outcome::Refused(Refusal::NotLeader));
+                self.waiters.outcome(id, Outcome::Refused(RejectionReason::NotLeader));
             }
         }
     }
@@ -324,7 +324,7 @@ impl Driver {
     }
 
     /// K2: answers a query that only the leader's node can answer.
-    fn answer(&mut self, question: &Question) {
+    fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
         if let Some(answer) = self.leases.answer(question) {
             self.replica.step(self.clock.now(), Input::Told { inquirer, answer });
@@ -384,7 +384,7 @@ impl Driver {
                     .transport
                     .wire_version(node)
                     .is_some_and(|version| version >= RELAYS_SINCE);
-                let path = Path { round_trip, relays };
+                let path = PeerPath { round_trip, relays };
                 self.replica.step(now, Input::Path { node, path });
             }
         }

@@ -1,6 +1,6 @@
 //! Sends messages to peers, from the driver and from the journal's thread.
 
-use paxos::{Envelope, Input, MemberId, Pieces, Urgency};
+use paxos::{Envelope, Input, MemberId, EncodedPieces, MessagePriority};
 use transport::frames::Frame;
 use transport::wire::VERSIONS;
 use transport::{Class, Transport};
@@ -23,9 +23,9 @@ impl Outbound {
     /// Sends one message. If the transport's queue is full, the message is dropped and counted; the protocol repeats it if necessary.
     pub fn send(&self, envelope: &Envelope) {
         let class = match envelope.message.urgency() {
-            Urgency::Control => Class::Control,
-            Urgency::Replication => Class::Replication,
-            Urgency::Bulk => Class::Bulk,
+            MessagePriority::Control => Class::Control,
+            MessagePriority::Replication => Class::Replication,
+            MessagePriority::Bulk => Class::Bulk,
         };
         let to = envelope.to.node;
         // Skip a peer whose build does not know this message: it would only log an error.
@@ -33,7 +33,7 @@ impl Outbound {
         if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
             return;
         }
-        let Pieces { before, last } = envelope.pieces();
+        let EncodedPieces { before, last } = envelope.pieces();
         self.transport.send(to, class, Frame { before, last });
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::clock::Clock;
-use paxos::{MemberId, MemberProgress, Replica, Standing};
+use paxos::{MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
@@ -66,10 +66,10 @@ impl Publisher {
         let status = replica.status();
         let configuration = replica.configuration();
         let role = match status.standing {
-            Standing::Leading => Role::Leader,
-            Standing::Canvassing | Standing::Preparing => Role::Candidate,
-            Standing::Follower if status.leader.is_some() => Role::Follower,
-            Standing::Follower => Role::Starting,
+            ReplicaRole::Leading => Role::Leader,
+            ReplicaRole::Canvassing | ReplicaRole::Preparing => Role::Candidate,
+            ReplicaRole::Follower if status.leader.is_some() => Role::Follower,
+            ReplicaRole::Follower => Role::Starting,
         };
         let disk = *self.space.borrow();
         let own = Abstention::own(&status, disk);
@@ -306,7 +306,7 @@ impl Publisher {
 
 /// At a leader with proposals in flight, returns since when the chosen prefix has not advanced.
 fn waiting_since(status: &paxos::Status, previous: &NodeStatus) -> Option<Instant> {
-    let is_waiting = status.standing == Standing::Leading && status.last > status.chosen;
+    let is_waiting = status.standing == ReplicaRole::Leading && status.last > status.chosen;
     let unchanged = previous.waiting_since.filter(|_| previous.chosen == status.chosen.0);
     is_waiting.then(|| unchanged.unwrap_or_else(Instant::now))
 }

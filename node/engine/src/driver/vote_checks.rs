@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{Ballot, Inquirer, MemberId, Question, Slot, Standing, Time};
+use paxos::{Ballot, QueryOrigin, MemberId, LeaderQuery, Slot, ReplicaRole, Time};
 use quorum::NodeId;
 use status::VOTING_WINDOWS;
 
@@ -31,7 +31,7 @@ pub struct VoteChecks {
 }
 
 struct VoteCheck {
-    inquirer: Inquirer,
+    inquirer: QueryOrigin,
     ballot: Ballot,
     arrived: Time,
     /// The leader's chosen prefix when the query arrived.
@@ -61,7 +61,7 @@ enum MemberState {
 
 impl VoteChecks {
     /// Queues the query if it is a vote check. `chosen` returns the leader's chosen prefix.
-    pub(super) fn accept(&mut self, question: &Question, chosen: impl FnOnce() -> Slot) {
+    pub(super) fn accept(&mut self, question: &LeaderQuery, chosen: impl FnOnce() -> Slot) {
         if let Some(members) = members_asked_about(&question.text)
             && self.waiting.len() < MAX_WAITING
         {
@@ -83,8 +83,8 @@ impl VoteChecks {
 
     /// Removes the queries that can be answered now, and returns the answers. Queries from an earlier ballot are
     /// dropped; their senders retry at the next leader.
-    pub(super) fn poll(&mut self, view: &LeaderView<'_>) -> Vec<(Inquirer, Bytes)> {
-        let leading = view.core.leader.filter(|_| view.core.standing == Standing::Leading);
+    pub(super) fn poll(&mut self, view: &LeaderView<'_>) -> Vec<(QueryOrigin, Bytes)> {
+        let leading = view.core.leader.filter(|_| view.core.standing == ReplicaRole::Leading);
         self.waiting.retain(|check| Some(check.ballot) == leading);
         let mut answers = Vec::new();
         self.waiting.retain(|check| {

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Doubt, Left, Refusal, Renewal};
+use paxos::{UnknownOutcome, TimeToLive, RejectionReason, RenewalResult};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
@@ -64,7 +64,7 @@ impl LeaseClient {
         let (tell, told) = oneshot::channel();
         let answer = match self.waiting.try_send(KeepAlive { lease, tell }) {
             Ok(()) => told.await.unwrap_or(Err(Failure::Stopping)),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(Failure::Refused(Refusal::Overloaded)),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(Failure::Refused(RejectionReason::Overloaded)),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(Failure::Stopping),
         };
         self.metrics.keep_alive(&answer);
@@ -78,9 +78,9 @@ impl LeaseClient {
             let question = LeaseQuestion::Left(lease).encode();
             let answer = self.requests.ask(question, remaining(end)?).await?;
             match decode_left(&answer) {
-                Some(Left::Left { ttl, left }) => return Ok(Some((seconds(ttl), seconds(left)))),
-                Some(Left::Unknown) => return Ok(None),
-                Some(Left::Later) | None => sleep(LATER).await,
+                Some(TimeToLive::TimeToLive { ttl, left }) => return Ok(Some((seconds(ttl), seconds(left)))),
+                Some(TimeToLive::Unknown) => return Ok(None),
+                Some(TimeToLive::Later) | None => sleep(LATER).await,
             }
         }
     }
@@ -89,7 +89,7 @@ impl LeaseClient {
 /// Returns the time until `end`, or a timeout error if it has passed.
 fn remaining(end: Instant) -> Result<Duration, Failure> {
     match end.saturating_duration_since(Instant::now()) {
-        Duration::ZERO => Err(Failure::Unknown(Doubt::TimedOut)),
+        Duration::ZERO => Err(Failure::Unknown(UnknownOutcome::TimedOut)),
         left => Ok(left),
     }
 }
@@ -137,9 +137,9 @@ async fn renew(requests: Requests, batch: Vec<KeepAlive>, patience: Duration) {
         };
         for (lease, renewal) in leases.into_iter().zip(answer) {
             let ttl = match renewal {
-                Renewal::Renewed { ttl } => Some(seconds(ttl)),
-                Renewal::Unknown => None,
-                Renewal::Later => continue,
+                RenewalResult::Renewed { ttl } => Some(seconds(ttl)),
+                RenewalResult::Unknown => None,
+                RenewalResult::Later => continue,
             };
             for tell in clients.remove(&lease).into_iter().flatten() {
                 let _ = tell.send(Ok(ttl));

@@ -101,7 +101,7 @@ impl Keeper {
 
     /// Answers a query for which the core has confirmed leadership. Returns `None` if the query is not about leases, or
     /// is a renewal after a migration rollback.
-    pub fn answer(&self, question: &paxos::Question) -> Option<Bytes> {
+    pub fn answer(&self, question: &paxos::LeaderQuery) -> Option<Bytes> {
         let (ballot, arrived) = (question.ballot, question.arrived);
         match LeaseQuestion::decode(&question.text)? {
             // The lease is back in etcd now, and the requesting node may not know that yet.
@@ -112,33 +112,33 @@ impl Keeper {
                     leases.iter().map(|id| lessor.renew(ballot, arrived, *id)),
                 ))
             }
-            LeaseQuestion::Left(id) => Some(encode_left(self.lessor().left(ballot, self.clock.now(), id))),
+            LeaseQuestion::Left(id) => Some(encode_left(self.lessor().time_to_live(ballot, self.clock.now(), id))),
         }
     }
 
     /// Returns the IDs of all leases, ordered by expiry.
     pub fn names(&self) -> Vec<i64> {
-        self.lessor().names().collect()
+        self.lessor().ids().collect()
     }
 
     /// Returns whether this lease exists.
     pub fn knows(&self, id: i64) -> bool {
-        self.lessor().knows(id)
+        self.lessor().contains(id)
     }
 
     /// Sets the ballot under which this node leads. Returns the lease term that must be proposed, if any.
     pub(super) fn lead(&self, ballot: Option<Ballot>) -> Option<Ballot> {
         let mut lessor = self.lessor();
         lessor.lead(self.clock.now(), ballot);
-        lessor.wants_term()
+        lessor.pending_term()
     }
 
     pub(super) fn overdue(&self, most: usize) -> Option<(Ballot, Vec<(i64, Slot)>)> {
-        self.lessor().overdue(self.clock.now(), most)
+        self.lessor().take_expired(self.clock.now(), most)
     }
 
     pub(super) fn again(&self, leases: &[(i64, Slot)]) {
-        self.lessor().again(self.clock.now(), leases);
+        self.lessor().retry_expiry(self.clock.now(), leases);
     }
 
     pub(super) fn expired(&self, leases: u64) {
@@ -153,7 +153,7 @@ impl Keeper {
 
 #[cfg(test)]
 mod tests {
-    use paxos::{Inquirer, MemberId, Question};
+    use paxos::{QueryOrigin, MemberId, LeaderQuery};
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
     use status::NodeStatus;
@@ -176,8 +176,8 @@ mod tests {
                 incarnation: Incarnation(1),
             };
             let is_answered = |query: LeaseQuestion| {
-                let question = Question {
-                    inquirer: Inquirer {
+                let question = LeaderQuery {
+                    inquirer: QueryOrigin {
                         member,
                         boot: 1,
                         number: 1,

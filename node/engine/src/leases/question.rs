@@ -6,12 +6,12 @@
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use paxos::{Left, Renewal};
+use paxos::{TimeToLive, RenewalResult};
 
 /// A lease query to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum LeaseQuestion {
-    /// Renews these leases. The response is a list of [`Renewal`]s in the same order.
+    /// Renews these leases. The response is a list of [`RenewalResult`]s in the same order.
     Renew(Vec<i64>),
     /// Requests the remaining time of a lease. The response is a [`Left`].
     Left(i64),
@@ -42,42 +42,42 @@ impl LeaseQuestion {
     }
 }
 
-pub(super) fn encode_renewals(renewals: impl Iterator<Item = Renewal>) -> Bytes {
+pub(super) fn encode_renewals(renewals: impl Iterator<Item = RenewalResult>) -> Bytes {
     let times = renewals.map(|renewal| match renewal {
-        Renewal::Renewed { ttl } => seconds(ttl),
-        Renewal::Unknown => UNKNOWN,
-        Renewal::Later => LATER,
+        RenewalResult::Renewed { ttl } => seconds(ttl),
+        RenewalResult::Unknown => UNKNOWN,
+        RenewalResult::Later => LATER,
     });
     numbers(RENEW, &times.collect::<Vec<_>>())
 }
 
-pub(super) fn decode_renewals(bytes: &Bytes) -> Option<Vec<Renewal>> {
+pub(super) fn decode_renewals(bytes: &Bytes) -> Option<Vec<RenewalResult>> {
     let (letter, times) = parse(bytes)?;
     let renewal = |time| match time {
-        UNKNOWN => Renewal::Unknown,
-        LATER => Renewal::Later,
-        ttl => Renewal::Renewed { ttl: span(ttl) },
+        UNKNOWN => RenewalResult::Unknown,
+        LATER => RenewalResult::Later,
+        ttl => RenewalResult::Renewed { ttl: span(ttl) },
     };
     (letter == RENEW).then(|| times.into_iter().map(renewal).collect())
 }
 
-pub(super) fn encode_left(left: Left) -> Bytes {
+pub(super) fn encode_left(left: TimeToLive) -> Bytes {
     match left {
-        Left::Left { ttl, left } => numbers(LEFT, &[seconds(ttl), seconds(left)]),
-        Left::Unknown => numbers(LEFT, &[UNKNOWN]),
-        Left::Later => numbers(LEFT, &[LATER]),
+        TimeToLive::TimeToLive { ttl, left } => numbers(LEFT, &[seconds(ttl), seconds(left)]),
+        TimeToLive::Unknown => numbers(LEFT, &[UNKNOWN]),
+        TimeToLive::Later => numbers(LEFT, &[LATER]),
     }
 }
 
-pub(super) fn decode_left(bytes: &Bytes) -> Option<Left> {
+pub(super) fn decode_left(bytes: &Bytes) -> Option<TimeToLive> {
     let (letter, numbers) = parse(bytes)?;
     match (letter, &numbers[..]) {
-        (LEFT, [ttl, left]) => Some(Left::Left {
+        (LEFT, [ttl, left]) => Some(TimeToLive::TimeToLive {
             ttl: span(*ttl),
             left: span(*left),
         }),
-        (LEFT, [UNKNOWN]) => Some(Left::Unknown),
-        (LEFT, [LATER]) => Some(Left::Later),
+        (LEFT, [UNKNOWN]) => Some(TimeToLive::Unknown),
+        (LEFT, [LATER]) => Some(TimeToLive::Later),
         _ => None,
     }
 }
@@ -117,18 +117,18 @@ mod tests {
         ] {
             assert_eq!(LeaseQuestion::decode(&question.encode()), Some(question));
         }
-        let renewals = vec![Renewal::Renewed { ttl: span(9) }, Renewal::Unknown, Renewal::Later];
+        let renewals = vec![RenewalResult::Renewed { ttl: span(9) }, RenewalResult::Unknown, RenewalResult::Later];
         assert_eq!(
             decode_renewals(&encode_renewals(renewals.iter().copied())),
             Some(renewals)
         );
         for left in [
-            Left::Left {
+            TimeToLive::TimeToLive {
                 ttl: span(9),
                 left: span(0),
             },
-            Left::Unknown,
-            Left::Later,
+            TimeToLive::Unknown,
+            TimeToLive::Later,
         ] {
             assert_eq!(decode_left(&encode_left(left)), Some(left));
         }

@@ -6,7 +6,7 @@ mod streams;
 use std::sync::Arc;
 use std::time::Instant;
 
-use paxos::{Doubt, Refusal};
+use paxos::{UnknownOutcome, RejectionReason};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
 use storage::machine::Applied;
 
@@ -118,15 +118,15 @@ const REJECTIONS: [&str; 9] = [
     "draining",
 ];
 
-fn rejection(refusal: Refusal) -> &'static str {
+fn rejection(refusal: RejectionReason) -> &'static str {
     match refusal {
-        Refusal::NoLeader => "no_leader",
-        Refusal::NotLeader => "not_leader",
-        Refusal::NoQuorum => "no_quorum",
-        Refusal::Overloaded => "overloaded",
-        Refusal::TooLarge => "too_large",
-        Refusal::NoSpace => "no_space",
-        Refusal::Change(_) => "epoch_mismatch",
+        RejectionReason::NoLeader => "no_leader",
+        RejectionReason::NotLeader => "not_leader",
+        RejectionReason::NoQuorum => "no_quorum",
+        RejectionReason::Overloaded => "overloaded",
+        RejectionReason::TooLarge => "too_large",
+        RejectionReason::NoSpace => "no_space",
+        RejectionReason::Change(_) => "epoch_mismatch",
     }
 }
 
@@ -288,8 +288,8 @@ impl ApiMetrics {
                 inner.rejections.with_label_values(&[rejection(*refusal)]).inc();
             }
             Err(Failure::Unready(_) | Failure::FollowsCluster(_)) => inner.rejected.inc(),
-            Err(Failure::Unknown(Doubt::TimedOut)) => inner.timed_out.inc(),
-            Err(Failure::Unknown(Doubt::LeaderChanged) | Failure::Stopping) => inner.abandoned.inc(),
+            Err(Failure::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
+            Err(Failure::Unknown(UnknownOutcome::LeaderChanged) | Failure::Stopping) => inner.abandoned.inc(),
         }
         result
     }
@@ -416,7 +416,7 @@ mod tests {
             .request(Operation::Delete, Consistency::Linearizable, corrupt)
             .await
             .expect_err("no client may write");
-        let refused = async { Err(Failure::Refused(Refusal::NoQuorum)) };
+        let refused = async { Err(Failure::Refused(RejectionReason::NoQuorum)) };
         metrics
             .proposal(Operation::Put, true, refused)
             .await

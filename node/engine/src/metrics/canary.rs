@@ -55,7 +55,7 @@ impl CanaryMetrics {
 
 #[cfg(test)]
 mod tests {
-    use paxos::Refusal;
+    use paxos::RejectionReason;
     use storage::machine::{PutReply, Reply, Revision};
 
     use super::*;
@@ -69,7 +69,7 @@ mod tests {
             result: Ok(Reply::Put(PutReply::default())),
         };
         metrics.probe(async { Ok(done) }).await.expect("it is done");
-        let refused = Failure::Refused(Refusal::NoQuorum);
+        let refused = Failure::Refused(RejectionReason::NoQuorum);
         assert_eq!(metrics.probe(async { Err(refused) }).await, Err(refused));
         drop(metrics.probe(std::future::pending()));
         assert_eq!((metrics.ok.get(), metrics.failed.get()), (1, 1));

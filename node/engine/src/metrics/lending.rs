@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use paxos::ServedBy;
+use paxos::ReadSource;
 use prometheus::{Gauge, IntCounter, Registry};
 use status::ReadsStatus;
 
@@ -36,11 +36,11 @@ impl LendingMetrics {
         }
     }
 
-    pub(super) fn count(&self, reads: usize, by: ServedBy) {
+    pub(super) fn count(&self, reads: usize, by: ReadSource) {
         let counter = match by {
-            ServedBy::Itself => &self.itself,
-            ServedBy::ItselfLater => &self.itself_later,
-            ServedBy::Leader => &self.leader,
+            ReadSource::Itself => &self.itself,
+            ReadSource::ItselfLater => &self.itself_later,
+            ReadSource::Leader => &self.leader,
         };
         counter.inc_by(reads as u64);
     }

@@ -1,6 +1,6 @@
 //! Tells the administrator what to do after a configuration change has failed.
 
-use paxos::{Objection, Refusal};
+use paxos::{ChangeRejection, RejectionReason};
 use status::NodeStatus;
 
 use super::Failure;
@@ -12,13 +12,13 @@ impl Failure {
         let next = match self {
             Failure::Unready(node) => return format!("{self}. {}", status.awaiting(node.0)),
             Failure::FollowsCluster(_) => "Make the change without --keyspace, and all keyspaces follow",
-            Failure::Refused(Refusal::Change(objection)) => overcoming(objection),
-            Failure::Refused(Refusal::NoLeader | Refusal::NoQuorum) => {
+            Failure::Refused(RejectionReason::Change(objection)) => overcoming(objection),
+            Failure::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {
                 "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"
             }
-            Failure::Refused(Refusal::NotLeader | Refusal::Overloaded) => "Try again",
-            Failure::Refused(Refusal::NoSpace) => "Use another node, or free disk space on this one",
-            Failure::Refused(Refusal::TooLarge) => "Use fewer members, or a shorter quorum system",
+            Failure::Refused(RejectionReason::NotLeader | RejectionReason::Overloaded) => "Try again",
+            Failure::Refused(RejectionReason::NoSpace) => "Use another node, or free disk space on this one",
+            Failure::Refused(RejectionReason::TooLarge) => "Use fewer members, or a shorter quorum system",
             Failure::Unknown(_) | Failure::Stopping => {
                 "`synod member list` shows whether the change was made; if not, repeat it"
             }
@@ -27,26 +27,26 @@ impl Failure {
     }
 }
 
-fn overcoming(objection: Objection) -> &'static str {
+fn overcoming(objection: ChangeRejection) -> &'static str {
     match objection {
-        Objection::Epoch { .. } => {
+        ChangeRejection::Epoch { .. } => {
             "`synod member list` shows that configuration; repeat the change if it is still wanted"
         }
-        Objection::Pending { .. } | Objection::Unsettled { .. } => {
+        ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } => {
             "If it takes long, `synod status` names the nodes that the earlier change waits for"
         }
-        Objection::Alpha { .. } => "Use that value",
-        Objection::EarlierLife { .. } => {
+        ChangeRejection::Alpha { .. } => "Use that value",
+        ChangeRejection::EarlierLife { .. } => {
             "Use the incarnation that `synod member list` shows; `synod member replace` gives a new one"
         }
-        Objection::Behind { .. } => {
+        ChangeRejection::Behind { .. } => {
             "Add a new node as a learner, start it, and then promote it; bring back the nodes that `synod status` names first. \
              To let writes wait for them instead, use `synod member` or `synod quorum apply` with --accept-risk behind"
         }
-        Objection::OneDisk { .. } => {
+        ChangeRejection::OneDisk { .. } => {
             "To accept that, use `synod member` or `synod quorum apply` with --accept-risk one-disk"
         }
-        Objection::OneZone { .. } => {
+        ChangeRejection::OneZone { .. } => {
             "To accept that, use `synod member` or `synod quorum apply` with --accept-risk one-zone"
         }
     }

@@ -2,21 +2,21 @@
 
 use std::fmt;
 
-use paxos::{Doubt, Refusal};
+use paxos::{UnknownOutcome, RejectionReason};
 use quorum::NodeId;
 
 /// The error of a request. It tells whether the request may have been executed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The request was rejected, and certainly not executed.
-    Refused(Refusal),
+    Refused(RejectionReason),
     /// The change was not executed, because it depends on this member, which is behind, down or not voting.
     Unready(NodeId),
     /// The change was not executed, because the keyspace takes this node's membership from the cluster and would undo
     /// it.
     FollowsCluster(NodeId),
     /// The request may or may not have been executed.
-    Unknown(Doubt),
+    Unknown(UnknownOutcome),
     /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
     Stopping,
 }
@@ -24,15 +24,15 @@ pub enum Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Failure::Refused(Refusal::NoLeader) => "not done: no leader was found in time",
-            Failure::Refused(Refusal::NoQuorum) => "not done: the leader has no phase 2 quorum",
-            Failure::Refused(Refusal::NotLeader) => "not done: the leader changed before the request reached it",
-            Failure::Refused(Refusal::Overloaded) => "not done: a queue is full",
-            Failure::Refused(Refusal::TooLarge) => "not done: the command is larger than a slot of the log may be",
-            Failure::Refused(Refusal::NoSpace) => {
+            Failure::Refused(RejectionReason::NoLeader) => "not done: no leader was found in time",
+            Failure::Refused(RejectionReason::NoQuorum) => "not done: the leader has no phase 2 quorum",
+            Failure::Refused(RejectionReason::NotLeader) => "not done: the leader changed before the request reached it",
+            Failure::Refused(RejectionReason::Overloaded) => "not done: a queue is full",
+            Failure::Refused(RejectionReason::TooLarge) => "not done: the command is larger than a slot of the log may be",
+            Failure::Refused(RejectionReason::NoSpace) => {
                 "not done: the disk of the node that received the request is full"
             }
-            Failure::Refused(Refusal::Change(objection)) => return write!(f, "not done: {objection}"),
+            Failure::Refused(RejectionReason::Change(objection)) => return write!(f, "not done: {objection}"),
             Failure::Unready(node) => {
                 return write!(
                     f,
@@ -45,8 +45,8 @@ impl fmt::Display for Failure {
                     "not done: every keyspace has the members of the cluster, so this change of node {node} would be undone at once"
                 );
             }
-            Failure::Unknown(Doubt::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
-            Failure::Unknown(Doubt::TimedOut) => "outcome unknown: the request timed out",
+            Failure::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
+            Failure::Unknown(UnknownOutcome::TimedOut) => "outcome unknown: the request timed out",
             Failure::Stopping => "outcome unknown: the node is stopping, or has just installed a snapshot",
         })
     }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use paxos::{Doubt, Stays};
+use paxos::{UnknownOutcome, TransferRejection};
 use quorum::NodeId;
 
 use super::{Failure, Requests, request};
@@ -12,7 +12,7 @@ use super::{Failure, Requests, request};
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub enum Stayed {
     /// The core rejected the transfer.
-    Refused(Stays),
+    Refused(TransferRejection),
     /// The request never reached the core, because the node is overloaded or stopping.
     Unasked,
     /// The transfer timed out.
@@ -40,7 +40,7 @@ impl Requests {
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Duration) -> Result<NodeId, Stayed> {
         match self.call(request::HandOver(to), self.until(deadline)).await {
             Ok(answer) => answer.map_err(Stayed::Refused),
-            Err(Failure::Unknown(Doubt::TimedOut)) => Err(Stayed::TimedOut),
+            Err(Failure::Unknown(UnknownOutcome::TimedOut)) => Err(Stayed::TimedOut),
             Err(_) => Err(Stayed::Unasked),
         }
     }
@@ -68,12 +68,12 @@ mod tests {
             };
             let outcome = match to {
                 NodeId(2) => Outcome::HandedOver(to),
-                _ => Outcome::Stays(Stays::Busy),
+                _ => Outcome::Stays(TransferRejection::Busy),
             };
             inbox.waiters.outcome(id, outcome);
         }
         assert_eq!(two.await.expect("no panic"), Ok(NodeId(2)));
-        assert_eq!(three.await.expect("no panic"), Err(Stayed::Refused(Stays::Busy)));
+        assert_eq!(three.await.expect("no panic"), Err(Stayed::Refused(TransferRejection::Busy)));
         let late = requests.hand_over(None, Duration::from_millis(1)).await;
         assert_eq!(late, Err(Stayed::TimedOut));
         requests.close();

@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{Doubt, Input, Outcome, Refusal, RequestId, Slot, Time, Waivers};
+use paxos::{UnknownOutcome, Input, Outcome, RejectionReason, RequestId, Slot, Time, RiskWaivers};
 use quorum::{Configuration, Epoch, NodeId};
 use storage::machine::Applied;
 use tokio::sync::{Semaphore, mpsc, watch};
@@ -111,7 +111,7 @@ impl Numbers {
 
     fn apart(&mut self) -> RequestId {
         self.apart += 1;
-        RequestId::apart(self.apart)
+        RequestId::non_command(self.apart)
     }
 }
 
@@ -210,7 +210,7 @@ impl Requests {
     pub async fn reconfigure(
         &self,
         configuration: Configuration,
-        waivers: Waivers,
+        waivers: RiskWaivers,
         deadline: Duration,
     ) -> Result<Reconfigured, Failure> {
         if let Some(filter) = self.shared.change_filter.get()
@@ -300,7 +300,7 @@ impl Requests {
         } = &mut *gate;
         let permit = match inputs.try_reserve() {
             Ok(permit) => permit,
-            Err(mpsc::error::TrySendError::Full(())) => return Ok(Err(Failure::Refused(Refusal::Overloaded))),
+            Err(mpsc::error::TrySendError::Full(())) => return Ok(Err(Failure::Refused(RejectionReason::Overloaded))),
             Err(mpsc::error::TrySendError::Closed(())) => return Err(request),
         };
         let id = R::NUMBER(numbers);
@@ -312,7 +312,7 @@ impl Requests {
     /// Waits for the next inbox, and queues the request there.
     async fn enter_later<R: Request>(&self, mut request: R, until: Until) -> Result<Waiter, Failure> {
         let place = self.shared.early.try_acquire();
-        let _place = place.map_err(|_full| Failure::Refused(Refusal::Overloaded))?;
+        let _place = place.map_err(|_full| Failure::Refused(RejectionReason::Overloaded))?;
         let mut open = self.shared.open.subscribe();
         while *open.borrow_and_update() {
             request = match self.enter(request, until) {
@@ -320,7 +320,7 @@ impl Requests {
                 Err(request) => request,
             };
             if timeout_at(until.client, open.changed()).await.is_err() {
-                return Err(Failure::Refused(Refusal::NoLeader));
+                return Err(Failure::Refused(RejectionReason::NoLeader));
             }
         }
         Err(Failure::Stopping)
@@ -333,7 +333,7 @@ async fn wait<R: Request>(mut waiter: Waiter, until: Until) -> Result<R::Answer,
         Ok(Some(Answer::Outcome(Outcome::Unknown(doubt)))) => Err(Failure::Unknown(doubt)),
         Ok(Some(answer)) => Ok(R::read(answer).expect("the core's response matches the request type")),
         Ok(None) => Err(Failure::Stopping),
-        Err(_elapsed) => Err(Failure::Unknown(Doubt::TimedOut)),
+        Err(_elapsed) => Err(Failure::Unknown(UnknownOutcome::TimedOut)),
     }
 }
 
@@ -375,17 +375,17 @@ mod tests {
         let Some(Input::Read { id, .. }) = inbox.inputs.recv().await else {
             panic!("no read")
         };
-        inbox.waiters.outcome(id, Outcome::Refused(Refusal::NoQuorum));
-        assert_eq!(read.await.expect("no panic"), Err(Failure::Refused(Refusal::NoQuorum)));
+        inbox.waiters.outcome(id, Outcome::Refused(RejectionReason::NoQuorum));
+        assert_eq!(read.await.expect("no panic"), Err(Failure::Refused(RejectionReason::NoQuorum)));
         let put = tokio::spawn(async move { requests.propose(Bytes::new(), LONG).await });
         let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
         };
         assert_eq!(id, RequestId(1), "reads are numbered separately");
-        inbox.waiters.outcome(id, Outcome::Unknown(Doubt::LeaderChanged));
+        inbox.waiters.outcome(id, Outcome::Unknown(UnknownOutcome::LeaderChanged));
         assert_eq!(
             put.await.expect("no panic"),
-            Err(Failure::Unknown(Doubt::LeaderChanged))
+            Err(Failure::Unknown(UnknownOutcome::LeaderChanged))
         );
     }
 
@@ -395,7 +395,7 @@ mod tests {
         let mut first = Box::pin(requests.propose(Bytes::new(), LONG));
         assert!(futures_pending(&mut first).await);
         let second = requests.propose(Bytes::new(), LONG).await;
-        assert_eq!(second, Err(Failure::Refused(Refusal::Overloaded)));
+        assert_eq!(second, Err(Failure::Refused(RejectionReason::Overloaded)));
         assert_eq!(inbox.waiters.len(), 1);
         let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
@@ -448,12 +448,12 @@ mod tests {
         );
         assert!(futures_pending(&mut read).await, "the read is resubmitted");
         let third = requests.propose(Bytes::new(), LONG).await;
-        assert_eq!(third, Err(Failure::Refused(Refusal::Overloaded)), "two wait already");
+        assert_eq!(third, Err(Failure::Refused(RejectionReason::Overloaded)), "two wait already");
         let late = Box::pin(requests.propose(Bytes::new(), Duration::ZERO));
         drop(read);
         assert_eq!(
             late.await,
-            Err(Failure::Refused(Refusal::NoLeader)),
+            Err(Failure::Refused(RejectionReason::NoLeader)),
             "certainly not done"
         );
 
@@ -471,7 +471,7 @@ mod tests {
     async fn a_silent_core_does_not_hold_a_client_beyond_its_deadline() {
         let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
         let answer = requests.propose(Bytes::new(), Duration::from_millis(1)).await;
-        assert_eq!(answer, Err(Failure::Unknown(Doubt::TimedOut)));
+        assert_eq!(answer, Err(Failure::Unknown(UnknownOutcome::TimedOut)));
         assert_eq!(inbox.waiters.len(), 0);
     }
 

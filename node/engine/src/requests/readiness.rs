@@ -121,7 +121,7 @@ pub(crate) fn members_asked_about(question: &[u8]) -> Option<Vec<NodeId>> {
 #[cfg(test)]
 mod tests {
     use base::clock::Clock;
-    use paxos::{Input, Outcome, Slot, Waivers};
+    use paxos::{Input, Outcome, Slot, RiskWaivers};
     use quorum::Epoch;
     use status::{Abstention, ConfigurationStatus, MemberStatus};
 
@@ -180,7 +180,7 @@ mod tests {
         }
     }
 
-    async fn change(status: NodeStatus, roles: &[&str], waivers: Waivers) -> Result<Reconfigured, Failure> {
+    async fn change(status: NodeStatus, roles: &[&str], waivers: RiskWaivers) -> Result<Reconfigured, Failure> {
         let (requests, inbox) = open(Clock::start(), 8, status.clone());
         tokio::spawn(serve(inbox, status));
         let next = Configuration::new(proposal(2, roles)).expect("safe");
@@ -196,29 +196,29 @@ mod tests {
         let after = [VOTER; 4];
         let with = |learner| leader(&before, &[Some(100), Some(99), None, learner]);
         for late in [None, Some(0), Some(83)] {
-            let refused = change(with(late), &after, Waivers::NONE).await;
+            let refused = change(with(late), &after, RiskWaivers::NONE).await;
             assert_eq!(refused, Err(Failure::Unready(NodeId(4))), "{late:?}");
         }
-        assert!(change(with(Some(84)), &after, Waivers::NONE).await.is_ok());
-        let accepted = Waivers {
+        assert!(change(with(Some(84)), &after, RiskWaivers::NONE).await.is_ok());
+        let accepted = RiskWaivers {
             behind: true,
-            ..Waivers::NONE
+            ..RiskWaivers::NONE
         };
         assert!(change(with(None), &after, accepted).await.is_ok());
         // For a change without new voters, only the core's checks apply.
-        assert!(change(with(None), &before, Waivers::NONE).await.is_ok());
+        assert!(change(with(None), &before, RiskWaivers::NONE).await.is_ok());
     }
 
     #[tokio::test]
     async fn a_stranger_votes_at_once_only_while_every_voter_is_there() {
         let before = [VOTER, VOTER, VOTER];
         let whole = leader(&before, &[Some(100), Some(1), Some(90)]);
-        assert!(change(whole, &[VOTER; 4], Waivers::NONE).await.is_ok());
+        assert!(change(whole, &[VOTER; 4], RiskWaivers::NONE).await.is_ok());
         let torn = || leader(&before, &[Some(100), Some(99), None]);
-        let refused = change(torn(), &[VOTER; 4], Waivers::NONE).await;
+        let refused = change(torn(), &[VOTER; 4], RiskWaivers::NONE).await;
         assert_eq!(refused, Err(Failure::Unready(NodeId(3))));
         let listens = [VOTER, VOTER, VOTER, LEARNER];
-        assert!(change(torn(), &listens, Waivers::NONE).await.is_ok());
+        assert!(change(torn(), &listens, RiskWaivers::NONE).await.is_ok());
     }
 
     #[tokio::test]
@@ -232,12 +232,12 @@ mod tests {
             (&[VOTER, VOTER, VOTER], &[VOTER, VOTER, VOTER, LEARNER], true),
         ] {
             let mut status = leader(before, &[Some(100); 3]);
-            assert!(change(status.clone(), after, Waivers::NONE).await.is_ok());
+            assert!(change(status.clone(), after, RiskWaivers::NONE).await.is_ok());
             let mut on_leave = status.clone();
             on_leave.members[2].on_leave = true;
             status.abstaining.insert(3, Abstention::DiskFull);
             for status in [status, on_leave] {
-                let answer = change(status, after, Waivers::NONE).await;
+                let answer = change(status, after, RiskWaivers::NONE).await;
                 assert!(
                     if is_done { answer.is_ok() } else { answer == refused },
                     "{after:?}: {answer:?}"

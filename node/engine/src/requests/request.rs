@@ -1,7 +1,7 @@
 //! The kinds of requests to the core, each with its response type.
 
 use bytes::Bytes;
-use paxos::{Input, Outcome, RequestId, Slot, Stays, Time, Waivers};
+use paxos::{Input, Outcome, RequestId, Slot, TransferRejection, Time, RiskWaivers};
 use quorum::{Configuration, NodeId};
 use storage::machine::Applied;
 
@@ -83,7 +83,7 @@ impl Request for Ask {
 }
 
 /// A request to change the configuration.
-pub(super) struct Reconfigure(pub(super) Configuration, pub(super) Waivers);
+pub(super) struct Reconfigure(pub(super) Configuration, pub(super) RiskWaivers);
 
 impl Request for Reconfigure {
     type Answer = Reconfigured;
@@ -110,7 +110,7 @@ impl Request for Reconfigure {
 pub(super) struct HandOver(pub(super) Option<NodeId>);
 
 impl Request for HandOver {
-    type Answer = Result<NodeId, Stays>;
+    type Answer = Result<NodeId, TransferRejection>;
 
     fn input(self, id: RequestId, _deadline: Time) -> Input {
         Input::HandOver { id, to: self.0 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use base::clock::since_1970;
-use paxos::{Refusal, Value};
+use paxos::{RejectionReason, Value};
 use prometheus::Registry;
 use quorum::NodeId;
 use storage::machine::Command;
@@ -197,7 +197,7 @@ impl Account {
         let at = writes.free(now, BURST);
         if at > now + patience {
             self.metrics.refused();
-            return Err(Failure::Refused(Refusal::Overloaded));
+            return Err(Failure::Refused(RejectionReason::Overloaded));
         }
         writes.next = at + Duration::from_secs_f64(1.0 / limit);
         Ok(at)

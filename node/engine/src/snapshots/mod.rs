@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use base::rate_limit::RateLimit;
 use bytes::Bytes;
-use paxos::{Abandoned, Input, MemberId, Slot, SnapshotId};
+use paxos::{SnapshotAbortReason, Input, MemberId, Slot, SnapshotId};
 use quorum::NodeId;
 use storage::journal::Identity;
 use storage::machine::Reader;
@@ -110,7 +110,7 @@ impl Snapshots {
     }
 
     /// Discards the snapshot from `peer`, which the core has abandoned. `applied` is the core's last applied slot.
-    pub fn abandon(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
+    pub fn abandon(&self, peer: NodeId, reason: SnapshotAbortReason, applied: Slot) {
         self.progress.fail(peer, reason, applied);
         self.sink.abandon();
     }

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::space::NoSpace;
-use paxos::{Abandoned, Slot};
+use paxos::{SnapshotAbortReason, Slot};
 use quorum::NodeId;
 use status::CatchingUp;
 use storage::snapshot::SnapshotError;
@@ -66,7 +66,7 @@ impl Progress {
     }
 
     /// Records that the transfer from `peer` was abandoned. `applied` is the last applied slot.
-    pub(super) fn fail(&self, peer: NodeId, reason: Abandoned, applied: Slot) {
+    pub(super) fn fail(&self, peer: NodeId, reason: SnapshotAbortReason, applied: Slot) {
         let bytes = self.lock().take().map_or(0, |fetching| fetching.bytes);
         let mut failures = self.failures();
         let refusal = std::mem::take(&mut failures.refusal);
@@ -79,13 +79,13 @@ impl Progress {
             *failures = Failures::default();
         }
         failures.reason = match reason {
-            Abandoned::Overtaken => return,
-            Abandoned::Silent => format!("node {peer} has stopped sending; see its log, and upgrade it if it is older"),
-            Abandoned::Gone => format!("node {peer} has no snapshot to send; see its log"),
-            Abandoned::Old => format!("the snapshot of node {peer} is too old"),
-            Abandoned::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),
-            Abandoned::Refused => format!("the snapshot from node {peer} cannot be used: {refusal}"),
-            Abandoned::NoRoom => format!(
+            SnapshotAbortReason::Overtaken => return,
+            SnapshotAbortReason::Silent => format!("node {peer} has stopped sending; see its log, and upgrade it if it is older"),
+            SnapshotAbortReason::Gone => format!("node {peer} has no snapshot to send; see its log"),
+            SnapshotAbortReason::Old => format!("the snapshot of node {peer} is too old"),
+            SnapshotAbortReason::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),
+            SnapshotAbortReason::Refused => format!("the snapshot from node {peer} cannot be used: {refusal}"),
+            SnapshotAbortReason::NoRoom => format!(
                 "this node's disk has too little free space{lack}: enlarge it, or free space. Once the node is stopped, its outdated \
                  `state` and any `state.damaged` may be removed"
             ),
@@ -218,12 +218,12 @@ mod tests {
         assert_eq!(trouble(2), "");
         progress.lock().as_mut().expect("it has begun").heard -= STANDSTILL;
         assert!(trouble(2).starts_with("no data received from node 3"));
-        progress.fail(NodeId(3), Abandoned::Silent, Slot(2));
+        progress.fail(NodeId(3), SnapshotAbortReason::Silent, Slot(2));
         assert_eq!(progress.now(), None);
         attempt(1000);
         assert!(trouble(2).starts_with("attempt 1 has failed: node 3 has stopped sending"));
         progress.refuse(&SnapshotError::Newer { found: 9 });
-        progress.fail(NodeId(3), Abandoned::Refused, Slot(2));
+        progress.fail(NodeId(3), SnapshotAbortReason::Refused, Slot(2));
         assert!(trouble(2).starts_with("attempt 2") && trouble(2).contains("format 9"));
         assert_eq!(trouble(3), "", "the log has brought what was missing");
         attempt(1001);

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Input, LeaseOptions, LendingOptions};
+use paxos::{Input, LeaseOptions, ReadLeaseOptions};
 use settings::Settings;
 use settings::join::keep_text;
 use storage::machine::Reader;
@@ -23,9 +23,9 @@ const MARK: &str = "LEASES";
 /// How often the setting in the state is checked.
 const ROUND: Duration = Duration::from_millis(500);
 
-pub(super) fn options(settings: &Settings) -> LendingOptions {
-    let usual = LendingOptions::default();
-    LendingOptions {
+pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
+    let usual = ReadLeaseOptions::default();
+    ReadLeaseOptions {
         lease: LeaseOptions {
             drift_ppm: settings.clock_drift_ppm,
             ..usual.lease

@@ -8,7 +8,7 @@ use engine::driver::{CoreSender, Ended, Ending};
 use engine::guard::JournalGuard;
 use engine::metrics::{CanaryMetrics, SnapshotMetrics, SweepMetrics, WatchMetrics, store_writes};
 use engine::scrub::ScrubProgress;
-use paxos::{DiskSpace, MemberId, Recovered};
+use paxos::{DiskSpace, MemberId, RecoveredState};
 use prometheus::{Histogram, Registry};
 use settings::Settings;
 use status::Space;
@@ -89,7 +89,7 @@ impl Log {
     }
 
     /// Reopens the state, which must be closed.
-    fn reopen(&self) -> Result<(Machine<RocksTables>, Recovered), Failure> {
+    fn reopen(&self) -> Result<(Machine<RocksTables>, RecoveredState), Failure> {
         let (dir, identity) = (&self.settings.data_dir, options::identity(&self.settings, self.me));
         // Wait until the previous core's writes are durable, so that nothing depends on them any more.
         self.journal.rest();

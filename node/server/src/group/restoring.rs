@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use engine::present::Present;
-use paxos::{Recovered, Slot};
+use paxos::{RecoveredState, Slot};
 use storage::journal::last_without_gap;
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +21,7 @@ const NAP: Duration = Duration::from_millis(2);
 const AGAIN: Duration = Duration::from_millis(50);
 
 /// Signals on `handles` when the state has been replayed from `recovered`. Waits for a leader for at most `leader_timeout`.
-pub(super) fn run(handles: Handles, recovered: &Recovered, patience: Duration) -> impl Future<Output = ()> + use<> {
+pub(super) fn run(handles: Handles, recovered: &RecoveredState, patience: Duration) -> impl Future<Output = ()> + use<> {
     // A lost state must be fetched as a snapshot, which takes long. Reads are rejected meanwhile, and other calls need
     // not wait.
     let is_lost = recovered.applied < recovered.trimmed;

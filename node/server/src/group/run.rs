@@ -11,7 +11,7 @@ use engine::leases;
 use engine::requests::{Inbox, Waiters};
 use engine::slow_requests::StepTimer;
 use engine::snapshots::{Parts, Progress, Snapshots};
-use paxos::{Input, Recovered, Replica};
+use paxos::{Input, RecoveredState, Replica};
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::Store;
@@ -55,7 +55,7 @@ impl Run {
     pub(super) fn begin(
         log: &Log,
         mut machine: Machine<RocksTables>,
-        mut recovered: Recovered,
+        mut recovered: RecoveredState,
         frames: mpsc::Receiver<Inbound>,
         watches: OpenWatches,
     ) -> Result<Run, Failure> {
@@ -211,7 +211,7 @@ impl Run {
 fn begin_process(
     log: &Log,
     machine: &Machine<RocksTables>,
-    recovered: &mut Recovered,
+    recovered: &mut RecoveredState,
 ) -> Result<(u64, Option<AppliedMark>), Failure> {
     let journal = &log.journal;
     journal

@@ -19,7 +19,7 @@ use engine::builds;
 use engine::capacity::{Capacity, CapacityError, admit_bulk_write};
 use engine::requests::Failure;
 use engine::shares::Cost;
-use paxos::Refusal;
+use paxos::RejectionReason;
 use serde::{Deserialize, Serialize};
 use storage::machine::{
     Alarm, Applied, Command, Copied, CopyChange, CopyStep, Guarded, KvError, MirrorPage, MirrorStep, Objection, Reader,
@@ -285,7 +285,7 @@ fn check_builds(pages: &Pages) -> Result<(), Refused> {
 }
 
 fn of_failure(failure: Failure) -> Refused {
-    if failure == Failure::Refused(Refusal::TooLarge) {
+    if failure == Failure::Refused(RejectionReason::TooLarge) {
         let reason = format!("{failure}. Give every node the same [limits], and repeat the command");
         return (StatusCode::CONFLICT, reason);
     }

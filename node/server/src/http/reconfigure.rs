@@ -14,7 +14,7 @@ use axum::response::{IntoResponse, Response};
 use clap::ValueEnum;
 use engine::builds;
 use engine::requests::{Failure, Reconfigured};
-use paxos::{Objection, Refusal, Waivers};
+use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Deserializer, Serialize};
 use settings::spelling::tidy;
@@ -84,9 +84,9 @@ pub enum Said {
 /// Converts the accepted risks for the core. Accepting the loss of writes with one disk implies accepting it with that
 /// disk's zone.
 #[must_use]
-pub fn waivers(accept: &[Risk]) -> Waivers {
+pub fn waivers(accept: &[Risk]) -> RiskWaivers {
     let accepts = |risk| accept.contains(&risk);
-    Waivers {
+    RiskWaivers {
         behind: accepts(Risk::Behind),
         one_disk: accepts(Risk::OneDisk),
         one_zone: accepts(Risk::OneZone) || accepts(Risk::OneDisk),
@@ -131,14 +131,14 @@ impl Said {
 }
 
 /// Returns whether a rejection is temporary.
-fn passes(refusal: Refusal) -> bool {
+fn passes(refusal: RejectionReason) -> bool {
     match refusal {
-        Refusal::NoLeader | Refusal::NoQuorum | Refusal::NotLeader | Refusal::Overloaded => true,
-        Refusal::Change(objection) => matches!(
+        RejectionReason::NoLeader | RejectionReason::NoQuorum | RejectionReason::NotLeader | RejectionReason::Overloaded => true,
+        RejectionReason::Change(objection) => matches!(
             objection,
-            Objection::Pending { .. } | Objection::Unsettled { .. } | Objection::Behind { .. }
+            ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } | ChangeRejection::Behind { .. }
         ),
-        Refusal::TooLarge | Refusal::NoSpace => false,
+        RejectionReason::TooLarge | RejectionReason::NoSpace => false,
     }
 }
 
@@ -188,7 +188,7 @@ pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Jso
 
 #[cfg(test)]
 mod tests {
-    use paxos::{Doubt, Slot};
+    use paxos::{UnknownOutcome, Slot};
     use quorum::Epoch;
     use status::MemberStatus;
 
@@ -198,14 +198,14 @@ mod tests {
     fn what_passes_may_be_asked_again_and_what_does_not_may_not() {
         let said = |answer| Said::of(answer, &NodeStatus::default());
         let refused = |refusal| said(Err(Failure::Refused(refusal)));
-        let unsettled = refused(Refusal::Change(Objection::Unsettled { newest: Epoch(3) }));
+        let unsettled = refused(RejectionReason::Change(ChangeRejection::Unsettled { newest: Epoch(3) }));
         assert!(matches!(unsettled, Said::Refused { again: true, .. }), "{unsettled:?}");
-        let zone = refused(Refusal::Change(Objection::OneZone {
+        let zone = refused(RejectionReason::Change(ChangeRejection::OneZone {
             node: quorum::NodeId(1),
         }));
         assert!(matches!(zone, Said::Refused { again: false, .. }), "{zone:?}");
         assert!(matches!(
-            said(Err(Failure::Unknown(Doubt::TimedOut))),
+            said(Err(Failure::Unknown(UnknownOutcome::TimedOut))),
             Said::Unknown { .. }
         ));
         let done = Reconfigured {
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn nothing_is_accepted_that_was_not_named() {
-        assert_eq!(waivers(&[]), Waivers::NONE);
+        assert_eq!(waivers(&[]), RiskWaivers::NONE);
         let disk = waivers(&[Risk::OneDisk]);
         assert!(disk.one_disk && disk.one_zone && !disk.behind);
         let wish: Result<ChangeRequest, _> =

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::drain::leave_to_another;
 use engine::requests::{Failure, Requests};
-use paxos::{MemberId, Waivers};
+use paxos::{MemberId, RiskWaivers};
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Voters};
 use status::{NodeStatus, Role};
 use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
@@ -130,7 +130,7 @@ impl Follower {
         let (epoch, members) = (next.epoch(), next.members().len());
         self.check_quorums(&row.name, &present, &next).await?;
         // S4: this must come after reading the current configuration.
-        let (waivers, cluster) = (Waivers::taken_by(&cluster), cluster.epoch());
+        let (waivers, cluster) = (RiskWaivers::required_by(&cluster), cluster.epoch());
         self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
         self.requests.reconfigure(next, waivers, self.patience).await?;
         info!(%epoch, members, %cluster, "keyspace members changed to match the cluster");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::survey::region::newly_decisive;
 use engine::requests::Failure;
-use paxos::Waivers;
+use paxos::RiskWaivers;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, ConfigurationErrors, NodeId, Phase, QuorumSystem as _, Role, Voters};
 use settings::Settings;
@@ -125,7 +125,7 @@ async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
         });
     }
     check_dispensable(&hearings[0], &next, logs.me).map_err(PromotionError::WouldBeNeeded)?;
-    logs.default.reconfigure(next, Waivers::NONE, CHANGE_TIMEOUT).await?;
+    logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT).await?;
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use engine::requests::Failure;
-use paxos::{MemberId, Waivers};
+use paxos::{MemberId, RiskWaivers};
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 use status::NodeStatus;
 use storage::machine::Hearing;
@@ -165,7 +165,7 @@ impl Sponsor {
         }
         let is_new = Some(is_new || present.member(node).is_none());
         let introduced = next.proposal().clone();
-        let changed = self.logs.default.reconfigure(next, Waivers::NONE, CHANGE_TIMEOUT).await;
+        let changed = self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT).await;
         let changed = changed.map_err(Postponement::Change)?;
         warn!(%node, name, epoch = %changed.epoch, "self-join: assigned a new identity to a node with an empty disk");
         Ok(Admission {

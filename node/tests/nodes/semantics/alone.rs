@@ -12,7 +12,7 @@ use bytes::Bytes;
 use engine::leases::{self, Keeper, Leases};
 use engine::metrics::{ApiMetrics, LeaseMetrics, WatchMetrics};
 use engine::requests::{self, Inbox};
-use paxos::{Ballot, Batch, Command, CommandId, Entry, Input, Inquirer, MemberId, Outcome, Question, Slot, Value};
+use paxos::{Ballot, Batch, Command, CommandId, Entry, Input, QueryOrigin, MemberId, Outcome, LeaderQuery, Slot, Value};
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use status::{ConfigurationStatus, NodeStatus};
 use storage::machine::auth::Auth;
@@ -217,12 +217,12 @@ async fn serve(mut inbox: Inbox, mut log: Log, keeper: Arc<Keeper>, clock: Clock
                     node: BALLOT.leader,
                     incarnation: Incarnation(1),
                 };
-                let inquirer = Inquirer {
+                let inquirer = QueryOrigin {
                     member: me,
                     boot: 1,
                     number: id.0,
                 };
-                let question = Question {
+                let question = LeaderQuery {
                     inquirer,
                     ballot: BALLOT,
                     arrived: clock.now(),

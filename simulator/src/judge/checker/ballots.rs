@@ -2,7 +2,7 @@
 //! later process reuses the ballot. Also, rounds stay bounded: endless campaigns indicate a bug in leader election
 //! (E2).
 
-use paxos::{Ballot, Message, Release, message};
+use paxos::{Ballot, Message, LeaseRelease, message};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::Ledger;
@@ -13,7 +13,7 @@ use crate::plan::swarm::Plan;
 pub(crate) fn check(ledger: &mut Ledger, host: NodeIndex, boot: u64, durable: Ballot, message: &Message) -> Verdict {
     let (Message::Prepare(message::Prepare { ballot, .. })
     | Message::HandOver(message::HandOver {
-        release: Release { ballot, .. },
+        release: LeaseRelease { ballot, .. },
         ..
     })
     | Message::Accept(message::Accept { ballot, .. })

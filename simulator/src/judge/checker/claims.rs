@@ -1,7 +1,7 @@
 //! I2, claims: a value that a node reports or records as chosen is chosen (L5, C1, A9).
 //! `Claims` in the model.
 
-use paxos::{Logged, Message, Record, Slot, Value, message};
+use paxos::{JournalEntry, Message, Record, Slot, Value, message};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::{Ledger, same};
@@ -24,7 +24,7 @@ pub(crate) fn on_durable_prefix(ledger: &Ledger, host: NodeIndex, store: &Store,
         if slot <= store.trimmed {
             continue;
         }
-        let Some(value) = store.log.at(slot).map(Logged::value) else {
+        let Some(value) = store.log.at(slot).map(JournalEntry::value) else {
             ensure!(
                 false,
                 Claims,

@@ -1,7 +1,7 @@
 //! I7, evidence: every `Promise` and `Accepted` that a node sends is backed by its durable state at that moment, and a
 //! promise omits no vote (A1, A2, A3, L9). `PromiseImpliesDurable`, `AcceptedImpliesDurable` in the model.
 
-use paxos::{Ballot, Logged, Message, Slot, Vote, message};
+use paxos::{Ballot, JournalEntry, Message, Slot, Vote, message};
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::ledger::{Ledger, same};
@@ -55,7 +55,7 @@ pub(crate) fn check(
             )?;
         }
         Message::Accepted(message::Accepted { ballot, slot }) => {
-            let learned = || matches!(store.log.at(*slot), Some(Logged::Learned(_)));
+            let learned = || matches!(store.log.at(*slot), Some(JournalEntry::Learned(_)));
             ensure!(
                 ledger.has_voted_in(host, *slot, *ballot) || learned(),
                 Evidence,
@@ -96,7 +96,7 @@ fn reported(ledger: &Ledger, host: NodeIndex, ballot: Ballot, vote: &Vote) -> Ve
 fn complete(host: NodeIndex, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote], store: &Store) -> Verdict {
     let mut rest = votes.iter().peekable();
     for (slot, logged) in store.log.range(from, to) {
-        let Logged::Voted(voted, value) = logged else { continue };
+        let JournalEntry::Voted(voted, value) = logged else { continue };
         if *voted >= ballot {
             continue;
         }

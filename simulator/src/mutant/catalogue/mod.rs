@@ -131,7 +131,7 @@ mod tests {
             let known = entries().filter(|entry| entry.name == mutant.name()).count();
             assert_eq!(known, 1, "{}", mutant.name());
         }
-        if paxos::MUTABLE {
+        if paxos::MUTANTS_ENABLED {
             for entry in entries() {
                 assert!(entry.mutant().is_some(), "there is no mutant {}", entry.name);
             }

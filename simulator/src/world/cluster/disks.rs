@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use paxos::message::{Canvass, CanvassReply, Heartbeat, Prepare};
-use paxos::{Envelope, Extent, Message, Slot};
+use paxos::{Envelope, DiskWatermark, Message, Slot};
 use quorum::{Configuration, QuorumSystem};
 use storage::tables::MemoryTables;
 
@@ -151,7 +151,7 @@ impl Cluster {
     /// Returns whether every peer that the node may hear from can detect that the copy is outdated, and no older
     /// message in flight vouches for it.
     pub(super) fn is_noticed(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
-        let extent = Extent {
+        let extent = DiskWatermark {
             promised: copy.store.promised,
             chosen: copy.store.chosen,
         };
@@ -161,7 +161,7 @@ impl Cluster {
     }
 
     /// Returns whether a message in flight to the node carries a watermark that a disk with this watermark satisfies.
-    fn is_vouched_for(&self, host: NodeIndex, extent: Extent) -> bool {
+    fn is_vouched_for(&self, host: NodeIndex, extent: DiskWatermark) -> bool {
         let frames = self.schedule.pending().filter_map(|event| match event {
             Event::At {
                 host: to,
@@ -195,7 +195,7 @@ impl Cluster {
         }
     }
 
-    fn all_remember_more(&self, host: NodeIndex, extent: Extent) -> bool {
+    fn all_remember_more(&self, host: NodeIndex, extent: DiskWatermark) -> bool {
         let member = self.member(host);
         let others = NodeIndex::all(self.nodes.len()).filter(|other| *other != host);
         let others = others.map(|other| &self.nodes[other.index()]);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use paxos::mutant::Mutant as CoreMutant;
-use paxos::{CommandId, Input, Outcome, Question, Renewal, Slot};
+use paxos::{CommandId, Input, Outcome, LeaderQuery, RenewalResult, Slot};
 use storage::machine::auth::AuthChange;
 use storage::machine::{
     Applied, Command, KeyspaceChange, KvError, LeaseExpire, LeaseGrant, LeaseNews, LeaseRevoke, LeaseTerm, Put, Reply,
@@ -239,9 +239,9 @@ impl Cluster {
             .errands
             .values()
             .any(|errand| matches!(errand.wish, Wish::Begin));
-        let term = process.lessor.wants_term().filter(|_| !begins);
+        let term = process.lessor.pending_term().filter(|_| !begins);
         let healthy = process.replica.status().healthy;
-        let ends = healthy.then(|| process.lessor.overdue(shown, BATCH)).flatten();
+        let ends = healthy.then(|| process.lessor.take_expired(shown, BATCH)).flatten();
         if term.is_some() {
             self.on_wish(host, Wish::Begin);
         }
@@ -252,15 +252,15 @@ impl Cluster {
     }
 
     /// K2: answers a keep-alive, after the core has confirmed that this node is the leader.
-    pub(super) fn answer_question(&mut self, host: NodeIndex, question: &Question) {
+    pub(super) fn answer_question(&mut self, host: NodeIndex, question: &LeaderQuery) {
         let Some(process) = self.process(host) else { return };
         let id = question.text[..].try_into().map(i64::from_le_bytes);
         let id = id.expect("a question is a lease ID");
         let renewal = process.lessor.renew(question.ballot, question.arrived, id);
         let answer = match renewal {
-            Renewal::Renewed { .. } => "renewed",
-            Renewal::Unknown => "unknown",
-            Renewal::Later => "later",
+            RenewalResult::Renewed { .. } => "renewed",
+            RenewalResult::Unknown => "unknown",
+            RenewalResult::Later => "later",
         };
         let (inquirer, answer) = (question.inquirer, Bytes::from(answer));
         self.step(host, Input::Told { inquirer, answer });
@@ -282,7 +282,7 @@ impl Cluster {
             return Ok(false);
         };
         if let Wish::End(leases) = &wish {
-            process.lessor.again(shown, leases);
+            process.lessor.retry_expiry(shown, leases);
         }
         let command = CommandId {
             origin: host.node(),

@@ -1,6 +1,6 @@
 //! Local reads: enables and disables them at each node, and checks the guarantee of every read lease.
 
-use paxos::{Input, LendingOptions, Message, ServedBy, Slot};
+use paxos::{Input, ReadLeaseOptions, Message, ReadSource, Slot};
 
 use crate::judge::checker::{Verdict, lease};
 use crate::judge::coverage::CoveragePoint;
@@ -10,11 +10,11 @@ use super::event::Happening;
 use super::{Cluster, Phase};
 
 impl Cluster {
-    pub(super) fn lending_options(&self, host: NodeIndex) -> LendingOptions {
+    pub(super) fn lending_options(&self, host: NodeIndex) -> ReadLeaseOptions {
         let (Some(lending), Some(lease)) = (self.plan.lending, self.plan.tenure.lease) else {
-            return LendingOptions::default();
+            return ReadLeaseOptions::default();
         };
-        LendingOptions {
+        ReadLeaseOptions {
             lease,
             heartbeat_interval: self.plan.tuning.heartbeat_interval * 3 / 4,
             margin: lending.margin,
@@ -68,11 +68,11 @@ impl Cluster {
         }
     }
 
-    pub(super) fn note_served(&mut self, by: ServedBy) {
+    pub(super) fn note_served(&mut self, by: ReadSource) {
         self.tally.coverage.hit(match by {
-            ServedBy::Itself => CoveragePoint::LocalRead,
-            ServedBy::ItselfLater => CoveragePoint::LocalReadWaited,
-            ServedBy::Leader => CoveragePoint::NoReadLease,
+            ReadSource::Itself => CoveragePoint::LocalRead,
+            ReadSource::ItselfLater => CoveragePoint::LocalReadWaited,
+            ReadSource::Leader => CoveragePoint::NoReadLease,
         });
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use paxos::{Ballot, Lessor, Logged, Options, Recovered, Replica, Time, Wake};
+use paxos::{Ballot, Lessor, JournalEntry, Options, RecoveredState, Replica, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
 use crate::judge::checker::{Verdict, Violation, ensure};
@@ -57,11 +57,11 @@ impl Cluster {
         }
     }
 
-    fn begin(&mut self, host: NodeIndex, machine: Machine, mut recovered: Recovered) -> Verdict {
+    fn begin(&mut self, host: NodeIndex, machine: Machine, mut recovered: RecoveredState) -> Verdict {
         if recovered
             .log
             .iter()
-            .any(|(slot, logged)| *slot > recovered.chosen && matches!(logged, Logged::Voted(..)))
+            .any(|(slot, logged)| *slot > recovered.chosen && matches!(logged, JournalEntry::Voted(..)))
         {
             self.tally.coverage.hit(CoveragePoint::OpenVotesRecovered);
         }
@@ -124,7 +124,7 @@ impl Cluster {
             transfers: Transfers::default(),
             may_write: true,
             wake: Moment(u64::MAX),
-            deadline: (Time::NEVER, Wake::Never),
+            deadline: (Time::NEVER, WakeReason::Never),
             idle_wakes: 0,
             doom: doom.filter(|_| self.phase == Phase::Storm),
             resumed: self.now,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Input, MemberId, RequestId, Waivers};
+use paxos::{Input, MemberId, RequestId, RiskWaivers};
 use quorum::{Configuration, NodeSet};
 use storage::machine::{KeyspaceChange, Keyspaces};
 
@@ -130,7 +130,7 @@ impl Cluster {
         &mut self,
         host: NodeIndex,
         configuration: Configuration,
-        waivers: Waivers,
+        waivers: RiskWaivers,
     ) -> Result<RequestId, Violation> {
         let (now, timeout) = (self.now, self.plan.load.timeout);
         self.tally.faults.hit(Fault::Change);
@@ -161,7 +161,7 @@ impl Cluster {
 
     /// Makes a leader transfer leadership to any other node.
     pub(crate) fn leave(&mut self, host: NodeIndex) -> Verdict {
-        let id = RequestId::apart(0);
+        let id = RequestId::non_command(0);
         self.step(host, Input::HandOver { id, to: None });
         self.drain(host)
     }

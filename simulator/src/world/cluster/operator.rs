@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use paxos::{Event as ReplicaEvent, Input, Outcome, RequestId, Slot, Waivers};
+use paxos::{Event as ReplicaEvent, Input, Outcome, RequestId, Slot, RiskWaivers};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeSet, Proposal, Role};
 
 use crate::judge::checker::{Verdict, configurations};
@@ -42,7 +42,7 @@ impl Cluster {
             process.changes.insert(id.0);
         }
         let accepts = random.chance(700);
-        let waivers = Waivers {
+        let waivers = RiskWaivers {
             behind: random.chance(300),
             one_disk: accepts,
             one_zone: accepts,

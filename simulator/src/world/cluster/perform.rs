@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{DiskSpace, Envelope, Input, MemberId, Message, Outcome, Output, Path, Slot, WriteId};
+use paxos::{DiskSpace, Envelope, Input, MemberId, Message, Outcome, Output, PeerPath, Slot, WriteId};
 
 use crate::judge::checker::{Verdict, bounds};
 use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
@@ -193,7 +193,7 @@ impl Cluster {
                     host,
                     Input::Path {
                         node: peer.node(),
-                        path: Path { round_trip, relays },
+                        path: PeerPath { round_trip, relays },
                     },
                 );
             }

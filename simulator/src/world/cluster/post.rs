@@ -31,7 +31,7 @@ impl Cluster {
                 self.tally.coverage.hit(CoveragePoint::Relayed);
                 return Ok(());
             }
-            let message = relay.clone().into_said();
+            let message = relay.clone().into_message();
             return self.see_sent(
                 host,
                 &Envelope {

@@ -1,6 +1,6 @@
 //! Leader leases and leadership transfers: the administrator's requests, and the checks.
 
-use paxos::{Event as ReplicaEvent, Input, Replica, RequestId, Slot, Stays};
+use paxos::{Event as ReplicaEvent, Input, Replica, RequestId, Slot, TransferRejection};
 use quorum::Epoch;
 
 use crate::judge::checker::lease::Holder;
@@ -27,7 +27,7 @@ impl Cluster {
         if node.process.is_none() || node.paused {
             return Ok(());
         }
-        let id = RequestId::apart(0);
+        let id = RequestId::non_command(0);
         self.step(leader, Input::HandOver { id, to });
         self.drain(leader)
     }
@@ -120,7 +120,7 @@ impl Cluster {
             ReplicaEvent::ReadsTaken { by, .. } => return self.note_served(*by),
             ReplicaEvent::HandedOver { .. } => CoveragePoint::LeadershipTransferred,
             ReplicaEvent::HandOverFailed { reason, .. } => match reason {
-                Stays::TimedOut | Stays::Overtaken => CoveragePoint::TransferFailed,
+                TransferRejection::TimedOut | TransferRejection::Overtaken => CoveragePoint::TransferFailed,
                 _ => CoveragePoint::TransferRejected,
             },
             _ => return,

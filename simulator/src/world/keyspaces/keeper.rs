@@ -1,7 +1,7 @@
 //! The simulated keyspace supervisor, which coordinates a node's logs in rounds. It makes its decisions with the code
 //! of a real node ([`Keyspace::place`], [`Keyspace::following`]).
 
-use paxos::{RequestId, Waivers};
+use paxos::{RequestId, RiskWaivers};
 use quorum::Configuration;
 use storage::machine::{FoundKeyspace, Keyspace, KeyspaceChange, Place};
 
@@ -192,7 +192,7 @@ impl World {
                 Some(true) => {
                     self.followed[log].ask(&next, cluster.epoch());
                     self.tally.coverage.hit(CoveragePoint::MembersFollowed);
-                    let waivers = Waivers::taken_by(&cluster);
+                    let waivers = RiskWaivers::required_by(&cluster);
                     Awaited::Changed(self.at(log, |log| log.reconfigure(host, next, waivers))?)
                 }
             },

@@ -1,7 +1,7 @@
 //! The simulated administrator of a cluster with keyspaces, who replaces members that lost their disk, and occasionally
 //! removes a member and adds it again.
 
-use paxos::{RequestId, Waivers};
+use paxos::{RequestId, RiskWaivers};
 use quorum::{Configuration, Incarnation, Member, Role};
 
 use crate::judge::checker::Verdict;
@@ -96,7 +96,7 @@ impl World {
             return Ok(());
         }
         // The simulated zones are fixed, so accept the risks.
-        let waivers = Waivers {
+        let waivers = RiskWaivers {
             behind: false,
             one_disk: true,
             one_zone: true,

@@ -19,7 +19,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use paxos::{Logged, Slot, Value};
+use paxos::{JournalEntry, Slot, Value};
 use rocksdb::WriteBatch;
 use serde::{Deserialize, Serialize};
 
@@ -113,7 +113,7 @@ impl Appended {
 
 /// Returns the size of an entry's batch, if the batch has a command of at least `large_bytes`. The batch is the last
 /// part of the encoded entry.
-pub(super) fn large_batch(logged: &Logged, large_bytes: usize) -> Option<usize> {
+pub(super) fn large_batch(logged: &JournalEntry, large_bytes: usize) -> Option<usize> {
     let Value::Commands(batch) = logged.value() else {
         return None;
     };

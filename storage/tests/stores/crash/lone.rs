@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use paxos::{
-    Ballot, ClusterId, Entry, Input, MemberId, Message, Options, Output, Record, Replica, RequestId, Slot, Standing,
+    Ballot, ClusterId, Entry, Input, MemberId, Message, Options, Output, Record, Replica, RequestId, Slot, ReplicaRole,
     Time, Value, message,
 };
 use prometheus::Registry;
@@ -325,7 +325,7 @@ impl Lone {
         loop {
             self.drain();
             let status = self.replica.status();
-            if !told && status.standing == Standing::Leading && status.applied >= self.found {
+            if !told && status.standing == ReplicaRole::Leading && status.applied >= self.found {
                 self.tell_all();
                 told = true;
             }

@@ -4,7 +4,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use engine::requests::Failure;
-use paxos::{Doubt, Refusal};
+use paxos::{UnknownOutcome, RejectionReason};
 use serde_json::json;
 use settings::keyspace::DEFAULT;
 use storage::machine::KvError;
@@ -32,7 +32,7 @@ pub fn without_quorum(name: &str) -> String {
 pub(super) fn lacks_quorum(failure: Failure) -> bool {
     matches!(
         failure,
-        Failure::Refused(Refusal::NoLeader | Refusal::NoQuorum) | Failure::Unknown(Doubt::TimedOut)
+        Failure::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) | Failure::Unknown(UnknownOutcome::TimedOut)
     )
 }
 
