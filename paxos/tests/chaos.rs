@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use paxos::RiskWaivers;
 use quorum::Role;
-use stage::{Cluster, Node, Setup, successor};
+use stage::{Cluster, Node, ClusterSetup, next_configuration};
 
 const RUNS: u64 = 60;
 const STEPS: usize = 2000;
@@ -76,11 +76,11 @@ fn random_delivery(cluster: &mut Cluster, rng: &mut Rng) {
         }
         1 => {
             let copy = cluster.network[at].clone();
-            cluster.hand(copy);
+            cluster.deliver(copy);
         }
         _ => {
             let envelope = cluster.network.remove(at);
-            cluster.hand(envelope);
+            cluster.deliver(envelope);
         }
     }
 }
@@ -116,7 +116,7 @@ fn reconfigure(cluster: &mut Cluster, rng: &mut Rng, name: u64) {
         0 => "majority".to_string(),
         _ => format!("counts {}/{phase2}", voters + 1 - phase2),
     };
-    let Ok(next) = successor(&newest, &system, &members) else {
+    let Ok(next) = next_configuration(&newest, &system, &members) else {
         return;
     };
     let strict = rng.below(4) == 0;
@@ -130,8 +130,8 @@ fn reconfigure(cluster: &mut Cluster, rng: &mut Rng, name: u64) {
 
 /// Shuts down removed members immediately and discards their disks (R6), and starts new members.
 fn sync_membership(cluster: &mut Cluster, gone: &mut RemovedNodes) {
-    let newest = cluster.judge.newest().clone();
-    for id in std::mem::take(&mut cluster.dismissed) {
+    let newest = cluster.checker.newest().clone();
+    for id in std::mem::take(&mut cluster.removed) {
         let node = id.node.0;
         if cluster.nodes.get(&node).is_some_and(|known| known.id == id) {
             cluster.crash(node);
@@ -177,14 +177,14 @@ fn random_step(cluster: &mut Cluster, gone: &mut RemovedNodes, rng: &mut Rng, st
         10 => cluster.cuts.clear(),
         11 => cluster.flush(name),
         12 => {
-            let asleep = cluster.node(name).asleep;
-            cluster.sleep(name, !asleep);
+            let asleep = cluster.node(name).applier_paused;
+            cluster.pause_applier(name, !asleep);
         }
         62..64 => reconfigure(cluster, rng, name),
         13..30 if cluster.node(name).replica.is_some() => cluster.propose(name, &format!("c{step}"), 0),
         30..36 if cluster.node(name).replica.is_some() => cluster.read(name),
-        36..60 => cluster.pass(name, Duration::from_millis(1 + rng.below(60) as u64)),
-        60..62 => cluster.pass(name, Duration::from_millis(rng.below(2500) as u64)),
+        36..60 => cluster.tick(name, Duration::from_millis(1 + rng.below(60) as u64)),
+        60..62 => cluster.tick(name, Duration::from_millis(rng.below(2500) as u64)),
         _ => random_delivery(cluster, rng),
     }
 }
@@ -193,17 +193,17 @@ fn random_step(cluster: &mut Cluster, gone: &mut RemovedNodes, rng: &mut Rng, st
 fn advance_all(cluster: &mut Cluster) {
     let names: Vec<u64> = cluster.nodes.keys().copied().collect();
     for name in names {
-        cluster.pass(name, Duration::from_millis(10));
+        cluster.tick(name, Duration::from_millis(10));
     }
     for _ in 0..cluster.network.len() {
         let envelope = cluster.network.remove(0);
-        cluster.hand(envelope);
+        cluster.deliver(envelope);
     }
 }
 
 /// Returns whether every node has applied the same and no client waits.
 fn is_quiet(cluster: &Cluster) -> bool {
-    let newest = cluster.judge.newest();
+    let newest = cluster.checker.newest();
     let mut statuses = cluster
         .nodes
         .values()
@@ -231,7 +231,7 @@ fn heal(cluster: &mut Cluster, gone: &mut RemovedNodes) {
             cluster.restart(*name);
         }
         cluster.hold_writes(*name, false);
-        cluster.sleep(*name, false);
+        cluster.pause_applier(*name, false);
     }
     let recovered = (0..6000).any(|_| {
         advance_all(cluster);
@@ -243,15 +243,15 @@ fn heal(cluster: &mut Cluster, gone: &mut RemovedNodes) {
         "a minute after everything was healed: {:#?}",
         statuses(cluster)
     );
-    let shown = cluster.judge.shown();
-    let member = cluster.judge.newest().members()[0].node.0;
+    let shown = cluster.checker.observed();
+    let member = cluster.checker.newest().members()[0].node.0;
     cluster.propose(member, "last", 0);
     let done = (0..300).any(|_| {
         advance_all(cluster);
         is_quiet(cluster)
     });
     assert!(
-        done && cluster.judge.shown() > shown,
+        done && cluster.checker.observed() > shown,
         "a fresh command is not done: {:#?}",
         statuses(cluster)
     );
@@ -275,7 +275,7 @@ fn run(seed: u64, seen: &mut Coverage) {
         (5, "counts 2/4"),
     ][rng.below(5)];
     let alpha = [1, 4, 16][rng.below(3)];
-    let mut setup: Setup = format!("{size} {system} alpha {alpha}").parse().expect("a cluster");
+    let mut setup: ClusterSetup = format!("{size} {system} alpha {alpha}").parse().expect("a cluster");
     setup.seed = seed;
     let (mut cluster, mut gone) = (Cluster::new(setup), RemovedNodes::new());
     for step in 0..STEPS {
@@ -287,7 +287,7 @@ fn run(seed: u64, seen: &mut Coverage) {
         seen.count(&trace);
     }
     heal(&mut cluster, &mut gone);
-    seen.chosen += cluster.judge.chosen();
+    seen.chosen += cluster.checker.chosen();
     seen.dismissed += gone.len();
 }
 

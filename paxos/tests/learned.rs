@@ -26,7 +26,7 @@ fn send_chosen(cluster: &mut Cluster, from: u64, to: u64, slot: Slot, value: Val
             chosen: Slot::ZERO,
         }),
     };
-    cluster.hand(envelope);
+    cluster.deliver(envelope);
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_leader_steps_down_if_it_has_learned_a_conflicting_value() {
     play(&mut cluster, &["elect 1", "propose 1 x", "drop *->*"]);
     send_chosen(&mut cluster, 2, 1, Slot(2), Value::Noop);
     play(&mut cluster, &["propose 1 y"]);
-    assert_eq!(cluster.node(1).standing(), Some(ReplicaRole::Follower));
+    assert_eq!(cluster.node(1).role(), Some(ReplicaRole::Follower));
     assert_eq!(cluster.node(1).disk.log[&Slot(2)], JournalEntry::Learned(Value::Noop));
     let over = |envelope: &Envelope| matches!(&envelope.message, Message::Accept(message::Accept { slot, .. }) if *slot == Slot(2));
     assert!(!cluster.network.iter().any(over), "{:?}", cluster.network);
@@ -51,7 +51,7 @@ fn a_leader_proposes_what_it_has_learned_if_phase_1_bound_the_slot_to_it() {
     play(&mut cluster, &["silence 1 2 3 1s", "campaign 1"]);
     send_chosen(&mut cluster, 3, 1, Slot(2), voted.clone());
     play(&mut cluster, &["deliver"]);
-    assert_eq!(cluster.node(1).standing(), Some(ReplicaRole::Leading));
+    assert_eq!(cluster.node(1).role(), Some(ReplicaRole::Leading));
     let chosen = cluster.node(3).disk.log[&Slot(2)].clone();
     assert!(
         matches!(&chosen, JournalEntry::Voted(ballot, value) if ballot.leader.0 == 1 && *value == voted),
@@ -59,5 +59,5 @@ fn a_leader_proposes_what_it_has_learned_if_phase_1_bound_the_slot_to_it() {
         cluster.transcript().join("\n")
     );
     play(&mut cluster, &["propose 1 z", "deliver"]);
-    assert_eq!(cluster.judge.chosen(), 3);
+    assert_eq!(cluster.checker.chosen(), 3);
 }

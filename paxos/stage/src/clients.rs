@@ -7,17 +7,17 @@ use paxos::{CommandId, Input, Outcome, RejectionReason, RequestId, Slot, Time, V
 use quorum::{Configuration, NodeId};
 
 use crate::cluster::Cluster;
-use crate::driver::Flaw;
+use crate::driver::DriverMutant;
 use crate::step::Step;
 
 /// How long a client waits.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client of an untimed cluster waits. It is longer than any scenario.
-const ENDLESS: Duration = Duration::from_secs(1_000_000);
+const UNTIMED_CLIENT_TIMEOUT: Duration = Duration::from_secs(1_000_000);
 
 /// A request that waits for its answer.
 #[derive(Debug)]
-pub(crate) enum Request {
+pub(crate) enum PendingRequest {
     /// A command or a configuration change, with its description.
     Write(String),
     /// A read, which must see this slot.
@@ -27,7 +27,7 @@ pub(crate) enum Request {
 impl Cluster {
     /// Requests a configuration change at a node.
     pub fn change(&mut self, name: u64, configuration: Configuration, waivers: RiskWaivers) {
-        let (id, deadline) = self.request(name, Request::Write(format!("epoch {}", configuration.epoch())));
+        let (id, deadline) = self.request(name, PendingRequest::Write(format!("epoch {}", configuration.epoch())));
         let input = Input::Reconfigure {
             id,
             configuration,
@@ -41,14 +41,14 @@ impl Cluster {
     pub fn propose(&mut self, name: u64, text: &str, bytes: usize) {
         let mut payload = text.as_bytes().to_vec();
         payload.resize(bytes.max(text.len()), 0);
-        self.note(name, Step::Asked(Some(text.to_owned())));
-        let ((id, deadline), payload) = (self.request(name, Request::Write(text.to_owned())), payload.into());
+        self.record(name, Step::Asked(Some(text.to_owned())));
+        let ((id, deadline), payload) = (self.request(name, PendingRequest::Write(text.to_owned())), payload.into());
         self.step(name, Input::Propose { id, payload, deadline });
     }
 
     /// Submits a command whose deadline has already passed.
     pub(crate) fn propose_late(&mut self, name: u64, text: &str) {
-        let (id, _) = self.request(name, Request::Write(text.to_owned()));
+        let (id, _) = self.request(name, PendingRequest::Write(text.to_owned()));
         let (deadline, payload) = (self.node(name).now, Bytes::copy_from_slice(text.as_bytes()));
         self.step(name, Input::Propose { id, payload, deadline });
     }
@@ -62,16 +62,16 @@ impl Cluster {
     }
 
     /// Requests a leadership transfer at a node.
-    pub(crate) fn hand_over(&mut self, name: u64, to: Option<NodeId>) {
+    pub(crate) fn transfer_leadership(&mut self, name: u64, to: Option<NodeId>) {
         let id = RequestId::non_command(0);
         self.step(name, Input::HandOver { id, to });
     }
 
     /// Submits a read at a node.
     pub fn read(&mut self, name: u64) {
-        self.note(name, Step::Asked(None));
-        let (id, deadline) = self.request(name, Request::Read(self.judge.shown()));
-        if self.has(Flaw::ReadLocally) {
+        self.record(name, Step::Asked(None));
+        let (id, deadline) = self.request(name, PendingRequest::Read(self.checker.observed()));
+        if self.has_mutant(DriverMutant::ReadLocally) {
             let applied = self.node(name).machine.applied;
             self.answer(name, id, Outcome::Read(applied));
         } else {
@@ -79,12 +79,12 @@ impl Cluster {
         }
     }
 
-    fn request(&mut self, name: u64, request: Request) -> (RequestId, Time) {
-        let patience = if self.setup.untimed { ENDLESS } else { PATIENCE };
+    fn request(&mut self, name: u64, request: PendingRequest) -> (RequestId, Time) {
+        let timeout = if self.setup.untimed { UNTIMED_CLIENT_TIMEOUT } else { CLIENT_TIMEOUT };
         let node = self.node(name);
         node.last_request += 1;
         node.requests.insert(node.last_request, request);
-        (RequestId(node.last_request), node.now + patience)
+        (RequestId(node.last_request), node.now + timeout)
     }
 
     /// Returns how many requests wait for an answer.
@@ -99,16 +99,16 @@ impl Cluster {
         let process = (NodeId(name), self.node(name).boot());
         for id in batch.iter().map(|command| command.id) {
             if (id.origin, id.boot) == process
-                && let Some(Request::Write(text)) = self.node(name).requests.remove(&id.sequence)
+                && let Some(PendingRequest::Write(text)) = self.node(name).requests.remove(&id.sequence)
             {
-                self.note(name, Step::Done(text));
-                self.judge.on_done(slot, value);
+                self.record(name, Step::Done(text));
+                self.checker.on_done(slot, value);
             }
         }
     }
 
     pub(crate) fn answer(&mut self, name: u64, id: RequestId, mut outcome: Outcome) {
-        if self.has(Flaw::UnknownIsRefused) && matches!(outcome, Outcome::Unknown(_)) {
+        if self.has_mutant(DriverMutant::UnknownIsRefused) && matches!(outcome, Outcome::Unknown(_)) {
             outcome = Outcome::Refused(RejectionReason::NoLeader);
         }
         let node = self.node(name);
@@ -118,21 +118,21 @@ impl Cluster {
             sequence: id.0,
         };
         let text = match node.requests.remove(&id.0).expect("each request is answered once") {
-            Request::Read(shown) => {
+            PendingRequest::Read(shown) => {
                 if let Outcome::Read(slot) = &mut outcome {
                     // The client reads the actual state machine, regardless of what the replica believes to be applied.
                     *slot = node.machine.applied.min(*slot);
-                    self.judge.on_read(command.origin, shown, *slot);
+                    self.checker.on_read(command.origin, shown, *slot);
                 }
                 None
             }
-            Request::Write(text) => {
+            PendingRequest::Write(text) => {
                 if let Outcome::Refused(_) = outcome {
-                    self.judge.on_refused(command, &text);
+                    self.checker.on_refused(command, &text);
                 }
                 Some(text)
             }
         };
-        self.note(name, Step::Answered(text, outcome));
+        self.record(name, Step::Answered(text, outcome));
     }
 }

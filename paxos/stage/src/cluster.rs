@@ -8,12 +8,12 @@ use paxos::{
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
-use crate::clients::Request;
-use crate::disk::{Disk, Machine};
-use crate::driver::Flaw;
-use crate::judge::Judge;
-use crate::setup::{CLUSTER, Setup};
-use crate::snapshots::Snapshots;
+use crate::clients::PendingRequest;
+use crate::disk::{Disk, StateMachine};
+use crate::driver::DriverMutant;
+use crate::judge::InvariantChecker;
+use crate::setup::{CLUSTER, ClusterSetup};
+use crate::snapshots::SnapshotState;
 use crate::step::Step;
 
 /// A replica with its disk, clock, state machine and clients.
@@ -26,32 +26,32 @@ pub struct Node {
     /// Its durable data.
     pub disk: Disk,
     /// Whether the disk is paused, and so completes no writes.
-    pub holds: bool,
+    pub writes_held: bool,
     /// Whether the state machine is paused, and so applies no entries.
-    pub asleep: bool,
+    pub applier_paused: bool,
     /// An earlier copy of the disk, for `put-back` and for [`DriverMutant::LoseSynced`].
-    pub(crate) copy: Option<Disk>,
+    pub(crate) saved_disk: Option<Disk>,
     pub(crate) now: Time,
     /// Writes that are not durable yet.
     pub(crate) writes: VecDeque<Write>,
     pub(crate) to_apply: VecDeque<Entry>,
-    pub(crate) machine: Machine,
+    pub(crate) machine: StateMachine,
     /// The configurations as of the applied slot, part of the state (C3).
     pub(crate) configurations: Configurations,
     /// Whether local reads were ever configured at this node (D12).
     pub(crate) has_lent: bool,
     /// The node's join configuration.
     introduced: Option<Configuration>,
-    pub(crate) snapshots: Snapshots,
+    pub(crate) snapshots: SnapshotState,
     pub(crate) starts: u64,
-    pub(crate) requests: BTreeMap<u64, Request>,
+    pub(crate) requests: BTreeMap<u64, PendingRequest>,
     pub(crate) last_request: u64,
 }
 
 impl Node {
     /// Returns the node's role, or `None` while it is down.
     #[must_use]
-    pub fn standing(&self) -> Option<ReplicaRole> {
+    pub fn role(&self) -> Option<ReplicaRole> {
         self.replica.as_ref().map(|replica| replica.status().standing)
     }
 
@@ -70,13 +70,13 @@ pub struct Cluster {
     /// The links that drop all messages.
     pub cuts: BTreeSet<(u64, u64)>,
     /// The invariant checker, which sees every durable record, applied entry and response.
-    pub judge: Judge,
+    pub checker: InvariantChecker,
     /// R6: the members that some node has reported as removed.
-    pub dismissed: BTreeSet<MemberId>,
+    pub removed: BTreeSet<MemberId>,
     /// The steps so far, each with its node.
     pub steps: Vec<(u64, Step)>,
-    pub(crate) setup: Setup,
-    pub(crate) flaw: Option<Flaw>,
+    pub(crate) setup: ClusterSetup,
+    pub(crate) mutant: Option<DriverMutant>,
     /// Messages that a plain `deliver` leaves out.
     pub(crate) delayed: Vec<Envelope>,
     /// The last message of each kind on each link, so that it can be repeated.
@@ -88,17 +88,17 @@ pub struct Cluster {
 impl Cluster {
     /// Starts the nodes on empty disks. The checker panics at the first violation.
     #[must_use]
-    pub fn new(setup: Setup) -> Cluster {
+    pub fn new(setup: ClusterSetup) -> Cluster {
         let size = setup.genesis.members().len() as u64;
         let mut cluster = Cluster {
             nodes: BTreeMap::new(),
             network: Vec::new(),
             cuts: BTreeSet::new(),
-            judge: Judge::new(setup.genesis.clone()),
-            dismissed: BTreeSet::new(),
+            checker: InvariantChecker::new(setup.genesis.clone()),
+            removed: BTreeSet::new(),
             steps: Vec::new(),
             setup,
-            flaw: None,
+            mutant: None,
             delayed: Vec::new(),
             sent: Vec::new(),
             unnamed: 0,
@@ -110,10 +110,10 @@ impl Cluster {
     /// Starts a cluster that is expected to violate an invariant, because of this driver mutant or a mutant of the
     /// core. The checker collects violations instead of panicking.
     #[must_use]
-    pub fn on_trial(setup: Setup, flaw: Option<Flaw>) -> Cluster {
+    pub fn expecting_violations(setup: ClusterSetup, mutant: Option<DriverMutant>) -> Cluster {
         let mut cluster = Cluster::new(setup);
-        cluster.flaw = flaw;
-        cluster.judge.collect(flaw == Some(Flaw::RepeatApplied));
+        cluster.mutant = mutant;
+        cluster.checker.collect(mutant == Some(DriverMutant::RepeatApplied));
         cluster
     }
 
@@ -128,12 +128,12 @@ impl Cluster {
         self.nodes.keys().copied().collect()
     }
 
-    pub(crate) fn note(&mut self, name: u64, step: Step) {
+    pub(crate) fn record(&mut self, name: u64, step: Step) {
         self.steps.push((name, step));
     }
 
-    pub(crate) fn has(&self, flaw: Flaw) -> bool {
-        self.flaw == Some(flaw)
+    pub(crate) fn has_mutant(&self, mutant: DriverMutant) -> bool {
+        self.mutant == Some(mutant)
     }
 
     /// Starts a node with an empty disk, in place of any earlier node of this number.
@@ -143,17 +143,17 @@ impl Cluster {
             id: member(name, incarnation),
             replica: None,
             disk: Disk::default(),
-            holds: false,
-            asleep: false,
-            copy: None,
+            writes_held: false,
+            applier_paused: false,
+            saved_disk: None,
             now: before.map_or(Time::ZERO, |before| before.now),
             writes: VecDeque::new(),
             to_apply: VecDeque::new(),
-            machine: Machine::default(),
+            machine: StateMachine::default(),
             configurations: Configurations::new(self.setup.genesis.clone()),
             has_lent: false,
             introduced,
-            snapshots: Snapshots::default(),
+            snapshots: SnapshotState::default(),
             starts: before.map_or(0, |before| before.starts),
             requests: BTreeMap::new(),
             last_request: 0,
@@ -164,9 +164,9 @@ impl Cluster {
 
     /// Gives a node an empty disk, and so another incarnation, without a change of the configuration.
     pub(crate) fn wipe(&mut self, name: u64) {
-        let anew = !self.has(Flaw::Amnesia);
+        let anew = !self.has_mutant(DriverMutant::Amnesia);
         let incarnation = self.node(name).id.incarnation.0 + u64::from(anew);
-        self.note(name, Step::Wiped(anew));
+        self.record(name, Step::Wiped(anew));
         self.join(name, incarnation, None);
     }
 
@@ -179,15 +179,15 @@ impl Cluster {
         let node = self.nodes.get_mut(&name).expect("only a node that exists starts");
         assert!(node.replica.is_none(), "node {name} runs already");
         node.starts += 1;
-        if let Some(slot) = node.snapshots.install(node.disk.state.applied, node.disk.found.trimmed) {
-            node.disk.install(self.judge.state(slot), self.judge.as_of(slot));
+        if let Some(slot) = node.snapshots.install(node.disk.state.applied, node.disk.metadata.trimmed) {
+            node.disk.install(self.checker.state(slot), self.checker.as_of(slot));
         }
         node.machine = node.disk.state.clone();
-        node.configurations = self.judge.as_of(node.machine.applied);
+        node.configurations = self.checker.as_of(node.machine.applied);
         let mut recovered = node.disk.recovered();
-        match self.flaw {
-            Some(Flaw::ForgetPromise) => recovered.promised = Ballot::ZERO,
-            Some(Flaw::ForgetVotes) => recovered.log.retain(|(slot, _)| *slot <= recovered.chosen),
+        match self.mutant {
+            Some(DriverMutant::ForgetPromise) => recovered.promised = Ballot::ZERO,
+            Some(DriverMutant::ForgetVotes) => recovered.log.retain(|(slot, _)| *slot <= recovered.chosen),
             _ => {}
         }
         if again {
@@ -199,9 +199,9 @@ impl Cluster {
         options.lending.has_lent = node.has_lent;
         let seed = self.setup.seed.wrapping_mul(1 << 16) + node.boot();
         node.replica = Some(Replica::new(options, recovered, seed, node.now));
-        self.judge.on_state(node.id.node, &node.machine);
+        self.checker.on_state(node.id.node, &node.machine);
         if self.setup.untimed {
-            self.feed(name, Input::Receive(reassurance(name)));
+            self.feed(name, Input::Receive(watermark_confirmation(name)));
         }
         self.drain(name);
     }
@@ -210,12 +210,12 @@ impl Cluster {
     pub fn crash(&mut self, name: u64) {
         let lost = self.node(name).writes.drain(..).flat_map(|write| write.records);
         let lost = lost.collect();
-        self.note(name, Step::Crashed(lost));
+        self.record(name, Step::Crashed(lost));
         self.stop(name);
-        if self.has(Flaw::LoseSynced) {
+        if self.has_mutant(DriverMutant::LoseSynced) {
             let node = self.node(name);
             let state = std::mem::take(&mut node.disk.state);
-            node.disk = node.copy.clone().unwrap_or_default();
+            node.disk = node.saved_disk.clone().unwrap_or_default();
             node.disk.state = state;
         }
     }
@@ -225,7 +225,7 @@ impl Cluster {
         node.replica = None;
         node.writes.clear();
         node.to_apply.clear();
-        (node.holds, node.asleep) = (false, false);
+        (node.writes_held, node.applier_paused) = (false, false);
         node.requests.clear();
         node.snapshots.forget();
     }
@@ -240,7 +240,7 @@ fn member(name: u64, incarnation: u64) -> MemberId {
 
 /// Builds a peer's message that confirms the watermark of this node's first disk, so that the node may vote (A10).
 #[must_use]
-pub fn reassurance(name: u64) -> Envelope {
+pub fn watermark_confirmation(name: u64) -> Envelope {
     Envelope {
         cluster: CLUSTER,
         from: member(1 + u64::from(name == 1), 1),

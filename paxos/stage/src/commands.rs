@@ -6,12 +6,12 @@ use paxos::{DiskSpace, Envelope, Input, LeaseOptions, Message, PeerPath, Replica
 use quorum::{NodeId, Role};
 
 use crate::cluster::Cluster;
-use crate::error::{Fault, ParseError, PreconditionError};
-use crate::network::ends;
-use crate::setup::{number, successor};
+use crate::error::{CommandError, ParseError, PreconditionError};
+use crate::network::endpoints;
+use crate::setup::{number, next_configuration};
 use crate::step::Step;
 use crate::transcript::envelopes;
-use crate::words::Words;
+use crate::words::Notation;
 
 /// The reference of all commands. In a file, each command is on a line that begins with `> `.
 pub const COMMANDS: &str = "
@@ -73,12 +73,12 @@ show                            every node: what it does, and what its disk hold
 quietly COMMAND                 does it and shows nothing";
 
 impl Cluster {
-    /// Runs one of the [`COMMANDS`]. The first one, `cluster`, is parsed as a [`Setup`](crate::Setup) instead.
+    /// Runs one of the [`COMMANDS`]. The first one, `cluster`, is parsed as a [`ClusterSetup`](crate::ClusterSetup) instead.
     ///
     /// # Errors
-    /// [`Fault::Malformed`] if the command is invalid, and [`Fault::Impossible`] if it does not apply to the current
+    /// [`CommandError::Malformed`] if the command is invalid, and [`CommandError::Impossible`] if it does not apply to the current
     /// state.
-    pub fn play(&mut self, command: &str) -> Result<(), Fault> {
+    pub fn play(&mut self, command: &str) -> Result<(), CommandError> {
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
             ["quietly", ..] => {
@@ -95,7 +95,7 @@ impl Cluster {
                 } else {
                     self.network.remove(at)
                 };
-                self.hand(envelope);
+                self.deliver(envelope);
             }
             [
                 verb @ ("deliver" | "drop" | "delay" | "repeat" | "cut" | "heal"),
@@ -106,7 +106,7 @@ impl Cluster {
             }
             [verb @ ("lease" | "memory" | "hand-back"), ref rest @ ..] => self.set_option(verb, rest)?,
             ["everywhere", ref names @ .., within] => {
-                let within = (within != "off").then(|| span(within)).transpose()?;
+                let within = (within != "off").then(|| parse_duration(within)).transpose()?;
                 for name in self.named(names)? {
                     self.node(name).has_lent = true;
                     self.step(name, Input::ReadEverywhere(within));
@@ -114,14 +114,14 @@ impl Cluster {
             }
             ["silence", ref names @ .., long] => {
                 for name in self.named(names)? {
-                    self.silence(name, span(long)?);
+                    self.advance_clock(name, parse_duration(long)?);
                 }
             }
-            ["run", long, name, rate] => self.run_with_rate(span(long)?, self.name(name)?, number(rate)?),
+            ["run", long, name, rate] => self.run_with_rate(parse_duration(long)?, self.name(name)?, number(rate)?),
             ["flush", ref names @ ..] => self.named(names)?.into_iter().for_each(|name| self.flush(name)),
             ["join", who] => {
                 let (name, incarnation, _) = member(who)?;
-                self.join(name, incarnation, Some(self.judge.newest().clone()));
+                self.join(name, incarnation, Some(self.checker.newest().clone()));
             }
             [verb, name, ref rest @ ..] => self.at_node(verb, self.name(name)?, rest)?,
             _ => return Err(ParseError::UnknownCommand.into()),
@@ -132,12 +132,12 @@ impl Cluster {
     /// Expands a `deliver-one` or `deliver-copy` command with the full description of the message that it would deliver
     /// now. Other commands are returned unchanged.
     #[must_use]
-    pub fn spelled_out(&self, command: &str) -> String {
+    pub fn expand_command(&self, command: &str) -> String {
         if let [verb @ ("deliver-one" | "deliver-copy"), link, message @ ..] =
             &command.split(' ').collect::<Vec<_>>()[..]
             && let Ok(at) = self.pick(link, message)
         {
-            return format!("{verb} {link} {}", Words::NUMBERS.message(&self.network[at].message));
+            return format!("{verb} {link} {}", Notation::NUMBERS.message(&self.network[at].message));
         }
         command.to_owned()
     }
@@ -151,8 +151,8 @@ impl Cluster {
         words.iter().map(|word| self.name(word)).collect()
     }
 
-    fn at_node(&mut self, verb: &str, name: u64, rest: &[&str]) -> Result<(), Fault> {
-        let standing = self.node(name).standing();
+    fn at_node(&mut self, verb: &str, name: u64, rest: &[&str]) -> Result<(), CommandError> {
+        let standing = self.node(name).role();
 
         match (verb, rest) {
             ("crash" | "hold-writes" | "persist" | "sleep" | "wake" | "propose" | "read" | "stand" | "change", _)
@@ -164,30 +164,30 @@ impl Cluster {
             ("stand", _) if standing == Some(ReplicaRole::Leading) => {
                 return Err(PreconditionError::AlreadyLeader(name).into());
             }
-            ("tick", [long]) => self.pass(name, span(long)?),
+            ("tick", [long]) => self.tick(name, parse_duration(long)?),
             ("wait", []) => self.wait(name),
             ("campaign", []) => self.campaign(name),
             ("elect", []) => self.elect(name),
-            ("stand", peers) => self.stand(name, &self.named(peers)?),
+            ("stand", peers) => self.pre_vote(name, &self.named(peers)?),
             ("break", [peer]) => self.break_link(name, self.name(peer)?),
-            ("measure", [peer, long]) => self.measure(name, self.name(peer)?, span(long)?, false),
+            ("measure", [peer, long]) => self.measure(name, self.name(peer)?, parse_duration(long)?, false),
             ("relays", []) => self.relays(name, u64::MAX, Duration::ZERO),
-            ("relays", [far, long]) => self.relays(name, self.name(far)?, span(long)?),
+            ("relays", [far, long]) => self.relays(name, self.name(far)?, parse_duration(long)?),
             ("crash", []) => self.crash(name),
             ("restart", []) => self.restart(name),
             ("hold-writes" | "persist", []) => self.hold_writes(name, verb == "hold-writes"),
-            ("sleep" | "wake", []) => self.sleep(name, verb == "sleep"),
+            ("sleep" | "wake", []) => self.pause_applier(name, verb == "sleep"),
             ("space", ["ample"]) => self.step(name, Input::Space(DiskSpace::Ample)),
             ("space", ["scarce"]) => self.step(name, Input::Space(DiskSpace::Scarce)),
             ("space", ["none"]) => self.step(name, Input::Space(DiskSpace::Exhausted)),
             ("lose-state", []) => self.node(name).disk.lose_state(),
-            ("copy", []) => self.node(name).copy = Some(self.node(name).disk.clone()),
-            ("put-back", []) => match self.node(name).copy.take() {
+            ("copy", []) => self.node(name).saved_disk = Some(self.node(name).disk.clone()),
+            ("put-back", []) => match self.node(name).saved_disk.take() {
                 Some(copy) => self.node(name).disk = copy,
                 None => return Err(PreconditionError::NoDiskCopy(name).into()),
             },
             ("wipe", []) => self.wipe(name),
-            ("spoil", []) => self.node(name).snapshots.spoilt = true,
+            ("spoil", []) => self.node(name).snapshots.corrupt_next = true,
             ("forget", []) => self.node(name).snapshots.forget(),
             ("propose", []) => self.propose_next(name),
             ("propose", [text]) => {
@@ -197,26 +197,26 @@ impl Cluster {
             ("late", [text]) => self.propose_late(name, text),
             ("read", []) => self.read(name),
             ("load", [count]) => self.load(name, number(count)?),
-            ("hand-over", []) => self.hand_over(name, None),
-            ("hand-over", [to]) => self.hand_over(name, Some(NodeId(number(to)?))),
+            ("hand-over", []) => self.transfer_leadership(name, None),
+            ("hand-over", [to]) => self.transfer_leadership(name, Some(NodeId(number(to)?))),
             ("change", [wanted @ .., "forced"]) => self.change_to(name, wanted, true)?,
             ("change", wanted) => self.change_to(name, wanted, false)?,
             ("age", []) => {
                 let node = self.node(name);
                 let age = node.replica.as_ref().and_then(|replica| replica.staleness(node.now));
                 let age = age.map_or("unknown".to_owned(), |age| format!("{age:?} at most"));
-                self.note(name, Step::Said(format!("the age of {name}'s state: {age}")));
+                self.record(name, Step::Said(format!("the age of {name}'s state: {age}")));
             }
             _ => return Err(ParseError::UnknownCommand.into()),
         }
         Ok(())
     }
 
-    fn set_option(&mut self, verb: &str, rest: &[&str]) -> Result<(), Fault> {
+    fn set_option(&mut self, verb: &str, rest: &[&str]) -> Result<(), CommandError> {
         let mut anew = self.names();
         match (verb, rest) {
             ("lease", [long, drift]) => {
-                let (duration, drift_ppm) = (span(long)?, number(drift)?);
+                let (duration, drift_ppm) = (parse_duration(long)?, number(drift)?);
                 self.setup.lease = Some(LeaseOptions { duration, drift_ppm });
             }
             ("memory", [kibibytes, only @ ..]) => {
@@ -226,7 +226,7 @@ impl Cluster {
                 }
             }
             ("hand-back", [long, only @ ..]) if only.len() < 2 => {
-                self.setup.hand_back = Some(span(long)?);
+                self.setup.hand_back = Some(parse_duration(long)?);
                 self.setup.reluctant = self.named(only)?.pop();
             }
             _ => return Err(ParseError::UnknownCommand.into()),
@@ -238,22 +238,22 @@ impl Cluster {
         Ok(())
     }
 
-    fn pick(&self, link: &str, message: &[&str]) -> Result<usize, Fault> {
-        let (from, to) = sides(link)?;
-        let at = self.nearest((self.name(from)?, self.name(to)?), message);
+    fn pick(&self, link: &str, message: &[&str]) -> Result<usize, CommandError> {
+        let (from, to) = parse_link(link)?;
+        let at = self.best_match((self.name(from)?, self.name(to)?), message);
         at.ok_or_else(|| self.no_such_message())
     }
 
-    fn no_such_message(&self) -> Fault {
+    fn no_such_message(&self) -> CommandError {
         let in_flight = envelopes(&self.network);
         PreconditionError::NoSuchMessage { in_flight }.into()
     }
 
-    fn on_link(&mut self, verb: &str, link: &str, kind: Option<&str>) -> Result<(), Fault> {
-        let (from, to) = sides(link)?;
+    fn on_link(&mut self, verb: &str, link: &str, kind: Option<&str>) -> Result<(), CommandError> {
+        let (from, to) = parse_link(link)?;
         let fits = |pattern: &str, name: u64| pattern == "*" || pattern.parse() == Ok(name);
         let on_link = |(a, b): (u64, u64)| a != b && fits(from, a) && fits(to, b);
-        let meant = |each: &Envelope| on_link(ends(each)) && kind.is_none_or(|kind| is_of_kind(&each.message, kind));
+        let meant = |each: &Envelope| on_link(endpoints(each)) && kind.is_none_or(|kind| is_of_kind(&each.message, kind));
         let mut picked = Vec::new();
         match verb {
             "cut" => {
@@ -274,7 +274,7 @@ impl Cluster {
             _ if picked.is_empty() => return Err(self.no_such_message()),
             "drop" => {}
             "delay" => self.delayed.extend(picked),
-            _ => picked.into_iter().for_each(|envelope| self.hand(envelope)),
+            _ => picked.into_iter().for_each(|envelope| self.deliver(envelope)),
         }
         Ok(())
     }
@@ -292,14 +292,14 @@ impl Cluster {
     }
 
     fn load(&mut self, name: u64, count: u64) {
-        let (before, shown) = (self.judge.chosen(), self.steps.len());
+        let (before, shown) = (self.checker.chosen(), self.steps.len());
         for number in 0..count {
             self.propose(name, &format!("load{number}"), 0);
             self.deliver_all();
             self.steps.truncate(shown);
         }
-        let chosen = self.judge.chosen() - before;
-        self.note(name, Step::Said(format!("{chosen} more slots are chosen")));
+        let chosen = self.checker.chosen() - before;
+        self.record(name, Step::Said(format!("{chosen} more slots are chosen")));
     }
 
     /// Requests the configuration after the newest one that the node knows.
@@ -314,7 +314,7 @@ impl Cluster {
             .replica
             .as_ref()
             .expect("only a node that runs is asked");
-        let next = successor(replica.configuration(), &wanted[..of].join(" "), &members?)?;
+        let next = next_configuration(replica.configuration(), &wanted[..of].join(" "), &members?)?;
         let waivers = RiskWaivers {
             behind: forced,
             one_disk: forced,
@@ -325,7 +325,7 @@ impl Cluster {
     }
 }
 
-fn sides(link: &str) -> Result<(&str, &str), ParseError> {
+fn parse_link(link: &str) -> Result<(&str, &str), ParseError> {
     link.split_once("->")
         .ok_or_else(|| ParseError::InvalidLink(link.to_owned()))
 }
@@ -333,7 +333,7 @@ fn sides(link: &str) -> Result<(&str, &str), ParseError> {
 /// Returns whether a message is of this kind. A snapshot piece also matches its kind followed by its number.
 fn is_of_kind(message: &Message, kind: &str) -> bool {
     matches!(message, Message::SnapshotPiece(piece) if kind == format!("SnapshotPiece{}", piece.number))
-        || Words::NUMBERS.message(message).split([' ', ',', ':']).next() == Some(kind)
+        || Notation::NUMBERS.message(message).split([' ', ',', ':']).next() == Some(kind)
 }
 
 /// Parses a member into its node number, incarnation and role.
@@ -348,7 +348,7 @@ fn member(text: &str) -> Result<(u64, u64, Role), ParseError> {
     Ok((number(name)?, number(incarnation)?, role))
 }
 
-fn span(text: &str) -> Result<Duration, ParseError> {
+fn parse_duration(text: &str) -> Result<Duration, ParseError> {
     match (text.strip_suffix("ms"), text.strip_suffix('s')) {
         (Some(milliseconds), _) => number(milliseconds).map(Duration::from_millis),
         (_, Some(seconds)) => number(seconds).map(Duration::from_secs),

@@ -6,7 +6,7 @@ use paxos::{Configurations, JournalEntry, Record, RecoveredState, Slot, Value};
 
 /// A state machine that only lists the values that it has applied.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Machine {
+pub(crate) struct StateMachine {
     pub(crate) values: Vec<Value>,
     pub(crate) applied: Slot,
 }
@@ -17,37 +17,37 @@ pub struct Disk {
     /// The entries of the journal.
     pub log: BTreeMap<Slot, JournalEntry>,
     /// The journal's other records.
-    pub(crate) found: RecoveredState,
+    pub(crate) metadata: RecoveredState,
     /// The configurations that the journal alone knows.
     journal: Option<Configurations>,
-    pub(crate) state: Machine,
+    pub(crate) state: StateMachine,
 }
 
 impl Disk {
-    pub(crate) fn keep(&mut self, record: Record) {
+    pub(crate) fn persist(&mut self, record: Record) {
         match record {
-            Record::Promised(ballot) => self.found.promised = ballot,
+            Record::Promised(ballot) => self.metadata.promised = ballot,
             Record::Voted { slot, ballot, value } => drop(self.log.insert(slot, JournalEntry::Voted(ballot, value))),
             Record::Learned { slot, value } => drop(self.log.insert(slot, JournalEntry::Learned(value))),
-            Record::Chosen(slot) => self.found.chosen = slot,
+            Record::Chosen(slot) => self.metadata.chosen = slot,
             Record::Configurations(configurations) => {
                 self.journal = Some(configurations.clone());
-                self.found.configurations = Some(configurations);
+                self.metadata.configurations = Some(configurations);
             }
-            Record::Heard(heard) => self.found.heard = heard,
+            Record::Heard(heard) => self.metadata.heard = heard,
         }
     }
 
     /// Deletes the entries up to `slot`.
     pub(crate) fn trim(&mut self, slot: Slot) {
-        self.found.trimmed = self.found.trimmed.max(slot);
+        self.metadata.trimmed = self.metadata.trimmed.max(slot);
         self.log = self.log.split_off(&slot.next());
     }
 
     /// Makes a state durable, with the configurations as of its slot.
-    pub(crate) fn flush(&mut self, state: Machine, configurations: Configurations) {
+    pub(crate) fn flush(&mut self, state: StateMachine, configurations: Configurations) {
         self.state = state;
-        self.found.configurations = Some(match self.found.configurations.take() {
+        self.metadata.configurations = Some(match self.metadata.configurations.take() {
             Some(known) => known.newer(configurations),
             None => configurations,
         });
@@ -55,16 +55,16 @@ impl Disk {
 
     /// A7: installs a snapshot as the state. The entries up to its slot are deleted; the promise and the later votes
     /// stay.
-    pub(crate) fn install(&mut self, state: Machine, configurations: Configurations) {
+    pub(crate) fn install(&mut self, state: StateMachine, configurations: Configurations) {
         self.trim(state.applied);
-        self.found.chosen = self.found.chosen.max(state.applied);
+        self.metadata.chosen = self.metadata.chosen.max(state.applied);
         self.flush(state, configurations);
     }
 
     /// Discards the state, but not the journal.
     pub(crate) fn lose_state(&mut self) {
-        self.state = Machine::default();
-        self.found.configurations = self.journal.clone();
+        self.state = StateMachine::default();
+        self.metadata.configurations = self.journal.clone();
     }
 
     /// Returns what a starting process recovers from this disk.
@@ -72,9 +72,9 @@ impl Disk {
         let above = self.log.range(self.state.applied.next()..);
         RecoveredState {
             log: above.map(|(slot, logged)| (*slot, logged.clone())).collect(),
-            recorded: self.found.chosen,
+            recorded: self.metadata.chosen,
             applied: self.state.applied,
-            ..self.found.clone()
+            ..self.metadata.clone()
         }
     }
 }

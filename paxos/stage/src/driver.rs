@@ -7,14 +7,14 @@ use crate::cluster::Cluster;
 use crate::step::Step;
 
 /// After this many ticks without time passing, a replica is considered to be in a busy loop.
-const SPIN: usize = 50;
+const MAX_CONSECUTIVE_TICKS: usize = 50;
 /// After this many consecutive outputs, a replica is considered to be in a busy loop.
-const BUSY: usize = 100_000;
+const MAX_CONSECUTIVE_OUTPUTS: usize = 100_000;
 
 /// A deliberate bug in the driver, disk or state machine around every replica. Mutants of the core are in
 /// `paxos::mutant`.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Flaw {
+pub enum DriverMutant {
     /// A3: messages are sent when their write is queued.
     AcknowledgeBeforeSync,
     /// A3: the messages of the first write that is not durable are sent early.
@@ -45,7 +45,7 @@ impl Cluster {
     /// Gives a node an input, performs the outputs, and ticks the node while a timer is due.
     pub(crate) fn step(&mut self, name: u64, input: Input) {
         self.step_once(name, input);
-        for _ in 0..SPIN {
+        for _ in 0..MAX_CONSECUTIVE_TICKS {
             if self.setup.untimed || !self.is_due(name) {
                 return;
             }
@@ -69,14 +69,14 @@ impl Cluster {
 
     /// Performs all outputs of a replica, in order. Its disk and its state machine follow at once, unless they are held back.
     pub(crate) fn drain(&mut self, name: u64) {
-        for _ in 0..BUSY {
+        for _ in 0..MAX_CONSECUTIVE_OUTPUTS {
             let node = self.node(name);
             let Some(replica) = &mut node.replica else { return };
             if let Some(output) = replica.next_output() {
-                self.obey(name, output);
-            } else if let Some(write) = node.writes.pop_front_if(|_| !node.holds) {
+                self.perform(name, output);
+            } else if let Some(write) = node.writes.pop_front_if(|_| !node.writes_held) {
                 self.complete(name, write);
-            } else if let Some(entry) = node.to_apply.pop_front_if(|_| !node.asleep) {
+            } else if let Some(entry) = node.to_apply.pop_front_if(|_| !node.applier_paused) {
                 self.apply(name, entry);
             } else {
                 return;
@@ -85,11 +85,11 @@ impl Cluster {
         panic!("node {name} never stops producing outputs");
     }
 
-    fn obey(&mut self, name: u64, output: Output) {
+    fn perform(&mut self, name: u64, output: Output) {
         match output {
             Output::Send(envelope) => {
-                self.note(name, Step::Sent(envelope.clone()));
-                self.post(envelope);
+                self.record(name, Step::Sent(envelope.clone()));
+                self.send(envelope);
             }
             Output::Write(write) => self.queue(name, write),
             Output::Apply(entry) => self.node(name).to_apply.push_back(entry),
@@ -98,78 +98,78 @@ impl Cluster {
             Output::Answer(id, outcome) => self.answer(name, id, outcome),
             Output::Question(_) => unreachable!("no command sends a query"),
             Output::Load { peer, from, to, .. } => {
-                self.say(name, format!("reads s{from}..{to} from its journal for {}", peer.node));
+                self.add_line(name, format!("reads s{from}..{to} from its journal for {}", peer.node));
                 let log = &self.node(name).disk.log;
                 let values = log.range(from..=to).map(|(_, logged)| logged.value().clone()).collect();
                 self.step_once(name, Input::Loaded { peer, from, values });
             }
             Output::Trim(slot) => {
-                self.note(name, Step::Trimmed(slot));
+                self.record(name, Step::Trimmed(slot));
                 let disk = &mut self.node(name).disk;
                 disk.trim(slot);
                 let flushed = disk.state.applied;
-                self.judge.on_trim(NodeId(name), slot, flushed);
+                self.checker.on_trim(NodeId(name), slot, flushed);
             }
             Output::Condemn { by, remembered, held } => {
-                self.note(name, Step::Condemned(held, by.node, remembered));
+                self.record(name, Step::Condemned(held, by.node, remembered));
                 self.stop(name);
             }
             Output::ReadSnapshot { .. } | Output::StageSnapshot { .. } | Output::InstallSnapshot { .. } => {
-                self.obey_snapshot(name, output);
+                self.perform_snapshot(name, output);
             }
             Output::Event(event) => {
                 if let Event::ConfigurationRetired { left, .. } = &event {
-                    self.dismissed.extend(left.iter().copied());
+                    self.removed.extend(left.iter().copied());
                 }
-                self.note(name, Step::Reported(event));
+                self.record(name, Step::Reported(event));
             }
         }
     }
 
     fn queue(&mut self, name: u64, mut write: Write) {
         let node = self.node(name);
-        let (held, first) = (node.holds, node.writes.is_empty());
-        self.note(name, Step::Wrote(write.clone(), held));
-        if self.has(Flaw::AcknowledgeBeforeSync) || (self.has(Flaw::SyncOffByOne) && held && first) {
-            write.then.drain(..).for_each(|envelope| self.post(envelope));
+        let (held, first) = (node.writes_held, node.writes.is_empty());
+        self.record(name, Step::Wrote(write.clone(), held));
+        if self.has_mutant(DriverMutant::AcknowledgeBeforeSync) || (self.has_mutant(DriverMutant::SyncOffByOne) && held && first) {
+            write.then.drain(..).for_each(|envelope| self.send(envelope));
         }
         self.node(name).writes.push_back(write);
     }
 
     /// Completes a write: persists the records, sends the messages, and notifies the replica.
     fn complete(&mut self, name: u64, write: Write) {
-        if self.has(Flaw::LoseSynced) {
+        if self.has_mutant(DriverMutant::LoseSynced) {
             let node = self.node(name);
-            node.copy = Some(node.disk.clone());
+            node.saved_disk = Some(node.disk.clone());
         }
         for record in write.records {
             let node = self.nodes.get_mut(&name).expect("it has just written");
             self.steps
-                .push((name, Step::Kept(record.clone(), node.disk.found.promised)));
-            let chosen = self.judge.on_record(node.id, &node.disk, &record);
+                .push((name, Step::Kept(record.clone(), node.disk.metadata.promised)));
+            let chosen = self.checker.on_record(node.id, &node.disk, &record);
             self.steps.extend(chosen.map(|words| (name, Step::Chose(words))));
-            node.disk.keep(record);
+            node.disk.persist(record);
         }
-        write.then.into_iter().for_each(|envelope| self.post(envelope));
+        write.then.into_iter().for_each(|envelope| self.send(envelope));
         self.feed(name, Input::Persisted(write.id));
     }
 
     fn apply(&mut self, name: u64, Entry { slot, value }: Entry) {
         let node = self.nodes.get_mut(&name).expect("it has just been given the entry");
         self.steps.push((name, Step::Applied(slot, value.clone())));
-        self.judge.on_apply(node.id.node, node.machine.applied, slot, &value);
+        self.checker.on_apply(node.id.node, node.machine.applied, slot, &value);
         node.machine.applied = slot;
-        if self.flaw != Some(Flaw::SkipEntry) || node.starts == 1 {
+        if self.mutant != Some(DriverMutant::SkipEntry) || node.starts == 1 {
             node.machine.values.push(value.clone());
         }
         // The checker has seen each value, so only their number can be wrong.
         if node.machine.values.len() as u64 != slot.0 {
-            self.judge.on_state(node.id.node, &node.machine);
+            self.checker.on_state(node.id.node, &node.machine);
         }
         if let Value::Reconfigure(change) = &value {
             // A rejected change is a valid result too, and leaves the configurations unchanged.
             let _ = node.configurations.apply_change(slot, change);
-            let expected = self.judge.as_of(slot);
+            let expected = self.checker.as_of(slot);
             assert_eq!(
                 node.configurations, expected,
                 "node {name} disagrees about the change in slot {slot} (R2)"
@@ -181,21 +181,21 @@ impl Cluster {
 
     /// Pauses a node's disk, or completes the pending writes and resumes it.
     pub fn hold_writes(&mut self, name: u64, holds: bool) {
-        self.node(name).holds = holds;
-        self.note(name, Step::Held(holds));
+        self.node(name).writes_held = holds;
+        self.record(name, Step::Held(holds));
         self.drain(name);
     }
 
     /// Pauses a node's state machine, or applies the pending entries and resumes it.
-    pub fn sleep(&mut self, name: u64, asleep: bool) {
-        self.node(name).asleep = asleep;
-        self.note(name, Step::Asleep(asleep));
+    pub fn pause_applier(&mut self, name: u64, asleep: bool) {
+        self.node(name).applier_paused = asleep;
+        self.record(name, Step::Asleep(asleep));
         self.drain(name);
     }
 
     /// Makes the state machine of a node durable, if the node runs.
     pub fn flush(&mut self, name: u64) {
-        let (claims, twice) = (self.has(Flaw::ClaimFlushed), self.has(Flaw::ApplyTwice));
+        let (claims, twice) = (self.has_mutant(DriverMutant::ClaimFlushed), self.has_mutant(DriverMutant::ApplyTwice));
         let node = self.node(name);
         if node.replica.is_none() {
             return;
@@ -207,7 +207,7 @@ impl Cluster {
         if twice {
             node.disk.state.applied = Slot(applied.0.saturating_sub(1));
         }
-        self.note(name, Step::Flushed(applied));
+        self.record(name, Step::Flushed(applied));
         self.step(name, Input::Flushed(applied));
     }
 }

@@ -6,7 +6,7 @@ use crate::commands::COMMANDS;
 
 /// Why a command was not run.
 #[derive(Debug, thiserror::Error)]
-pub enum Fault {
+pub enum CommandError {
     /// The command is not valid in the command language.
     #[error(transparent)]
     Malformed(#[from] ParseError),

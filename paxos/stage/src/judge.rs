@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use paxos::{Ballot, ConfigChange, CommandId, Configurations, MemberId, Record, Slot, Value};
 use quorum::{Configuration, NodeId, Phase, QuorumSystem};
 
-use crate::disk::{Disk, Machine};
-use crate::words::{Words, list};
+use crate::disk::{Disk, StateMachine};
+use crate::words::{Notation, format_list};
 
 /// An invariant, named like the simulator's checker for it. Each variant describes the violation.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Harm {
+pub enum Invariant {
     /// Two values are chosen in one slot.
     Agreement,
     /// A node applies a value that is not chosen.
@@ -42,74 +42,74 @@ pub enum Harm {
 
 /// Votes for one value in one ballot and slot.
 #[derive(Debug)]
-struct Votes {
+struct VoteTally {
     ballot: Ballot,
     value: Value,
     voters: BTreeSet<MemberId>,
     is_quorum: bool,
 }
 
-impl Votes {
-    fn words(&self, words: Words) -> String {
-        let voters: Vec<String> = self.voters.iter().map(|who| (words.node)(who.node)).collect();
+impl VoteTally {
+    fn describe(&self, describe: Notation) -> String {
+        let voters: Vec<String> = self.voters.iter().map(|who| (describe.node)(who.node)).collect();
         format!(
             "{} ({} at {})",
-            words.value(&self.value),
-            list(&voters),
-            words.ballot(self.ballot)
+            describe.value(&self.value),
+            format_list(&voters),
+            describe.ballot(self.ballot)
         )
     }
 }
 
 /// Checks the invariants with a global view that no single node has.
 #[derive(Debug)]
-pub struct Judge {
+pub struct InvariantChecker {
     /// Every configuration that ever took effect, with the slot that it was chosen in and the first that it governs.
     configurations: Vec<(Slot, Slot, Configuration)>,
     /// Every slot up to here is chosen.
     prefix: Slot,
-    votes: BTreeMap<Slot, Vec<Votes>>,
+    votes: BTreeMap<Slot, Vec<VoteTally>>,
     chosen: BTreeMap<Slot, Value>,
     applied: BTreeMap<Slot, (NodeId, Value)>,
-    places: BTreeMap<CommandId, Slot>,
+    command_slots: BTreeMap<CommandId, Slot>,
     refused: BTreeSet<CommandId>,
     /// Whether a command that is chosen twice is executed twice. Without that mutant, the second time is a no-op (X1).
     repeats: bool,
     /// Acknowledged commands.
     done: BTreeMap<Slot, Value>,
     /// The highest slot whose effect some client has seen.
-    shown: Slot,
-    words: Words,
+    observed: Slot,
+    words: Notation,
     /// The collected violations, or `None` if a violation panics.
-    violations: Option<Vec<(Harm, String)>>,
+    violations: Option<Vec<(Invariant, String)>>,
 }
 
-impl Judge {
-    pub(crate) fn new(configuration: Configuration) -> Judge {
-        Judge {
+impl InvariantChecker {
+    pub(crate) fn new(configuration: Configuration) -> InvariantChecker {
+        InvariantChecker {
             configurations: vec![(Slot::ZERO, Slot(1), configuration)],
             prefix: Slot::ZERO,
             votes: BTreeMap::new(),
             chosen: BTreeMap::new(),
             applied: BTreeMap::new(),
-            places: BTreeMap::new(),
+            command_slots: BTreeMap::new(),
             refused: BTreeSet::new(),
             repeats: false,
             done: BTreeMap::new(),
-            shown: Slot::ZERO,
-            words: Words::NUMBERS,
+            observed: Slot::ZERO,
+            words: Notation::NUMBERS,
             violations: None,
         }
     }
 
     /// Collects violations from now on instead of panicking. Nodes are named by letters, as in diagrams.
     pub(crate) fn collect(&mut self, repeats: bool) {
-        (self.violations, self.words, self.repeats) = (Some(Vec::new()), Words::LETTERS, repeats);
+        (self.violations, self.words, self.repeats) = (Some(Vec::new()), Notation::LETTERS, repeats);
     }
 
     /// Returns the collected violations, oldest first.
     #[must_use]
-    pub fn violations(&self) -> &[(Harm, String)] {
+    pub fn violations(&self) -> &[(Invariant, String)] {
         self.violations.as_deref().unwrap_or_default()
     }
 
@@ -119,7 +119,7 @@ impl Judge {
         self.chosen.len()
     }
 
-    fn broken(&mut self, harm: Harm, detail: String) {
+    fn report(&mut self, harm: Invariant, detail: String) {
         match &mut self.violations {
             Some(violations) => violations.push((harm, detail)),
             None => panic!("{harm:?} is violated: {detail}"),
@@ -128,27 +128,27 @@ impl Judge {
 
     /// Checks a record that has become durable. Returns a description if it makes a slot chosen.
     pub(crate) fn on_record(&mut self, who: MemberId, disk: &Disk, record: &Record) -> Option<String> {
-        let (words, promised, chosen) = (self.words, disk.found.promised, disk.found.chosen);
+        let (words, promised, chosen) = (self.words, disk.metadata.promised, disk.metadata.chosen);
         let node = (words.node)(who.node);
         if let Record::Voted { slot, .. } | Record::Learned { slot, .. } | Record::Chosen(slot) = record
             && *slot <= chosen
         {
-            self.broken(
-                Harm::ChosenStays,
+            self.report(
+                Invariant::ChosenStays,
                 format!("{node} records slot {slot} below its chosen prefix {chosen}"),
             );
         }
         match record {
             Record::Promised(ballot) if *ballot <= promised => {
-                self.broken(
-                    Harm::PromisesGrow,
+                self.report(
+                    Invariant::PromisesGrow,
                     format!("{node} lowers its promise to {}", words.ballot(*ballot)),
                 );
             }
             Record::Voted { slot, ballot, value } => {
                 if *ballot < promised {
-                    self.broken(
-                        Harm::NoVoteBelow,
+                    self.report(
+                        Invariant::NoVoteBelow,
                         format!("{node} votes at {}, below its promise", words.ballot(*ballot)),
                     );
                 }
@@ -156,8 +156,8 @@ impl Judge {
                 if known.any(|(.., each)| each.index_of(who.node, who.incarnation).is_some()) {
                     return self.on_vote(who, *slot, *ballot, value);
                 }
-                self.broken(
-                    Harm::Membership,
+                self.report(
+                    Invariant::Membership,
                     format!("{node} votes, and was never a member with this disk"),
                 );
             }
@@ -175,12 +175,12 @@ impl Judge {
             .flatten()
             .filter(|known| known.ballot == ballot);
         if let Some(other) = of_ballot.find(|known| known.value != *value) {
-            let values = list(&[words.value(&other.value), words.value(value)]);
+            let values = format_list(&[words.value(&other.value), words.value(value)]);
             let detail = format!(
                 "ballot {} has two values in slot {slot}: {values}",
                 words.ballot(ballot)
             );
-            self.broken(Harm::OneValue, detail);
+            self.report(Invariant::OneValue, detail);
         }
         let all = self.votes.entry(slot).or_default();
         let known = all
@@ -188,7 +188,7 @@ impl Judge {
             .position(|known| known.ballot == ballot && known.value == *value);
         let at = known.unwrap_or_else(|| {
             let (value, voters) = (value.clone(), BTreeSet::new());
-            all.push(Votes {
+            all.push(VoteTally {
                 ballot,
                 value,
                 voters,
@@ -210,9 +210,9 @@ impl Judge {
             return None;
         }
         votes.is_quorum = true;
-        let fact = format!("slot {slot} is chosen: {}", votes.words(words));
+        let fact = format!("slot {slot} is chosen: {}", votes.describe(words));
         self.on_chosen(slot, value);
-        self.follow();
+        self.advance_prefix();
         Some(fact)
     }
 
@@ -222,9 +222,9 @@ impl Judge {
         let first = self.chosen.entry(slot).or_insert_with(|| value.clone());
         if *first != *value {
             let quorums = self.votes[&slot].iter().filter(|votes| votes.is_quorum);
-            let quorums: Vec<String> = quorums.map(|votes| votes.words(words)).collect();
-            let detail = format!("slot {slot} is chosen twice: {}", list(&quorums));
-            self.broken(Harm::Agreement, detail);
+            let quorums: Vec<String> = quorums.map(|votes| votes.describe(words)).collect();
+            let detail = format!("slot {slot} is chosen twice: {}", format_list(&quorums));
+            self.report(Invariant::Agreement, detail);
         }
         if let Some(told) = self.done.get(&slot).filter(|told| *told != value) {
             let detail = format!(
@@ -232,19 +232,19 @@ impl Judge {
                 what(told),
                 what(value)
             );
-            self.broken(Harm::Acknowledged, detail);
+            self.report(Invariant::Acknowledged, detail);
         }
         let Value::Commands(batch) = value else { return };
         for command in batch.iter() {
             let text = (words.command)(&command);
             if self.refused.contains(&command.id) {
                 let detail = format!("{text} was refused, yet slot {slot} is chosen as {}", what(value));
-                self.broken(Harm::OneEffect, detail);
+                self.report(Invariant::OneEffect, detail);
             }
-            let earlier = self.places.insert(command.id, slot).filter(|earlier| *earlier != slot);
+            let earlier = self.command_slots.insert(command.id, slot).filter(|earlier| *earlier != slot);
             if let (Some(earlier), true) = (earlier, self.repeats) {
-                self.broken(
-                    Harm::Applied,
+                self.report(
+                    Invariant::Applied,
                     format!("{text} is done twice, in slots {earlier} and {slot}"),
                 );
             }
@@ -252,7 +252,7 @@ impl Judge {
     }
 
     /// R1, R2: a naive second implementation of which changes take effect.
-    fn follow(&mut self) {
+    fn advance_prefix(&mut self) {
         while let Some(value) = self.chosen.get(&self.prefix.next()) {
             self.prefix = self.prefix.next();
             let Value::Reconfigure(change) = value else { continue };
@@ -294,13 +294,13 @@ impl Judge {
         let node = (words.node)(who);
         if slot != before.next() {
             let detail = format!("{node} applies slot {slot} after slot {before}");
-            self.broken(Harm::Applied, detail);
+            self.report(Invariant::Applied, detail);
         }
         let fact = self.chosen.get(&slot);
         if fact != Some(value) {
             let fact = fact.map_or("nothing".to_owned(), what);
             let detail = format!("{node} applies {} in slot {slot}, where {fact} is chosen", what(value));
-            self.broken(Harm::Claims, detail);
+            self.report(Invariant::Claims, detail);
         }
         let (first, applied) = self.applied.entry(slot).or_insert_with(|| (who, value.clone()));
         if *applied != *value {
@@ -310,25 +310,25 @@ impl Judge {
                 (words.node)(*first),
                 what(applied)
             );
-            self.broken(Harm::Applied, detail);
+            self.report(Invariant::Applied, detail);
         }
     }
 
     /// Returns the state after a slot that some node has applied.
-    pub(crate) fn state(&self, applied: Slot) -> Machine {
+    pub(crate) fn state(&self, applied: Slot) -> StateMachine {
         let values = self
             .applied
             .range(..=applied)
             .map(|(_, (_, value))| value.clone())
             .collect();
-        Machine { values, applied }
+        StateMachine { values, applied }
     }
 
     /// Checks that a state machine consists of the values applied up to its slot.
-    pub(crate) fn on_state(&mut self, node: NodeId, machine: &Machine) {
+    pub(crate) fn on_state(&mut self, node: NodeId, machine: &StateMachine) {
         let (slot, expected) = (machine.applied, self.state(machine.applied));
         if machine.values != expected.values {
-            let parts = |machine: &Machine| match &machine.values[..] {
+            let parts = |machine: &StateMachine| match &machine.values[..] {
                 [] => "nothing".to_owned(),
                 values => values
                     .iter()
@@ -339,13 +339,13 @@ impl Judge {
             let (node, is, should) = ((self.words.node)(node), parts(machine), parts(&expected));
             let detail =
                 format!("the state of {node} after slot {slot} is made of {is}, but it should be made of {should}");
-            self.broken(Harm::Applied, detail);
+            self.report(Invariant::Applied, detail);
         }
     }
 
     /// Checks a command that was acknowledged to its client.
     pub(crate) fn on_done(&mut self, slot: Slot, value: &Value) {
-        self.shown = self.shown.max(slot);
+        self.observed = self.observed.max(slot);
         self.done.insert(slot, value.clone());
         if let Some(other) = self.chosen.get(&slot).filter(|other| *other != value) {
             let detail = format!(
@@ -353,35 +353,35 @@ impl Judge {
                 self.words.value(value),
                 self.words.value(other)
             );
-            self.broken(Harm::Acknowledged, detail);
+            self.report(Invariant::Acknowledged, detail);
         }
     }
 
     /// Checks a command that was reported to its client as rejected.
     pub(crate) fn on_refused(&mut self, id: CommandId, text: &str) {
         self.refused.insert(id);
-        if let Some(slot) = self.places.get(&id) {
+        if let Some(slot) = self.command_slots.get(&id) {
             let detail = format!("a client is told that {text} was refused, but it is done in slot {slot}");
-            self.broken(Harm::OneEffect, detail);
+            self.report(Invariant::OneEffect, detail);
         }
     }
 
     /// Returns the oldest state that a read may see if it begins now.
     #[must_use]
-    pub fn shown(&self) -> Slot {
-        self.shown
+    pub fn observed(&self) -> Slot {
+        self.observed
     }
 
     /// Checks a read that must see `shown` and is served from the state after `slot`.
-    pub(crate) fn on_read(&mut self, node: NodeId, shown: Slot, slot: Slot) {
-        if slot < shown {
+    pub(crate) fn on_read(&mut self, node: NodeId, observed: Slot, slot: Slot) {
+        if slot < observed {
             let detail = format!(
-                "a client reads at {} from the state after slot {slot}, though slot {shown} had been seen before it asked",
+                "a client reads at {} from the state after slot {slot}, though slot {observed} had been seen before it asked",
                 (self.words.node)(node)
             );
-            self.broken(Harm::RealTime, detail);
+            self.report(Invariant::RealTime, detail);
         }
-        self.shown = self.shown.max(slot);
+        self.observed = self.observed.max(slot);
     }
 
     /// Checks that a journal trims only slots that are durable in its node's state.
@@ -391,7 +391,7 @@ impl Judge {
                 "{} forgets slots up to {trimmed} in its journal, but its state machine is durable only up to {flushed}",
                 (self.words.node)(node)
             );
-            self.broken(Harm::Floor, detail);
+            self.report(Invariant::Floor, detail);
         }
     }
 }

@@ -35,12 +35,12 @@ mod step;
 mod transcript;
 mod words;
 
-pub use cluster::{Cluster, Node, reassurance};
+pub use cluster::{Cluster, Node, watermark_confirmation};
 pub use commands::COMMANDS;
 pub use disk::Disk;
-pub use driver::Flaw;
-pub use error::{Fault, ParseError, PreconditionError};
-pub use judge::{Harm, Judge};
-pub use setup::{Setup, successor};
+pub use driver::DriverMutant;
+pub use error::{CommandError, ParseError, PreconditionError};
+pub use judge::{Invariant, InvariantChecker};
+pub use setup::{ClusterSetup, next_configuration};
 pub use step::Step;
-pub use words::{Words, list};
+pub use words::{Notation, format_list};

@@ -8,10 +8,10 @@ use quorum::NodeId;
 
 use crate::cluster::Cluster;
 use crate::step::Step;
-use crate::words::Words;
+use crate::words::Notation;
 
 /// Returns the numbers of the sender and the receiver.
-pub(crate) fn ends(envelope: &Envelope) -> (u64, u64) {
+pub(crate) fn endpoints(envelope: &Envelope) -> (u64, u64) {
     (envelope.from.node.0, envelope.to.node.0)
 }
 
@@ -21,7 +21,7 @@ fn bare(word: &str) -> &str {
 
 impl Cluster {
     /// Sends a message. A message to the sending node itself is delivered immediately.
-    pub(crate) fn post(&mut self, envelope: Envelope) {
+    pub(crate) fn send(&mut self, envelope: Envelope) {
         if envelope.from == envelope.to {
             return self.feed(envelope.to.node.0, Input::Receive(envelope));
         }
@@ -30,13 +30,13 @@ impl Cluster {
         let class = |envelope: &Envelope| (envelope.from, envelope.to, discriminant(&envelope.message));
         self.sent.retain(|old| class(old) != class(&envelope));
         self.sent.push(envelope.clone());
-        if !self.cuts.contains(&ends(&envelope)) {
+        if !self.cuts.contains(&endpoints(&envelope)) {
             self.network.push(envelope);
         }
     }
 
     /// Delivers one message. A message for an earlier incarnation arrives at the present one (A8).
-    pub fn hand(&mut self, envelope: Envelope) {
+    pub fn deliver(&mut self, envelope: Envelope) {
         let name = envelope.to.node.0;
         if self.nodes.get(&name).is_none_or(|node| node.replica.is_none()) {
             return;
@@ -45,14 +45,14 @@ impl Cluster {
             Message::Accept(accept) => Some((accept.ballot, accept.slot)),
             _ => None,
         };
-        self.note(name, Step::Received(envelope.clone()));
+        self.record(name, Step::Received(envelope.clone()));
         self.step(name, Input::Receive(envelope));
         let Some((ballot, slot)) = asked else { return };
         let node = self.node(name);
         let voted = matches!(node.disk.log.get(&slot), Some(JournalEntry::Voted(last, _)) if *last == ballot);
         if !voted && node.replica.is_some() {
-            let held = node.holds;
-            self.note(name, Step::Abstained(held));
+            let held = node.writes_held;
+            self.record(name, Step::Abstained(held));
         }
     }
 
@@ -63,7 +63,7 @@ impl Cluster {
                 return;
             }
             let envelope = self.network.remove(0);
-            self.hand(envelope);
+            self.deliver(envelope);
         }
         panic!("the network never becomes idle");
     }
@@ -71,15 +71,15 @@ impl Cluster {
     /// Returns the index of the oldest message on a link whose description shares the longest prefix with `wanted`. At
     /// least the kind must match. This lets a scenario continue when a mutant, or a removed command, has changed a
     /// ballot or a value.
-    pub(crate) fn nearest(&self, link: (u64, u64), wanted: &[&str]) -> Option<usize> {
+    pub(crate) fn best_match(&self, link: (u64, u64), wanted: &[&str]) -> Option<usize> {
         let whole = wanted.join(" ");
         let likeness = |envelope: &Envelope| {
-            let said = Words::NUMBERS.message(&envelope.message);
+            let said = Notation::NUMBERS.message(&envelope.message);
             let pairs = said.split(' ').zip(wanted);
             let same = pairs.take_while(|(said, wanted)| bare(said) == bare(wanted)).count();
             (same, said == whole)
         };
-        let on_link = self.network.iter().enumerate().filter(|(_, each)| ends(each) == link);
+        let on_link = self.network.iter().enumerate().filter(|(_, each)| endpoints(each) == link);
         let best = on_link.map(|(at, each)| (likeness(each), Reverse(at))).max();
         best.filter(|((same, _), _)| *same > 0).map(|(_, Reverse(at))| at)
     }
@@ -87,7 +87,7 @@ impl Cluster {
     /// Closes the connections between two nodes, and notifies both.
     pub(crate) fn break_link(&mut self, one: u64, other: u64) {
         let links = [(one, other), (other, one)];
-        self.network.retain(|envelope| !links.contains(&ends(envelope)));
+        self.network.retain(|envelope| !links.contains(&endpoints(envelope)));
         for (name, peer) in links {
             self.step(name, Input::Broken { node: NodeId(peer) });
         }

@@ -12,7 +12,7 @@ pub(crate) const CLUSTER: ClusterId = ClusterId(1);
 
 /// A cluster before it starts, parsed from the words after `cluster`. A change of an option reaches a node at its next start.
 #[derive(Clone, Debug)]
-pub struct Setup {
+pub struct ClusterSetup {
     pub(crate) genesis: Configuration,
     /// The seed of the replicas' random timeouts.
     pub seed: u64,
@@ -29,7 +29,7 @@ pub struct Setup {
     pub(crate) reluctant: Option<u64>,
 }
 
-impl Setup {
+impl ClusterSetup {
     pub(crate) fn options(&self, me: MemberId, boot: u64) -> Options {
         let reluctance = match self.reluctant {
             Some(reluctant) => u32::from(reluctant == me.node.0),
@@ -55,10 +55,10 @@ impl Setup {
     }
 }
 
-impl FromStr for Setup {
+impl FromStr for ClusterSetup {
     type Err = ParseError;
 
-    fn from_str(text: &str) -> Result<Setup, ParseError> {
+    fn from_str(text: &str) -> Result<ClusterSetup, ParseError> {
         let mut words: Vec<&str> = text.split_whitespace().collect();
         let untimed = words.pop_if(|last| *last == "untimed").is_some();
         let mut option = |name: &str, usual: u32| match words.windows(2).position(|pair| pair[0] == name) {
@@ -71,7 +71,7 @@ impl FromStr for Setup {
         let members: Vec<_> = (1..=number::<u8>(size)?)
             .map(|node| (node.into(), 1, Role::Voter))
             .collect();
-        Ok(Setup {
+        Ok(ClusterSetup {
             genesis: configuration(Epoch(1), alpha, &system.join(" "), &members)?,
             seed: 1,
             untimed,
@@ -94,7 +94,7 @@ pub(crate) fn number<T: FromStr>(word: &str) -> Result<T, ParseError> {
 ///
 /// # Errors
 /// [`ParseError::QuorumSystem`] or [`ParseError::Configuration`] if the result is not a valid configuration.
-pub fn successor(
+pub fn next_configuration(
     newest: &Configuration,
     system: &str,
     members: &[(u64, u64, Role)],

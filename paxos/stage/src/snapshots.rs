@@ -7,11 +7,11 @@ use crate::cluster::Cluster;
 use crate::words;
 
 /// Pieces of every snapshot.
-const PIECES: u64 = 3;
+const PIECES_PER_SNAPSHOT: u64 = 3;
 
 /// The snapshots that a node serves and receives.
 #[derive(Debug, Default)]
-pub(crate) struct Snapshots {
+pub(crate) struct SnapshotState {
     /// The last snapshot that this process created for a peer.
     served: Option<SnapshotId>,
     made: u64,
@@ -20,10 +20,10 @@ pub(crate) struct Snapshots {
     /// The slot of a complete snapshot on disk that is not installed yet.
     complete: Option<Slot>,
     /// Whether the next staged piece fails verification.
-    pub(crate) spoilt: bool,
+    pub(crate) corrupt_next: bool,
 }
 
-impl Snapshots {
+impl SnapshotState {
     /// Drops the in-memory state when the process exits.
     pub(crate) fn forget(&mut self) {
         (self.served, self.staged) = (None, None);
@@ -37,7 +37,7 @@ impl Snapshots {
 
 impl Cluster {
     /// Performs a replica's snapshot outputs.
-    pub(crate) fn obey_snapshot(&mut self, name: u64, output: Output) {
+    pub(crate) fn perform_snapshot(&mut self, name: u64, output: Output) {
         match output {
             Output::ReadSnapshot {
                 peer,
@@ -55,12 +55,12 @@ impl Cluster {
                 if snapshots.served != Some(id) {
                     return self.step_once(name, Input::SnapshotGone { peer, snapshot });
                 }
-                for number in from..(from + count).min(PIECES) {
+                for number in from..(from + count).min(PIECES_PER_SNAPSHOT) {
                     let piece = Input::SnapshotRead {
                         peer,
                         snapshot: id,
                         number,
-                        last: number + 1 == PIECES,
+                        last: number + 1 == PIECES_PER_SNAPSHOT,
                         payload: format!("{number} of s{}", id.slot).into(),
                     };
                     self.step_once(name, piece);
@@ -84,9 +84,9 @@ impl Cluster {
                     snapshots.staged.map_or(0, |(_, count)| count)
                 };
                 assert_eq!(staged, number, "pieces are staged in order");
-                if std::mem::take(&mut snapshots.spoilt) {
+                if std::mem::take(&mut snapshots.corrupt_next) {
                     snapshots.staged = None;
-                    self.say(name, format!("cannot verify a piece {}", words::snapshot(snapshot)));
+                    self.add_line(name, format!("cannot verify a piece {}", words::snapshot(snapshot)));
                     return self.step_once(name, Input::SnapshotRefused { snapshot });
                 }
                 snapshots.staged = Some((snapshot, number + 1));
@@ -96,7 +96,7 @@ impl Cluster {
                 self.step_once(name, Input::SnapshotStaged { snapshot, number });
             }
             Output::InstallSnapshot { slot } => {
-                self.say(name, format!("restarts with the snapshot of s{slot} as its state"));
+                self.add_line(name, format!("restarts with the snapshot of s{slot} as its state"));
                 self.stop(name);
                 self.restart(name);
             }

@@ -4,7 +4,7 @@ use paxos::{Envelope, Event, DiskWatermark, JournalEntry, Outcome, Record, Rejec
 
 use crate::cluster::{Cluster, Node};
 use crate::step::Step;
-use crate::words::{Words, snapshot};
+use crate::words::{Notation, snapshot};
 
 impl Cluster {
     /// Takes the steps so far, and returns the lines of those that a script shows.
@@ -24,15 +24,15 @@ impl Cluster {
     }
 
     /// Adds a line about a node to the transcript.
-    pub(crate) fn say(&mut self, name: u64, words: String) {
-        self.note(name, Step::Said(format!("{name} {words}")));
+    pub(crate) fn add_line(&mut self, name: u64, words: String) {
+        self.record(name, Step::Said(format!("{name} {words}")));
     }
 
     /// Adds a line for each node: its role, and the content of its disk.
     pub(crate) fn show(&mut self) {
         for name in self.names() {
             let words = state(self.node(name));
-            self.say(name, words);
+            self.add_line(name, words);
         }
     }
 }
@@ -67,7 +67,7 @@ fn line(name: u64, step: &Step) -> Option<String> {
 
 /// Messages with their receivers; equal ones to several receivers share a line.
 pub(crate) fn envelopes<'a>(envelopes: impl IntoIterator<Item = &'a Envelope>) -> Vec<String> {
-    let said = |each: &Envelope| (Words::NUMBERS.message(&each.message), each.to.node.to_string());
+    let said = |each: &Envelope| (Notation::NUMBERS.message(&each.message), each.to.node.to_string());
     let said: Vec<(String, String)> = envelopes.into_iter().map(said).collect();
     let line = |equal: &[(String, String)]| {
         let receivers: Vec<&str> = equal.iter().map(|(_, to)| to.as_str()).collect();
@@ -101,14 +101,14 @@ fn record(record: &Record) -> Option<String> {
 /// Brackets keep the commands of a slot together, where a line has several slots.
 fn value(value: &Value) -> String {
     match value {
-        Value::Commands(_) => format!("[{}]", Words::NUMBERS.value(value)),
-        _ => Words::NUMBERS.value(value),
+        Value::Commands(_) => format!("[{}]", Notation::NUMBERS.value(value)),
+        _ => Notation::NUMBERS.value(value),
     }
 }
 
 fn state(node: &Node) -> String {
     let Some(replica) = &node.replica else {
-        let found = &node.disk.found;
+        let found = &node.disk.metadata;
         return format!(
             "is down; its disk: promised {}, chosen {}",
             found.promised, found.chosen

@@ -5,16 +5,16 @@ use quorum::NodeId;
 
 /// How nodes and commands are named in descriptions.
 #[derive(Copy, Clone, Debug)]
-pub struct Words {
+pub struct Notation {
     /// The name of a node.
     pub node: fn(NodeId) -> String,
     /// The name of a command.
     pub command: fn(&Command) -> String,
 }
 
-impl Words {
+impl Notation {
     /// Names nodes by number, so node 2 leads under ballot 1.2. A command is shown as the text of its payload.
-    pub const NUMBERS: Words = Words {
+    pub const NUMBERS: Notation = Notation {
         node: |node| node.to_string(),
         command: |command| {
             String::from_utf8_lossy(&command.payload)
@@ -24,9 +24,9 @@ impl Words {
     };
 
     /// Names nodes by letter, so node B leads under ballot 1.B.
-    pub const LETTERS: Words = Words {
+    pub const LETTERS: Notation = Notation {
         node: |node| char::from(b'A' - 1 + node.0 as u8).to_string(),
-        ..Words::NUMBERS
+        ..Notation::NUMBERS
     };
 
     /// A ballot: its round and its leader.
@@ -84,11 +84,11 @@ impl Words {
             Message::Relay(it) => self.relay(it),
             Message::Heartbeat(it) => self.heartbeat(it),
             Message::HeartbeatAck(it) => {
-                let (chosen, granted) = (prefix(it.chosen), only(it.echo.granted, ", lease granted"));
+                let (chosen, granted) = (prefix(it.chosen), text_if(it.echo.granted, ", lease granted"));
                 format!("HeartbeatAck {}, round {}{chosen}{granted}", b(it.ballot), it.round)
             }
             Message::Forward(it) => {
-                let number = only(it.number != 1, format!(", number {}", it.number));
+                let number = text_if(it.number != 1, format!(", number {}", it.number));
                 format!("Forward {}{number}: {}", b(it.ballot), self.commands(&it.commands))
             }
             Message::ForwardRefused(it) => {
@@ -133,23 +133,23 @@ impl Words {
         said.extend(said.is_empty().then(|| "no votes".to_owned()));
         said.extend((promise.trimmed.0 > 0).then(|| format!("trimmed up to slot {}", promise.trimmed)));
         said.extend(promise.to.map(|to| format!("and there is more after slot {to}")));
-        let from = only(promise.from != Slot(1), format!(", from slot {}", promise.from));
+        let from = text_if(promise.from != Slot(1), format!(", from slot {}", promise.from));
         format!("Promise {}{from}: {}", self.ballot(promise.ballot), said.join(", "))
     }
 
     fn relay(self, relay: &message::Relay) -> String {
         let to: Vec<String> = relay.to.iter().map(|member| (self.node)(member.node)).collect();
-        let named = only(relay.named.is_some(), ", own by name");
-        let onward = only(!to.is_empty(), format!(", for {} too", to.join(" ")));
+        let named = text_if(relay.named.is_some(), ", own by name");
+        let onward = text_if(!to.is_empty(), format!(", for {} too", to.join(" ")));
         format!("Relay of {}{named}{onward}", self.message(&relay.clone().into_message()))
     }
 
     fn heartbeat(self, beat: &message::Heartbeat) -> String {
         let (ballot, chosen) = (self.ballot(beat.ballot), prefix(beat.chosen));
-        let horizon = only(beat.horizon.0 > 0, format!(", horizon {}", beat.horizon));
+        let horizon = text_if(beat.horizon.0 > 0, format!(", horizon {}", beat.horizon));
         let (health, lease) = (
-            only(!beat.healthy, ", no quorum"),
-            only(!beat.pulse.lease.is_zero(), ", lease?"),
+            text_if(!beat.healthy, ", no quorum"),
+            text_if(!beat.pulse.lease.is_zero(), ", lease?"),
         );
         format!(
             "Heartbeat {ballot}, round {}{chosen}{horizon}{health}{lease}",
@@ -168,7 +168,7 @@ impl Words {
         let usual = chosen.next() == from.plus(values.len() as u64);
         format!(
             "Chosen from slot {from}: {said}{}",
-            only(!usual, format!(", chosen up to slot {chosen}"))
+            text_if(!usual, format!(", chosen up to slot {chosen}"))
         )
     }
 }
@@ -183,7 +183,7 @@ fn ask_snapshot(ask: &message::AskSnapshot) -> String {
 }
 
 fn piece(piece: &message::SnapshotPiece) -> String {
-    let last = only(piece.last, ", the last");
+    let last = text_if(piece.last, ", the last");
     format!(
         "SnapshotPiece {}, piece {}{last}",
         snapshot(piece.snapshot),
@@ -196,16 +196,16 @@ pub(crate) fn snapshot(id: SnapshotId) -> String {
 }
 
 fn prefix(chosen: Slot) -> String {
-    only(chosen != Slot::ZERO, format!(", chosen up to slot {chosen}"))
+    text_if(chosen != Slot::ZERO, format!(", chosen up to slot {chosen}"))
 }
 
-fn only(shown: bool, words: impl Into<String>) -> String {
+fn text_if(shown: bool, words: impl Into<String>) -> String {
     if shown { words.into() } else { String::new() }
 }
 
 /// Formats a list as `x, y and z`.
 #[must_use]
-pub fn list(words: &[String]) -> String {
+pub fn format_list(words: &[String]) -> String {
     match words {
         [] => "nothing".to_owned(),
         [one] => one.clone(),

@@ -122,7 +122,7 @@ impl Node {
             };
             node.step(input, facts);
         }
-        node.step(Input::Receive(stage::reassurance(host.node().0)), facts);
+        node.step(Input::Receive(stage::watermark_confirmation(host.node().0)), facts);
         node
     }
 

@@ -1,7 +1,7 @@
 //! Formats an execution as readable text, one line per step.
 
 use paxos::{Envelope, Event, Message, Record};
-use stage::Words;
+use stage::Notation;
 
 use crate::explorer::node::Fact;
 use crate::explorer::rules::{Next, Rules};
@@ -9,9 +9,9 @@ use crate::explorer::world::{Action, World};
 use crate::node_index::NodeIndex;
 
 /// All commands have the same payload, so they are printed by ID.
-const WORDS: Words = Words {
+const WORDS: Notation = Notation {
     command: |command| format!("[{}:{}]", command.id.origin, command.id.sequence),
-    ..Words::NUMBERS
+    ..Notation::NUMBERS
 };
 
 /// Returns one line for each action of a path that begins at `start`.

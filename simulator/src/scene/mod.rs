@@ -13,7 +13,7 @@ use std::fmt;
 use std::str::FromStr;
 
 pub(crate) use search::{Hunt, Odds, shrink};
-use stage::{Cluster, Fault, Flaw, Harm, Setup};
+use stage::{Cluster, CommandError, DriverMutant, Invariant, ClusterSetup};
 pub use story::{ParseSketchError, Story};
 
 use crate::judge::checker::{Property, Violation};
@@ -25,7 +25,7 @@ use crate::run::caught;
 #[derive(Clone, Debug)]
 pub struct Scene {
     /// The arguments of the `cluster` command, as text and parsed.
-    setup: (String, Setup),
+    setup: (String, ClusterSetup),
     commands: Vec<String>,
 }
 
@@ -92,7 +92,7 @@ impl FromStr for Scene {
         let setup = first
             .strip_prefix("cluster ")
             .ok_or(ParseScenarioError::MissingCluster)?;
-        let parsed = setup.parse::<Setup>().map_err(ParseScenarioError::InvalidCluster)?;
+        let parsed = setup.parse::<ClusterSetup>().map_err(ParseScenarioError::InvalidCluster)?;
         let scene = Scene {
             setup: (setup.to_owned(), parsed),
             commands: commands.collect::<Result<_, _>>()?,
@@ -136,7 +136,7 @@ impl Performance {
     fn of(scene: &Scene, mutant: Option<Mutant>, judged: Option<Property>) -> Performance {
         Mutant::set(mutant);
         let mut performance = Performance {
-            cluster: Cluster::on_trial(scene.setup.1.clone(), mutant.and_then(flaw)),
+            cluster: Cluster::expecting_violations(scene.setup.1.clone(), mutant.and_then(flaw)),
             judged,
             played: Vec::new(),
             violation: None,
@@ -151,11 +151,11 @@ impl Performance {
         if self.is_over {
             return;
         }
-        let spelled_out = self.cluster.spelled_out(command);
+        let spelled_out = self.cluster.expand_command(command);
         let mut panic = None;
         match caught(|| self.cluster.play(command)) {
-            Ok(Err(Fault::Impossible(_))) => return,
-            Ok(Err(Fault::Malformed(why))) => {
+            Ok(Err(CommandError::Impossible(_))) => return,
+            Ok(Err(CommandError::Malformed(why))) => {
                 self.malformed = Some(ParseScenarioError::InvalidCommand {
                     command: command.to_owned(),
                     reason: why,
@@ -165,7 +165,7 @@ impl Performance {
             Err(violation) => panic = Some((Property::NoPanic, without_line(&violation.detail))),
         }
         self.played.push(spelled_out);
-        let harms = self.cluster.judge.violations().iter();
+        let harms = self.cluster.checker.violations().iter();
         let mut all = harms
             .map(|(harm, detail)| (property(*harm), detail.clone()))
             .chain(panic.clone());
@@ -183,38 +183,38 @@ fn without_line(panic: &str) -> String {
 }
 
 /// Returns the stage's equivalent of a mutant outside the core.
-fn flaw(mutant: Mutant) -> Option<Flaw> {
+fn flaw(mutant: Mutant) -> Option<DriverMutant> {
     Some(match mutant {
-        Mutant::AcknowledgeBeforeSync => Flaw::AcknowledgeBeforeSync,
-        Mutant::SyncOffByOne => Flaw::SyncOffByOne,
-        Mutant::ForgetPromise => Flaw::ForgetPromise,
-        Mutant::ForgetVotes => Flaw::ForgetVotes,
-        Mutant::LoseSynced => Flaw::LoseSynced,
-        Mutant::Amnesia => Flaw::Amnesia,
-        Mutant::ClaimFlushed => Flaw::ClaimFlushed,
-        Mutant::ApplyTwice => Flaw::ApplyTwice,
-        Mutant::SkipEntry => Flaw::SkipEntry,
-        Mutant::ReadLocally => Flaw::ReadLocally,
-        Mutant::UnknownIsRefused => Flaw::UnknownIsRefused,
-        Mutant::RepeatApplied => Flaw::RepeatApplied,
+        Mutant::AcknowledgeBeforeSync => DriverMutant::AcknowledgeBeforeSync,
+        Mutant::SyncOffByOne => DriverMutant::SyncOffByOne,
+        Mutant::ForgetPromise => DriverMutant::ForgetPromise,
+        Mutant::ForgetVotes => DriverMutant::ForgetVotes,
+        Mutant::LoseSynced => DriverMutant::LoseSynced,
+        Mutant::Amnesia => DriverMutant::Amnesia,
+        Mutant::ClaimFlushed => DriverMutant::ClaimFlushed,
+        Mutant::ApplyTwice => DriverMutant::ApplyTwice,
+        Mutant::SkipEntry => DriverMutant::SkipEntry,
+        Mutant::ReadLocally => DriverMutant::ReadLocally,
+        Mutant::UnknownIsRefused => DriverMutant::UnknownIsRefused,
+        Mutant::RepeatApplied => DriverMutant::RepeatApplied,
         _ => return None,
     })
 }
 
-fn property(harm: Harm) -> Property {
+fn property(harm: Invariant) -> Property {
     match harm {
-        Harm::Agreement => Property::Agreement,
-        Harm::Claims => Property::Claims,
-        Harm::OneValue => Property::OneValue,
-        Harm::PromisesGrow => Property::PromisesGrow,
-        Harm::NoVoteBelow => Property::NoVoteBelow,
-        Harm::ChosenStays => Property::ChosenStays,
-        Harm::Membership => Property::Membership,
-        Harm::Applied => Property::Applied,
-        Harm::Acknowledged => Property::Acknowledged,
-        Harm::OneEffect => Property::ExactlyOnce,
-        Harm::RealTime => Property::RealTime,
-        Harm::Floor => Property::Trimming,
+        Invariant::Agreement => Property::Agreement,
+        Invariant::Claims => Property::Claims,
+        Invariant::OneValue => Property::OneValue,
+        Invariant::PromisesGrow => Property::PromisesGrow,
+        Invariant::NoVoteBelow => Property::NoVoteBelow,
+        Invariant::ChosenStays => Property::ChosenStays,
+        Invariant::Membership => Property::Membership,
+        Invariant::Applied => Property::Applied,
+        Invariant::Acknowledged => Property::Acknowledged,
+        Invariant::OneEffect => Property::ExactlyOnce,
+        Invariant::RealTime => Property::RealTime,
+        Invariant::Floor => Property::Trimming,
     }
 }
 

@@ -3,13 +3,13 @@
 
 use paxos::{Ballot, Event, JournalEntry, Outcome, Record, Slot};
 use quorum::NodeId;
-use stage::{Cluster, Step, Words, list};
+use stage::{Cluster, Step, Notation, format_list};
 
 use super::story::{Line, Story};
 use crate::judge::checker::Violation;
 use crate::node_index::NodeIndex;
 
-const WORDS: Words = Words::LETTERS;
+const WORDS: Notation = Notation::LETTERS;
 
 /// Returns the transcript of a cluster's steps, ending with the violation, if any.
 pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Story {
@@ -117,7 +117,7 @@ fn crashed(records: &[Record]) -> String {
     });
     match &lost.collect::<Vec<_>>()[..] {
         [] => "crashes".to_owned(),
-        lost => format!("crashes, and {} is lost", list(lost)),
+        lost => format!("crashes, and {} is lost", format_list(lost)),
     }
 }
 
@@ -128,5 +128,5 @@ fn restarted(promised: Ballot, log: &[(Slot, JournalEntry)]) -> String {
         JournalEntry::Learned(value) => format!("learned {} in slot {slot}", WORDS.value(value)),
     });
     let found: Vec<String> = promise.into_iter().chain(entries).collect();
-    format!("restarts and finds on its disk: {}", list(&found))
+    format!("restarts and finds on its disk: {}", format_list(&found))
 }

@@ -2,7 +2,7 @@
 //! that the violation does not need.
 
 use paxos::{Message, ReplicaRole};
-use stage::{Cluster, Words};
+use stage::{Cluster, Notation};
 
 use super::{Performance, Scene, play};
 use crate::judge::checker::Property;
@@ -113,7 +113,7 @@ impl Hunt {
         let mut names: Vec<u64> = cluster.nodes.keys().copied().collect();
         let who = *random.pick(&names);
         let node = &cluster.nodes[&who];
-        let leads = |name: &u64| cluster.nodes[name].standing() == Some(ReplicaRole::Leading);
+        let leads = |name: &u64| cluster.nodes[name].role() == Some(ReplicaRole::Leading);
         let leaders: Vec<u64> = names.iter().copied().filter(leads).collect();
         let turn = |verb: &str| Some(format!("{verb} {who}"));
         match kind? {
@@ -133,8 +133,8 @@ impl Hunt {
             3 => turn("read"),
             4 => turn(if node.replica.is_some() { "crash" } else { "restart" }),
             5 => turn("wipe"),
-            6 => turn(if node.holds { "persist" } else { "hold-writes" }),
-            7 => turn(if node.asleep { "wake" } else { "sleep" }),
+            6 => turn(if node.writes_held { "persist" } else { "hold-writes" }),
+            7 => turn(if node.applier_paused { "wake" } else { "sleep" }),
             8 => turn("flush"),
             _ => turn("wait"),
         }
@@ -159,7 +159,7 @@ impl Hunt {
             }
             let again = random.chance(self.odds.again * 10);
             let verb = if again { "deliver-copy" } else { "deliver-one" };
-            let message = Words::NUMBERS.message(&envelope.message);
+            let message = Notation::NUMBERS.message(&envelope.message);
             return Some(format!("{verb} {}->{} {message}", envelope.from.node, envelope.to.node));
         }
         None

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::str::FromStr;
 
-use stage::Words;
+use stage::Notation;
 
 use crate::node_index::NodeIndex;
 
@@ -13,7 +13,7 @@ const LEAST: u8 = 3;
 const MOST: usize = 7;
 
 fn name(host: NodeIndex) -> String {
-    (Words::LETTERS.node)(host.node())
+    (Notation::LETTERS.node)(host.node())
 }
 
 /// One step of a transcript.
