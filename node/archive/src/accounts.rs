@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use etcd_backup::{Backup, Fault, Sum, messages};
+use etcd_backup::{Backup, EtcdBackupError, ChecksumMode, messages};
 use storage::machine::auth::{Access, Keys, Role, User};
 
 /// All users and roles, each with its name.
@@ -21,11 +21,11 @@ pub struct Accounts {
 
 impl Accounts {
     /// Reads the users and roles from the etcd backup at `path`.
-    pub fn read(path: &Path) -> Result<Accounts, Fault> {
-        Accounts::of(&Backup::open(path, Sum::Checked, &mut |_, _| {})?)
+    pub fn read(path: &Path) -> Result<Accounts, EtcdBackupError> {
+        Accounts::of(&Backup::open(path, ChecksumMode::Checked, &mut |_, _| {})?)
     }
 
-    pub(super) fn of(backup: &Backup) -> Result<Accounts, Fault> {
+    pub(super) fn of(backup: &Backup) -> Result<Accounts, EtcdBackupError> {
         let (enabled, revision) = backup.auth()?;
         let (mut users, mut roles) = (Vec::new(), Vec::new());
         backup.roles(&mut |role| {
@@ -52,14 +52,14 @@ impl Accounts {
     }
 }
 
-fn permission(right: messages::Permission) -> Result<(Keys, Access), Fault> {
+fn permission(right: messages::Permission) -> Result<(Keys, Access), EtcdBackupError> {
     let access = match right.access {
         0 => Access::Read,
         1 => Access::Write,
         2 => Access::ReadWrite,
         other => {
             let what = format!("a role has a permission of unknown type {other}");
-            return Err(Fault::Damaged { what });
+            return Err(EtcdBackupError::Damaged { what });
         }
     };
     let keys = Keys {
@@ -69,10 +69,10 @@ fn permission(right: messages::Permission) -> Result<(Keys, Access), Fault> {
     Ok((keys, access))
 }
 
-fn name(bytes: Vec<u8>) -> Result<String, Fault> {
+fn name(bytes: Vec<u8>) -> Result<String, EtcdBackupError> {
     String::from_utf8(bytes).map_err(|error| {
         let bytes = error.as_bytes().escape_ascii();
-        Fault::Refused(format!(
+        EtcdBackupError::Refused(format!(
             "the user or role \"{bytes}\" has a name that is not valid UTF-8: rename it in etcd first"
         ))
     })

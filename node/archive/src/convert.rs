@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use etcd_backup::{Backup, Fault, Sum};
+use etcd_backup::{Backup, EtcdBackupError, ChecksumMode};
 use storage::machine::{Founding, Progress};
 use storage::snapshot::{Composer, Header, Piece};
 use storage::tables::TablesError;
@@ -72,9 +72,9 @@ pub fn convert(
     match (is_snapshot(from)?, conversion.target) {
         (false, Target::Synod) => {
             let sum = if conversion.skip_sum {
-                Sum::Skipped
+                ChecksumMode::Skipped
             } else {
-                Sum::Checked
+                ChecksumMode::Checked
             };
             from_etcd(from, into, bump, sum, notes, tell).map(Converted::Snapshot)
         }
@@ -95,12 +95,12 @@ fn from_etcd(
     from: &Path,
     into: &Path,
     bump: u64,
-    sum: Sum,
+    sum: ChecksumMode,
     notes: &mut Vec<String>,
     tell: &mut Tell<'_>,
 ) -> Result<Facts, ArchiveError> {
-    let failed = |fault: Fault| match fault {
-        Fault::Disk(error) => disk(from, into, error),
+    let failed = |fault: EtcdBackupError| match fault {
+        EtcdBackupError::Io(error) => disk(from, into, error),
         fault => ArchiveError::etcd_backup(from)(fault),
     };
     let (part, mut file) = Part::create(into)?;
@@ -152,7 +152,7 @@ fn to_etcd(
     };
     laid.write(&mut counting).map_err(failed)?;
     part.sync(file)?;
-    let checked = Backup::open(part.path(), Sum::Checked, &mut |read, all| tell("checking", read, all));
+    let checked = Backup::open(part.path(), ChecksumMode::Checked, &mut |read, all| tell("checking", read, all));
     checked.map_err(ArchiveError::etcd_backup(part.path()))?;
     part.keep()?;
     if raised_alarms > 0 {

@@ -68,7 +68,7 @@ pub enum ArchiveError {
         /// The file.
         path: PathBuf,
         /// The defect.
-        cause: etcd_backup::Fault,
+        cause: etcd_backup::EtcdBackupError,
     },
     /// This file changed between two passes over it.
     #[error("{} changed while it was read", .0.display())]
@@ -209,7 +209,7 @@ impl ArchiveError {
     }
 
     /// Returns a function that adds `path` to an error of the etcd backup reader.
-    pub(super) fn etcd_backup(path: &Path) -> impl Fn(etcd_backup::Fault) -> ArchiveError + Copy {
+    pub(super) fn etcd_backup(path: &Path) -> impl Fn(etcd_backup::EtcdBackupError) -> ArchiveError + Copy {
         move |cause| ArchiveError::InvalidEtcdBackup {
             path: path.to_owned(),
             cause,

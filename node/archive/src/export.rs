@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use base::space::Reserve;
-use etcd_backup::{Export, Laid, messages};
+use etcd_backup::{BackupExporter, PreparedBackup, messages};
 use serde::Serialize;
 use storage::machine::auth::{Access, Keys, Role, User};
 use storage::machine::{Content, KeyCount, Progress};
@@ -34,7 +34,7 @@ pub struct BackupFacts {
 /// Builds an etcd backup from the rows of a state, which must arrive in key order.
 pub struct Exporter {
     dir: PathBuf,
-    export: Export,
+    export: BackupExporter,
     facts: BackupFacts,
     keys: KeyCount,
     /// The highest revision that changed a key.
@@ -52,7 +52,7 @@ impl Exporter {
     pub fn new(dir: &Path, memory: usize) -> Exporter {
         Exporter {
             dir: dir.to_owned(),
-            export: Export::new(dir, memory),
+            export: BackupExporter::new(dir, memory),
             facts: BackupFacts::default(),
             keys: KeyCount::default(),
             highest: 0,
@@ -129,7 +129,7 @@ impl Exporter {
     ///
     /// # Errors
     /// Fails if the disk is full or reports an error.
-    pub fn finish(mut self, progress: Progress) -> io::Result<(Laid, BackupFacts)> {
+    pub fn finish(mut self, progress: Progress) -> io::Result<(PreparedBackup, BackupFacts)> {
         let (revision, compacted) = (progress.revision.0, progress.compacted.max(0));
         let (enabled, changes) = self.auth;
         self.export.auth(enabled, changes)?;

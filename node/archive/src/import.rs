@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::space::Reserve;
 use engine::leases::shortest;
-use etcd_backup::{Backup, Change, Fault, Sorted, Sorter, messages};
+use etcd_backup::{Backup, Change, EtcdBackupError, SortedRuns, ExternalSorter, messages};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use storage::machine::{Content, Leftovers, Progress, Revision, Version, progress_row};
@@ -29,9 +29,9 @@ const ELECTION: Duration = Duration::from_secs(1);
 /// An etcd backup that has been converted to sorted rows, ready to be written as a snapshot.
 pub(super) struct Import {
     header: Header,
-    rows: Sorted,
+    rows: SortedRuns,
     /// The rows that attach keys to leases. They are derived from the other rows, but must be written before them.
-    attached: Sorted,
+    attached: SortedRuns,
     leases: BTreeSet<i64>,
     /// The number of keys whose lease does not exist.
     pub(super) released: u64,
@@ -41,7 +41,7 @@ pub(super) struct Import {
 
 impl Import {
     /// Reads the whole backup, and sorts it in the directory of `reserve`.
-    pub(super) fn gather(backup: &Backup, reserve: &Reserve, bump: u64, tell: &mut Tell<'_>) -> Result<Import, Fault> {
+    pub(super) fn gather(backup: &Backup, reserve: &Reserve, bump: u64, tell: &mut Tell<'_>) -> Result<Import, EtcdBackupError> {
         let mut rows = Rows(sorter(reserve));
         let plain = rows.users(backup)?;
         let leases = rows.leases(backup)?;
@@ -53,7 +53,7 @@ impl Import {
             digest: 0,
             compacted: if compacted > 0 { compacted } else { NEVER },
         };
-        let progress = raised(progress, bump).map_err(|error| Fault::Refused(error.to_string()))?;
+        let progress = raised(progress, bump).map_err(|error| EtcdBackupError::Refused(error.to_string()))?;
         let (key, value) = progress_row(progress, plain && leases.is_empty());
         rows.0.put(&key, &value)?;
         let rows = rows.0.finish()?;
@@ -81,8 +81,8 @@ impl Import {
     pub(super) fn pieces(
         &self,
         tell: &mut Tell<'_>,
-        take: &mut dyn FnMut(Piece) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        take: &mut dyn FnMut(Piece) -> Result<(), EtcdBackupError>,
+    ) -> Result<(), EtcdBackupError> {
         let mut composer = Composer::new(&self.header);
         let (mut rows, mut attached) = (self.rows.rows()?, self.attached.rows()?);
         let mut waiting = attached.next()?;
@@ -105,7 +105,7 @@ impl Import {
     }
 
     /// Removes a lease that does not exist from the newest version of a key.
-    fn release(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, Fault> {
+    fn release(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, EtcdBackupError> {
         match Content::read(table_key, &value).map_err(unexpected)? {
             Some(Content::Version {
                 key,
@@ -120,8 +120,8 @@ impl Import {
     }
 }
 
-fn sorter(reserve: &Reserve) -> Sorter {
-    Sorter::new(reserve.dir(), MEMORY).with_space_check(space_check(reserve))
+fn sorter(reserve: &Reserve) -> ExternalSorter {
+    ExternalSorter::new(reserve.dir(), MEMORY).with_space_check(space_check(reserve))
 }
 
 /// Returns a filter that keeps only the newest version of each existing key.
@@ -130,7 +130,7 @@ fn newest() -> Leftovers {
 }
 
 /// Returns the rows that attach keys to leases, the number of keys whose lease does not exist, and the number of rows.
-fn attach(rows: &Sorted, leases: &BTreeSet<i64>, reserve: &Reserve) -> Result<(Sorted, u64, u64), Fault> {
+fn attach(rows: &SortedRuns, leases: &BTreeSet<i64>, reserve: &Reserve) -> Result<(SortedRuns, u64, u64), EtcdBackupError> {
     let mut attached = sorter(reserve);
     let (mut newest, mut released, mut count) = (newest(), 0, 0);
     let mut rows = rows.rows()?;
@@ -155,8 +155,8 @@ fn attach(rows: &Sorted, leases: &BTreeSet<i64>, reserve: &Reserve) -> Result<(S
     Ok((attached.finish()?, released, count))
 }
 
-fn unexpected(error: TablesError) -> Fault {
-    Fault::Refused(error.to_string())
+fn unexpected(error: TablesError) -> EtcdBackupError {
+    EtcdBackupError::Refused(error.to_string())
 }
 
 fn row(content: &Content<'_>) -> (Vec<u8>, Vec<u8>) {
@@ -164,16 +164,16 @@ fn row(content: &Content<'_>) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Collects and sorts the rows of the state.
-struct Rows(Sorter);
+struct Rows(ExternalSorter);
 
 impl Rows {
-    fn put(&mut self, content: &Content<'_>) -> Result<(), Fault> {
+    fn put(&mut self, content: &Content<'_>) -> Result<(), EtcdBackupError> {
         let (key, value) = row(content);
         Ok(self.0.put(&key, &value)?)
     }
 
     /// Converts users and roles. Returns `true` if authentication was never configured.
-    fn users(&mut self, backup: &Backup) -> Result<bool, Fault> {
+    fn users(&mut self, backup: &Backup) -> Result<bool, EtcdBackupError> {
         let Accounts {
             enabled,
             revision,
@@ -194,7 +194,7 @@ impl Rows {
     }
 
     /// Converts all leases. Each restarts with its full TTL.
-    fn leases(&mut self, backup: &Backup) -> Result<BTreeSet<i64>, Fault> {
+    fn leases(&mut self, backup: &Backup) -> Result<BTreeSet<i64>, EtcdBackupError> {
         let mut leases = BTreeSet::new();
         backup.leases(&mut |messages::Lease { id, ttl, .. }| {
             leases.insert(id);
@@ -205,7 +205,7 @@ impl Rows {
     }
 
     /// Converts all versions of keys; returns the highest revision.
-    fn changes(&mut self, backup: &Backup, tell: &mut Tell<'_>) -> Result<i64, Fault> {
+    fn changes(&mut self, backup: &Backup, tell: &mut Tell<'_>) -> Result<i64, EtcdBackupError> {
         let (mut highest, mut bytes) = (0, 0);
         backup.changes(&mut |revision, change| {
             highest = revision;
@@ -226,7 +226,7 @@ impl Rows {
         Ok(highest)
     }
 
-    fn version(&mut self, revision: i64, kv: &messages::KeyValue) -> Result<(), Fault> {
+    fn version(&mut self, revision: i64, kv: &messages::KeyValue) -> Result<(), EtcdBackupError> {
         let messages::KeyValue {
             key,
             create_revision,
@@ -240,11 +240,11 @@ impl Rows {
                 "revision {revision} has version {version} of the key \"{}\", created in revision {create_revision}",
                 key.escape_ascii()
             );
-            return Err(Fault::Damaged { what });
+            return Err(EtcdBackupError::Damaged { what });
         }
         // The row encoding escapes each zero byte of a key as two bytes.
         if 2 * key.len() + value.len() > LONGEST_PIECE - PIECE_BYTES {
-            return Err(Fault::Refused(format!(
+            return Err(EtcdBackupError::Refused(format!(
                 "the key {} is too large in revision {revision}: a key and its value may have at most 1 GiB. Delete the key in etcd, and compact there",
                 shown(key)
             )));

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base::space::Reserve;
-use etcd_backup::{Backup, Fault, Sum};
+use etcd_backup::{Backup, EtcdBackupError, ChecksumMode};
 use storage::machine::KeyCount;
 use storage::snapshot::{SnapshotError, Verifier};
 
@@ -34,15 +34,15 @@ impl Saved {
         if is_snapshot(path)? {
             return Ok(Saved::Snapshot(path.to_owned()));
         }
-        let backup = match Backup::open(path, Sum::Checked, &mut |_, _| {}) {
+        let backup = match Backup::open(path, ChecksumMode::Checked, &mut |_, _| {}) {
             // The file has neither format. Reading it as a snapshot produces the error message.
-            Err(Fault::Stranger | Fault::Empty) => return Ok(Saved::Snapshot(path.to_owned())),
+            Err(EtcdBackupError::NotABackup | EtcdBackupError::Empty) => return Ok(Saved::Snapshot(path.to_owned())),
             backup => backup.map_err(ArchiveError::etcd_backup(path))?,
         };
         let dir = reserve.dir();
         fs::create_dir_all(dir).map_err(ArchiveError::io(dir))?;
         let import = Import::gather(&backup, reserve, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
-            Fault::Disk(cause) => ArchiveError::Sort {
+            EtcdBackupError::Io(cause) => ArchiveError::Sort {
                 path: path.to_owned(),
                 dir: dir.to_owned(),
                 cause,
@@ -76,7 +76,7 @@ impl Saved {
         let read = import.pieces(&mut |_, _, _| {}, &mut |piece| {
             let taken = verifier.take(&piece.payload, &mut row);
             let taken = taken.and_then(|_| take(&piece.payload));
-            taken.map_err(|error| Fault::Refused(error.to_string()))
+            taken.map_err(|error| EtcdBackupError::Refused(error.to_string()))
         });
         read.map_err(ArchiveError::etcd_backup(path))?;
         let summary = verifier.summary().expect("the last piece was taken");

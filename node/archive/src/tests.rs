@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 use etcd_backup::messages::{KeyValue, Lease, Permission, Role, User};
-use etcd_backup::{Backup, Change, Export, Sum};
+use etcd_backup::{Backup, Change, BackupExporter, ChecksumMode};
 use proptest::prelude::*;
 use storage::machine::Content;
 
@@ -51,7 +51,7 @@ fn rows() -> impl Strategy<Value = Rows> {
 
 /// Writes an etcd backup in which leases 1 and 2 exist, and lease 3 does not.
 fn backup(rows: &Rows, compacted: i64, path: &Path) {
-    let mut export = Export::new(path.parent().expect("a folder"), 5000);
+    let mut export = BackupExporter::new(path.parent().expect("a folder"), 5000);
     for ((key, revision), row) in rows {
         let put = |(value, lease): &(Vec<u8>, i64)| KeyValue {
             key: key.clone(),
@@ -188,7 +188,7 @@ fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
         assert_eq!(content(&at(into)).0, rows);
     }
     converted(&at("a.snap"), &at("d.db"), raised(TO_ETCD));
-    let backup = Backup::open(&at("d.db"), Sum::Checked, &mut |_, _| {}).expect("a backup");
+    let backup = Backup::open(&at("d.db"), ChecksumMode::Checked, &mut |_, _| {}).expect("a backup");
     assert_eq!(backup.compacted().expect("readable"), 1005);
     let mut last = None;
     let read = backup.changes(&mut |revision, change| {

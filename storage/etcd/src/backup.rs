@@ -6,24 +6,24 @@ use std::path::Path;
 
 use ring::digest::{Context, SHA256};
 
-use crate::fault::Fault;
-use crate::page::{BRANCH, HEADER, LEAF, Meta, Page, Row, is_magic, u64_at};
+use crate::fault::EtcdBackupError;
+use crate::page::{BRANCH, HEADER_LEN, LEAF, MetaPage, Page, LeafElement, has_magic, u64_at};
 
 /// Length of the checksum at the end.
-pub(crate) const SUM: u64 = 32;
+pub(crate) const CHECKSUM_LEN: u64 = 32;
 /// The largest page size on any platform.
-const LARGEST_PAGE: usize = 64 << 10;
+const MAX_PAGE_SIZE: usize = 64 << 10;
 /// Size of reads for the checksum.
-const READ: usize = 1 << 20;
+const READ_BUFFER_BYTES: usize = 1 << 20;
 /// Maximum depth of a tree, because each branch has at least two children.
-const DEEPEST: u32 = 64;
+const MAX_DEPTH: u32 = 64;
 /// Maximum length of a key with its value.
-const LONGEST: u64 = 1 << 30;
+const MAX_ROW_BYTES: u64 = 1 << 30;
 /// The length of a bucket's header. A small bucket's only page is stored inline after it.
-const BUCKET: usize = 16;
+const BUCKET_HEADER_LEN: usize = 16;
 
 /// Magic bytes of compression tools.
-const COMPRESSED: [(&[u8], &str); 4] = [
+const COMPRESSION_MAGICS: [(&[u8], &str); 4] = [
     (&[0x1f, 0x8b], "gzip"),
     (&[0x28, 0xb5, 0x2f, 0xfd], "zstd"),
     (&[0xfd, b'7', b'z', b'X', b'Z'], "xz"),
@@ -32,7 +32,7 @@ const COMPRESSED: [(&[u8], &str); 4] = [
 
 /// How to treat the checksum at the end.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Sum {
+pub enum ChecksumMode {
     /// The checksum must exist and match.
     Checked,
     /// The checksum may be wrong or missing, because `etcdctl snapshot save` did not create the file.
@@ -43,11 +43,11 @@ pub enum Sum {
 #[derive(Debug)]
 pub struct Backup {
     file: File,
-    meta: Meta,
+    meta: MetaPage,
 }
 
 /// Called for each row of a bucket.
-pub(crate) type TakeRow<'t> = dyn FnMut(&[u8], &[u8]) -> Result<(), Fault> + 't;
+pub(crate) type RowVisitor<'t> = dyn FnMut(&[u8], &[u8]) -> Result<(), EtcdBackupError> + 't;
 
 impl Backup {
     /// Opens a backup, and verifies its checksum unless that is skipped. Calls `progress` with the number of bytes read
@@ -55,26 +55,26 @@ impl Backup {
     ///
     /// # Errors
     /// Returns an [`EtcdBackupError`] if the file cannot be read, or is not an intact etcd backup.
-    pub fn open(path: &Path, sum: Sum, progress: &mut dyn FnMut(u64, u64)) -> Result<Backup, Fault> {
+    pub fn open(path: &Path, sum: ChecksumMode, progress: &mut dyn FnMut(u64, u64)) -> Result<Backup, EtcdBackupError> {
         let file = File::open(path)?;
         let len = file.metadata()?.len();
-        let meta = beginning(&file, len)?;
+        let meta = read_meta(&file, len)?;
         let end = meta.pages.checked_mul(meta.page_size);
-        let end = end.filter(|end| *end < u64::MAX - SUM);
-        let end = end.ok_or_else(|| Fault::damaged("its page count is too large"))?;
-        let whole = end + SUM;
+        let end = end.filter(|end| *end < u64::MAX - CHECKSUM_LEN);
+        let end = end.ok_or_else(|| EtcdBackupError::damaged("its page count is too large"))?;
+        let whole = end + CHECKSUM_LEN;
         if len < whole && len != end {
-            return Err(Fault::Truncated {
+            return Err(EtcdBackupError::Truncated {
                 bytes: len,
                 expected: whole,
             });
         }
-        if sum == Sum::Checked {
+        if sum == ChecksumMode::Checked {
             match len {
-                _ if len == whole => check(&file, end, progress)?,
+                _ if len == whole => verify_checksum(&file, end, progress)?,
                 // A file in use by etcd is longer than its content, by whole pages.
-                _ if len % meta.page_size == 0 => return Err(Fault::Unsummed),
-                _ => return Err(Fault::Longer { end: whole }),
+                _ if len % meta.page_size == 0 => return Err(EtcdBackupError::MissingChecksum),
+                _ => return Err(EtcdBackupError::TrailingData { end: whole }),
             }
         }
         Ok(Backup { file, meta })
@@ -87,38 +87,38 @@ impl Backup {
     }
 
     /// Visits the rows of a bucket in key order. A missing bucket has no rows.
-    pub(crate) fn rows(&self, bucket: &str, take: &mut TakeRow<'_>) -> Result<(), Fault> {
+    pub(crate) fn rows(&self, bucket: &str, take: &mut RowVisitor<'_>) -> Result<(), EtcdBackupError> {
         let mut found = None;
-        let mut find = |row: &Row<'_>| {
+        let mut find = |row: &LeafElement<'_>| {
             if row.is_bucket && row.key == bucket.as_bytes() {
                 found = Some(row.value.to_vec());
             }
             Ok(())
         };
-        Walk::new(self, &mut find).page(self.meta.root, 0)?;
+        TreeWalker::new(self, &mut find).page(self.meta.root, 0)?;
         let Some(bucket) = found else { return Ok(()) };
-        let root = u64_at(&bucket, 0).ok_or_else(|| Fault::damaged("a bucket is truncated"))?;
-        let mut pass = |row: &Row<'_>| take(row.key, row.value);
-        let mut walk = Walk::new(self, &mut pass);
-        match bucket.get(BUCKET..) {
+        let root = u64_at(&bucket, 0).ok_or_else(|| EtcdBackupError::damaged("a bucket is truncated"))?;
+        let mut pass = |row: &LeafElement<'_>| take(row.key, row.value);
+        let mut walk = TreeWalker::new(self, &mut pass);
+        match bucket.get(BUCKET_HEADER_LEN..) {
             Some(only) if root == 0 => walk.elements(Page(only), 0),
             _ => walk.page(root, 0),
         }
     }
 
     /// Reads a page with its overflow pages.
-    fn read(&self, id: u64) -> Result<Vec<u8>, Fault> {
-        let Meta { page_size, pages, .. } = self.meta;
+    fn read(&self, id: u64) -> Result<Vec<u8>, EtcdBackupError> {
+        let MetaPage { page_size, pages, .. } = self.meta;
         if id < 2 || id >= pages {
-            return Err(Fault::damaged(format!("there is no page {id}")));
+            return Err(EtcdBackupError::damaged(format!("there is no page {id}")));
         }
         let mut bytes = vec![0; page_size as usize];
         self.file.read_exact_at(&mut bytes, id * page_size)?;
         let more = u64::from(Page(&bytes).overflow());
         if more > 0 {
             let len = (1 + more) * page_size;
-            if more >= pages - id || len > LONGEST {
-                return Err(Fault::damaged(format!("page {id} extends beyond the end")));
+            if more >= pages - id || len > MAX_ROW_BYTES {
+                return Err(EtcdBackupError::damaged(format!("page {id} extends beyond the end")));
             }
             bytes.resize(len as usize, 0);
             let (_, rest) = bytes.split_at_mut(page_size as usize);
@@ -129,60 +129,60 @@ impl Backup {
 }
 
 /// Reads the two meta pages, and returns the newer valid one.
-fn beginning(file: &File, len: u64) -> Result<Meta, Fault> {
-    let mut start = vec![0; len.min(2 * LARGEST_PAGE as u64) as usize];
+fn read_meta(file: &File, len: u64) -> Result<MetaPage, EtcdBackupError> {
+    let mut start = vec![0; len.min(2 * MAX_PAGE_SIZE as u64) as usize];
     file.read_exact_at(&mut start, 0)?;
     if start.is_empty() {
-        return Err(Fault::Empty);
+        return Err(EtcdBackupError::Empty);
     }
-    if let Some((_, with)) = COMPRESSED.iter().find(|(magic, _)| start.starts_with(magic)) {
-        return Err(Fault::Compressed { with });
+    if let Some((_, with)) = COMPRESSION_MAGICS.iter().find(|(magic, _)| start.starts_with(magic)) {
+        return Err(EtcdBackupError::Compressed { with });
     }
     let sizes = (9..=16).map(|bits| 1usize << bits);
     let second = sizes.filter_map(|size| {
-        let meta = Meta::decode(start.get(size..)?)?;
+        let meta = MetaPage::decode(start.get(size..)?)?;
         (meta.page_size == size as u64).then_some(meta)
     });
-    let newest = Meta::decode(&start).into_iter().chain(second);
+    let newest = MetaPage::decode(&start).into_iter().chain(second);
     newest.max_by_key(|meta| meta.transaction).ok_or_else(|| {
-        if is_magic(&start) {
-            Fault::damaged("its first pages are not those of an etcd backup")
+        if has_magic(&start) {
+            EtcdBackupError::damaged("its first pages are not those of an etcd backup")
         } else {
-            Fault::Stranger
+            EtcdBackupError::NotABackup
         }
     })
 }
 
 /// Compares the checksum at `end` with that of the bytes before it.
-fn check(file: &File, end: u64, progress: &mut dyn FnMut(u64, u64)) -> Result<(), Fault> {
-    let (mut sum, mut at, mut buffer) = (Context::new(&SHA256), 0, vec![0; READ]);
+fn verify_checksum(file: &File, end: u64, progress: &mut dyn FnMut(u64, u64)) -> Result<(), EtcdBackupError> {
+    let (mut sum, mut at, mut buffer) = (Context::new(&SHA256), 0, vec![0; READ_BUFFER_BYTES]);
     while at < end {
-        let part = &mut buffer[..(end - at).min(READ as u64) as usize];
+        let part = &mut buffer[..(end - at).min(READ_BUFFER_BYTES as u64) as usize];
         file.read_exact_at(part, at)?;
         sum.update(part);
         at += part.len() as u64;
         progress(at, end);
     }
-    let mut said = [0; SUM as usize];
-    file.read_exact_at(&mut said, end)?;
-    if sum.finish().as_ref() != said {
-        return Err(Fault::damaged("its checksum does not match its content"));
+    let mut stored = [0; CHECKSUM_LEN as usize];
+    file.read_exact_at(&mut stored, end)?;
+    if sum.finish().as_ref() != stored {
+        return Err(EtcdBackupError::damaged("its checksum does not match its content"));
     }
     Ok(())
 }
 
 /// An in-order traversal of a tree of pages.
-struct Walk<'w> {
+struct TreeWalker<'w> {
     backup: &'w Backup,
-    take: &'w mut dyn FnMut(&Row<'_>) -> Result<(), Fault>,
+    take: &'w mut dyn FnMut(&LeafElement<'_>) -> Result<(), EtcdBackupError>,
     /// Maximum number of remaining pages, because a damaged tree may have a cycle.
     left: u64,
     last: Option<Vec<u8>>,
 }
 
-impl<'w> Walk<'w> {
-    fn new(backup: &'w Backup, take: &'w mut dyn FnMut(&Row<'_>) -> Result<(), Fault>) -> Walk<'w> {
-        Walk {
+impl<'w> TreeWalker<'w> {
+    fn new(backup: &'w Backup, take: &'w mut dyn FnMut(&LeafElement<'_>) -> Result<(), EtcdBackupError>) -> TreeWalker<'w> {
+        TreeWalker {
             backup,
             take,
             left: backup.meta.pages,
@@ -190,17 +190,17 @@ impl<'w> Walk<'w> {
         }
     }
 
-    fn page(&mut self, id: u64, depth: u32) -> Result<(), Fault> {
-        let left = self.left.checked_sub(1).filter(|_| depth < DEEPEST);
-        self.left = left.ok_or_else(|| Fault::damaged(format!("page {id} is reached twice")))?;
+    fn page(&mut self, id: u64, depth: u32) -> Result<(), EtcdBackupError> {
+        let left = self.left.checked_sub(1).filter(|_| depth < MAX_DEPTH);
+        self.left = left.ok_or_else(|| EtcdBackupError::damaged(format!("page {id} is reached twice")))?;
         let bytes = self.backup.read(id)?;
         self.elements(Page(&bytes), depth)
     }
 
-    fn elements(&mut self, page: Page<'_>, depth: u32) -> Result<(), Fault> {
-        let outside = || Fault::damaged("a page refers to bytes outside of it");
+    fn elements(&mut self, page: Page<'_>, depth: u32) -> Result<(), EtcdBackupError> {
+        let outside = || EtcdBackupError::damaged("a page refers to bytes outside of it");
         match page.kind() {
-            Some(BRANCH) if page.0.len() > HEADER => {
+            Some(BRANCH) if page.0.len() > HEADER_LEN => {
                 for index in 0..page.count() {
                     self.page(page.child(index).ok_or_else(outside)?, depth + 1)?;
                 }
@@ -209,7 +209,7 @@ impl<'w> Walk<'w> {
                 for index in 0..page.count() {
                     let row = page.row(index).ok_or_else(outside)?;
                     if self.last.as_ref().is_some_and(|last| last.as_slice() >= row.key) {
-                        return Err(Fault::damaged("its rows are not in order"));
+                        return Err(EtcdBackupError::damaged("its rows are not in order"));
                     }
                     (self.take)(&row)?;
                     let last = self.last.get_or_insert_default();
@@ -217,7 +217,7 @@ impl<'w> Walk<'w> {
                     last.extend_from_slice(row.key);
                 }
             }
-            _ => return Err(Fault::damaged("a page is of an unknown kind")),
+            _ => return Err(EtcdBackupError::damaged("a page is of an unknown kind")),
         }
         Ok(())
     }

@@ -6,12 +6,12 @@ use std::path::Path;
 use prost::Message;
 use ring::digest::{Context, SHA256};
 
-use crate::backup::SUM;
+use crate::backup::CHECKSUM_LEN;
 use crate::messages::{KeyValue, Lease, Role, User};
-use crate::page::{Meta, PAGE};
+use crate::page::{MetaPage, PAGE_SIZE};
 use crate::rows::{AUTH, COMPACTED, ENABLED, INDEX, KEY, LEASE, META, REVISION, ROLES, USERS, revision_key};
-use crate::sorter::{Sorted, Sorter, SpaceCheck};
-use crate::tree::{Bucket, Pages};
+use crate::sorter::{SortedRuns, ExternalSorter, SpaceCheck};
+use crate::tree::{BucketWriter, PageWriter};
 
 /// The buckets, sorted by name. Rows are sorted by their bucket's index in this list, and then by key.
 const BUCKETS: [&str; 6] = [AUTH, ROLES, USERS, KEY, LEASE, META];
@@ -21,24 +21,24 @@ const DELETED: u8 = 1;
 const BUMPED: u8 = 2;
 
 /// Collects the content of a store, in any order.
-pub struct Export {
-    sorter: Sorter,
+pub struct BackupExporter {
+    sorter: ExternalSorter,
 }
 
-impl Export {
+impl BackupExporter {
     /// Creates an export that sorts in `dir`, using about `limit` bytes of memory.
     #[must_use]
-    pub fn new(dir: &Path, limit: usize) -> Export {
-        Export {
-            sorter: Sorter::new(dir, limit),
+    pub fn new(dir: &Path, limit: usize) -> BackupExporter {
+        BackupExporter {
+            sorter: ExternalSorter::new(dir, limit),
         }
     }
 
     /// Makes the export call `space_check` before each write to a temporary file.
     #[must_use]
-    pub fn with_space_check(self, space_check: SpaceCheck) -> Export {
+    pub fn with_space_check(self, space_check: SpaceCheck) -> BackupExporter {
         let sorter = self.sorter.with_space_check(space_check);
-        Export { sorter }
+        BackupExporter { sorter }
     }
 
     /// Adds a version of a key, put in `kv.mod_revision`.
@@ -95,15 +95,15 @@ impl Export {
     }
 
     /// Computes the layout of the file, so that its length and its meta pages are known.
-    pub fn finish(mut self) -> io::Result<Laid> {
+    pub fn finish(mut self) -> io::Result<PreparedBackup> {
         // `etcdutl snapshot restore` overwrites this index. If the bucket is missing, it exits without an error
         // message.
         self.row(META, INDEX, &1_u64.to_be_bytes())?;
         let sorted = self.sorter.finish()?;
         let mut nowhere = io::sink();
-        let mut pages = Pages::new(&mut nowhere);
-        let root = lay(&sorted, &mut pages)?;
-        Ok(Laid {
+        let mut pages = PageWriter::new(&mut nowhere);
+        let root = write_buckets(&sorted, &mut pages)?;
+        Ok(PreparedBackup {
             pages: pages.next,
             root,
             sorted,
@@ -122,18 +122,18 @@ impl Export {
 }
 
 /// A backup whose layout is computed, ready to be written.
-pub struct Laid {
-    sorted: Sorted,
+pub struct PreparedBackup {
+    sorted: SortedRuns,
     root: u64,
     pages: u64,
 }
 
-impl Laid {
+impl PreparedBackup {
     /// Returns the length of the file, in bytes.
     #[must_use]
     #[expect(clippy::len_without_is_empty, reason = "a backup is never empty")]
     pub fn len(&self) -> u64 {
-        self.pages * PAGE as u64 + SUM
+        self.pages * PAGE_SIZE as u64 + CHECKSUM_LEN
     }
 
     /// Writes the whole file, from its first byte to its last.
@@ -141,21 +141,21 @@ impl Laid {
     /// # Errors
     /// Returns the I/O error if `out` fails, or a temporary file cannot be read.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
-        let mut out = Summing {
+        let mut out = HashingWriter {
             out,
             sum: Context::new(&SHA256),
         };
         for (id, transaction) in [(0, 2), (1, 1)] {
-            let meta = Meta {
-                page_size: PAGE as u64,
+            let meta = MetaPage {
+                page_size: PAGE_SIZE as u64,
                 root: self.root,
                 pages: self.pages,
                 transaction,
             };
             out.write_all(&meta.encode(id))?;
         }
-        let mut pages = Pages::new(&mut out);
-        let root = lay(&self.sorted, &mut pages)?;
+        let mut pages = PageWriter::new(&mut out);
+        let root = write_buckets(&self.sorted, &mut pages)?;
         assert!(
             (root, pages.next) == (self.root, self.pages),
             "the same rows give the same pages: root {root} and {} pages, not {} and {}",
@@ -168,14 +168,14 @@ impl Laid {
 }
 
 /// Writes all buckets and the root page. Returns the number of the root page.
-fn lay(sorted: &Sorted, pages: &mut Pages<'_>) -> io::Result<u64> {
+fn write_buckets(sorted: &SortedRuns, pages: &mut PageWriter<'_>) -> io::Result<u64> {
     let mut rows = sorted.rows()?;
-    let (mut buckets, mut revisions) = (Vec::new(), Revisions::default());
+    let (mut buckets, mut revisions) = (Vec::new(), SubRevisionCounter::default());
     let mut next = rows.next()?;
     while let Some((first, _)) = &next {
         let place = first[0];
         let name = BUCKETS[usize::from(place)];
-        let mut bucket = Bucket::default();
+        let mut bucket = BucketWriter::default();
         while let Some((key, value)) = next.take_if(|(key, _)| key[0] == place) {
             let (key, value) = match name {
                 KEY => revisions.row(&key[1..], value),
@@ -191,12 +191,12 @@ fn lay(sorted: &Sorted, pages: &mut Pages<'_>) -> io::Result<u64> {
 
 /// Numbers the changes of each revision, in the order of their keys.
 #[derive(Default)]
-struct Revisions {
+struct SubRevisionCounter {
     last: [u8; 8],
     next: u64,
 }
 
-impl Revisions {
+impl SubRevisionCounter {
     /// Converts a change to a row in the file's format.
     fn row(&mut self, key: &[u8], mut value: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
         let revision = *key.first_chunk().expect("it begins with a revision");
@@ -211,12 +211,12 @@ impl Revisions {
 }
 
 /// A writer that computes the checksum of all bytes written.
-struct Summing<'o> {
+struct HashingWriter<'o> {
     out: &'o mut dyn Write,
     sum: Context,
 }
 
-impl Write for Summing<'_> {
+impl Write for HashingWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
         self.sum.update(&bytes[..written]);
@@ -231,17 +231,17 @@ impl Write for Summing<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Backup, Sum};
+    use crate::{Backup, ChecksumMode};
 
     /// Without the bucket `meta`, etcd fails to restore a file and gives no reason.
     #[test]
-    fn a_store_that_was_never_compacted_has_the_bucket_meta_all_the_same() {
+    fn a_store_that_was_never_compacted_still_has_the_meta_bucket() {
         let dir = tempfile::tempdir().expect("a folder");
-        let laid = Export::new(dir.path(), 1 << 20).finish().expect("an empty store");
+        let prepared = BackupExporter::new(dir.path(), 1 << 20).finish().expect("an empty store");
         let path = dir.path().join("empty.db");
         let mut file = std::fs::File::create(&path).expect("a file");
-        laid.write(&mut file).expect("enough disk space");
-        let backup = Backup::open(&path, Sum::Checked, &mut |_, _| ()).expect("an intact backup");
+        prepared.write(&mut file).expect("enough disk space");
+        let backup = Backup::open(&path, ChecksumMode::Checked, &mut |_, _| ()).expect("an intact backup");
         let mut rows = 0;
         backup
             .rows(META, &mut |_, _| {

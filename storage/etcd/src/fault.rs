@@ -4,7 +4,7 @@ use thiserror::Error;
 
 /// A file cannot be read as an etcd backup.
 #[derive(Debug, Error)]
-pub enum Fault {
+pub enum EtcdBackupError {
     /// The file is empty.
     #[error("it is empty: save it again")]
     Empty,
@@ -16,7 +16,7 @@ pub enum Fault {
     },
     /// The file is not an etcd backup.
     #[error("it is not an etcd backup")]
-    Stranger,
+    NotABackup,
     /// The file is truncated.
     #[error("it is cut off after {bytes} of {expected} bytes. Save or copy it again")]
     Truncated {
@@ -27,7 +27,7 @@ pub enum Fault {
     },
     /// The file has extra bytes after its end.
     #[error("it continues after its end at byte {end}: something was appended to it")]
-    Longer {
+    TrailingData {
         /// The offset at which the file should end.
         end: u64,
     },
@@ -37,7 +37,7 @@ pub enum Fault {
          `synod snapshot convert --skip-hash-check`; writes that were only in etcd's log are missing from it. If it comes from `etcdctl \
          snapshot save`, its end is cut off: save or copy it again"
     )]
-    Unsummed,
+    MissingChecksum,
     /// The file is damaged.
     #[error("it is damaged: {what}")]
     Damaged {
@@ -46,14 +46,14 @@ pub enum Fault {
     },
     /// The file cannot be read.
     #[error(transparent)]
-    Disk(#[from] std::io::Error),
+    Io(#[from] std::io::Error),
     /// The caller's callback has stopped the read, for this reason.
     #[error("{0}")]
     Refused(String),
 }
 
-impl Fault {
-    pub(crate) fn damaged(what: impl Into<String>) -> Fault {
-        Fault::Damaged { what: what.into() }
+impl EtcdBackupError {
+    pub(crate) fn damaged(what: impl Into<String>) -> EtcdBackupError {
+        EtcdBackupError::Damaged { what: what.into() }
     }
 }

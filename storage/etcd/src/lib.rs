@@ -11,8 +11,8 @@
 //! | module | content |
 //! |---|---|
 //! | [`Backup`] | opens and checks a file, and reads the rows of a bucket |
-//! | [`Export`], [`Laid`] | collects a store's content in any order, and writes the file; its length is known before its first byte |
-//! | [`Sorter`] | sorts rows by key, in bounded memory |
+//! | [`BackupExporter`], [`PreparedBackup`] | collects a store's content in any order, and writes the file; its length is known before its first byte |
+//! | [`ExternalSorter`] | sorts rows by key, in bounded memory |
 //! | [`messages`] | the content of rows |
 //! | `page`, `tree`, `rows` | the page format; building pages from sorted rows; the row format |
 //!
@@ -27,8 +27,8 @@ mod rows;
 mod sorter;
 mod tree;
 
-pub use backup::{Backup, Sum};
-pub use export::{Export, Laid};
-pub use fault::Fault;
+pub use backup::{Backup, ChecksumMode};
+pub use export::{BackupExporter, PreparedBackup};
+pub use fault::EtcdBackupError;
 pub use rows::Change;
-pub use sorter::{Merge, Sorted, Sorter, SpaceCheck};
+pub use sorter::{MergeReader, SortedRuns, ExternalSorter, SpaceCheck};

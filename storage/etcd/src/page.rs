@@ -9,17 +9,17 @@
 //!
 //! Overflow is the number of further pages that belong to a page.
 
-pub(crate) const HEADER: usize = 16;
-pub(crate) const ELEMENT: usize = 16;
+pub(crate) const HEADER_LEN: usize = 16;
+pub(crate) const ELEMENT_LEN: usize = 16;
 /// The size of written pages.
-pub(crate) const PAGE: usize = 4096;
+pub(crate) const PAGE_SIZE: usize = 4096;
 
 pub(crate) const BRANCH: u16 = 1;
 pub(crate) const LEAF: u16 = 2;
 const META: u16 = 4;
 
 /// The flag of a leaf element whose value is a bucket.
-pub(crate) const BUCKET: u32 = 1;
+pub(crate) const BUCKET_FLAG: u32 = 1;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
@@ -30,7 +30,7 @@ const META_BYTES: usize = 64;
 
 /// One of the two meta pages of a file.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Meta {
+pub(crate) struct MetaPage {
     pub(crate) page_size: u64,
     /// The page with the names of all buckets.
     pub(crate) root: u64,
@@ -39,13 +39,13 @@ pub(crate) struct Meta {
     pub(crate) transaction: u64,
 }
 
-impl Meta {
+impl MetaPage {
     /// Encodes the meta page with this id.
-    pub(crate) fn encode(&self, id: u64) -> [u8; PAGE] {
-        let mut page = [0; PAGE];
-        page[..HEADER].copy_from_slice(&header(id, META, 0, 0));
+    pub(crate) fn encode(&self, id: u64) -> [u8; PAGE_SIZE] {
+        let mut page = [0; PAGE_SIZE];
+        page[..HEADER_LEN].copy_from_slice(&header(id, META, 0, 0));
         let mut content = Vec::with_capacity(META_BYTES);
-        for number in [MAGIC, VERSION, PAGE as u32, 0] {
+        for number in [MAGIC, VERSION, PAGE_SIZE as u32, 0] {
             content.extend_from_slice(&number.to_le_bytes());
         }
         for number in [self.root, 0, NO_FREE_LIST, self.pages, self.transaction] {
@@ -53,15 +53,15 @@ impl Meta {
         }
         let sum = fnv(&content);
         content.extend_from_slice(&sum.to_le_bytes());
-        page[HEADER..HEADER + META_BYTES].copy_from_slice(&content);
+        page[HEADER_LEN..HEADER_LEN + META_BYTES].copy_from_slice(&content);
         page
     }
 
     /// Decodes the beginning of a page; `None` if it is no valid meta page.
-    pub(crate) fn decode(page: &[u8]) -> Option<Meta> {
-        let content = page.get(HEADER..HEADER + META_BYTES)?;
-        let sound = is_magic(page) && u32_at(content, 4)? == VERSION && u64_at(content, 56)? == fnv(&content[..56]);
-        let meta = Meta {
+    pub(crate) fn decode(page: &[u8]) -> Option<MetaPage> {
+        let content = page.get(HEADER_LEN..HEADER_LEN + META_BYTES)?;
+        let sound = has_magic(page) && u32_at(content, 4)? == VERSION && u64_at(content, 56)? == fnv(&content[..56]);
+        let meta = MetaPage {
             page_size: u32_at(content, 8)?.into(),
             root: u64_at(content, 16)?,
             pages: u64_at(content, 40)?,
@@ -72,13 +72,13 @@ impl Meta {
 }
 
 /// Returns whether a page begins like a meta page, valid or not.
-pub(crate) fn is_magic(page: &[u8]) -> bool {
-    u32_at(page, HEADER) == Some(MAGIC)
+pub(crate) fn has_magic(page: &[u8]) -> bool {
+    u32_at(page, HEADER_LEN) == Some(MAGIC)
 }
 
 /// Returns the first 16 bytes of a page.
-pub(crate) fn header(id: u64, kind: u16, count: u16, overflow: u32) -> [u8; HEADER] {
-    let mut bytes = [0; HEADER];
+pub(crate) fn header(id: u64, kind: u16, count: u16, overflow: u32) -> [u8; HEADER_LEN] {
+    let mut bytes = [0; HEADER_LEN];
     bytes[..8].copy_from_slice(&id.to_le_bytes());
     bytes[8..10].copy_from_slice(&kind.to_le_bytes());
     bytes[10..12].copy_from_slice(&count.to_le_bytes());
@@ -91,7 +91,7 @@ pub(crate) fn header(id: u64, kind: u16, count: u16, overflow: u32) -> [u8; HEAD
 pub(crate) struct Page<'p>(pub(crate) &'p [u8]);
 
 /// An element of a leaf.
-pub(crate) struct Row<'p> {
+pub(crate) struct LeafElement<'p> {
     pub(crate) is_bucket: bool,
     pub(crate) key: &'p [u8],
     pub(crate) value: &'p [u8],
@@ -111,13 +111,13 @@ impl<'p> Page<'p> {
     }
 
     /// Returns the element of a leaf at `index`, or `None` if it extends beyond the page.
-    pub(crate) fn row(self, index: usize) -> Option<Row<'p>> {
-        let element = self.0.get(HEADER + index * ELEMENT..)?;
+    pub(crate) fn row(self, index: usize) -> Option<LeafElement<'p>> {
+        let element = self.0.get(HEADER_LEN + index * ELEMENT_LEN..)?;
         let number = |at| u32_at(element, at).map(|number| number as usize);
         let rest = element.get(number(4)?..)?;
         let (key, rest) = rest.split_at_checked(number(8)?)?;
-        Some(Row {
-            is_bucket: u32_at(element, 0)? & BUCKET != 0,
+        Some(LeafElement {
+            is_bucket: u32_at(element, 0)? & BUCKET_FLAG != 0,
             key,
             value: rest.get(..number(12)?)?,
         })
@@ -125,7 +125,7 @@ impl<'p> Page<'p> {
 
     /// Returns the child page of an element of a branch.
     pub(crate) fn child(self, index: usize) -> Option<u64> {
-        u64_at(self.0, HEADER + index * ELEMENT + 8)
+        u64_at(self.0, HEADER_LEN + index * ELEMENT_LEN + 8)
     }
 }
 

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use crate::backup::Backup;
-use crate::fault::Fault;
+use crate::fault::EtcdBackupError;
 use crate::messages::{Alarm, KeyValue, Lease, Role, User};
 
 pub(crate) const ALARM: &str = "alarm";
@@ -23,9 +23,9 @@ pub(crate) const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledComp
 pub(crate) const INDEX: &[u8] = b"consistent_index";
 
 /// The separator of the two numbers of a revision.
-const BETWEEN: u8 = b'_';
+const REVISION_SEPARATOR: u8 = b'_';
 /// The mark after the revision of a deletion.
-const DELETION: u8 = b't';
+const TOMBSTONE_MARK: u8 = b't';
 const REVISION_BYTES: usize = 17;
 
 /// A change of one key.
@@ -45,7 +45,7 @@ impl Backup {
     /// # Errors
     /// Returns an [`EtcdBackupError`] if the file cannot be read or is damaged. The same holds for all following
     /// methods.
-    pub fn compacted(&self) -> Result<i64, Fault> {
+    pub fn compacted(&self) -> Result<i64, EtcdBackupError> {
         let mut compacted = 0;
         self.rows(META, &mut |key, value| {
             if COMPACTED.contains(&key) {
@@ -57,13 +57,13 @@ impl Backup {
     }
 
     /// Returns whether authentication is enabled, and the auth revision.
-    pub fn auth(&self) -> Result<(bool, u64), Fault> {
+    pub fn auth(&self) -> Result<(bool, u64), EtcdBackupError> {
         let (mut enabled, mut revision) = (false, 1);
         self.rows(AUTH, &mut |key, value| {
             match key {
                 ENABLED => enabled = value == [1],
                 REVISION => {
-                    let bytes = value.try_into().map_err(|_| unknown(AUTH, key))?;
+                    let bytes = value.try_into().map_err(|_| invalid_row(AUTH, key))?;
                     revision = u64::from_be_bytes(bytes);
                 }
                 _ => {}
@@ -74,38 +74,38 @@ impl Backup {
     }
 
     /// Visits all roles.
-    pub fn roles(&self, take: &mut dyn FnMut(Role) -> Result<(), Fault>) -> Result<(), Fault> {
+    pub fn roles(&self, take: &mut dyn FnMut(Role) -> Result<(), EtcdBackupError>) -> Result<(), EtcdBackupError> {
         self.messages(ROLES, take)
     }
 
     /// Visits all users.
-    pub fn users(&self, take: &mut dyn FnMut(User) -> Result<(), Fault>) -> Result<(), Fault> {
+    pub fn users(&self, take: &mut dyn FnMut(User) -> Result<(), EtcdBackupError>) -> Result<(), EtcdBackupError> {
         self.messages(USERS, take)
     }
 
     /// Visits all leases, sorted by the bytes of their ids.
-    pub fn leases(&self, take: &mut dyn FnMut(Lease) -> Result<(), Fault>) -> Result<(), Fault> {
+    pub fn leases(&self, take: &mut dyn FnMut(Lease) -> Result<(), EtcdBackupError>) -> Result<(), EtcdBackupError> {
         self.messages(LEASE, take)
     }
 
     /// Returns the raised alarms.
-    pub fn alarms(&self) -> Result<Vec<Alarm>, Fault> {
+    pub fn alarms(&self) -> Result<Vec<Alarm>, EtcdBackupError> {
         let mut alarms = Vec::new();
         self.rows(ALARM, &mut |key, _| {
-            alarms.push(Alarm::decode(key).map_err(|_| unknown(ALARM, key))?);
+            alarms.push(Alarm::decode(key).map_err(|_| invalid_row(ALARM, key))?);
             Ok(())
         })?;
         Ok(alarms)
     }
 
     /// Visits every stored change with its revision, oldest first.
-    pub fn changes(&self, take: &mut dyn FnMut(i64, Change) -> Result<(), Fault>) -> Result<(), Fault> {
+    pub fn changes(&self, take: &mut dyn FnMut(i64, Change) -> Result<(), EtcdBackupError>) -> Result<(), EtcdBackupError> {
         self.rows(KEY, &mut |key, value| {
             let (revision, deleted) = revision(key)?;
             if value.is_empty() {
                 return take(revision, Change::Bumped);
             }
-            let kv = KeyValue::decode(value).map_err(|_| unknown(KEY, key))?;
+            let kv = KeyValue::decode(value).map_err(|_| invalid_row(KEY, key))?;
             let change = if deleted {
                 Change::Deleted(kv.key)
             } else {
@@ -118,41 +118,41 @@ impl Backup {
     fn messages<M: Message + Default>(
         &self,
         bucket: &str,
-        take: &mut dyn FnMut(M) -> Result<(), Fault>,
-    ) -> Result<(), Fault> {
+        take: &mut dyn FnMut(M) -> Result<(), EtcdBackupError>,
+    ) -> Result<(), EtcdBackupError> {
         self.rows(bucket, &mut |key, value| {
-            take(M::decode(value).map_err(|_| unknown(bucket, key))?)
+            take(M::decode(value).map_err(|_| invalid_row(bucket, key))?)
         })
     }
 }
 
 /// Encodes a revision, as it appears in the key of a change and in the value of a compaction row.
-pub(crate) fn revision_key(revision: i64, place: u64, deleted: bool) -> Vec<u8> {
+pub(crate) fn revision_key(revision: i64, sub_revision: u64, deleted: bool) -> Vec<u8> {
     let mut key = Vec::with_capacity(REVISION_BYTES + 1);
     key.extend_from_slice(&revision.to_be_bytes());
-    key.push(BETWEEN);
-    key.extend_from_slice(&place.to_be_bytes());
+    key.push(REVISION_SEPARATOR);
+    key.extend_from_slice(&sub_revision.to_be_bytes());
     if deleted {
-        key.push(DELETION);
+        key.push(TOMBSTONE_MARK);
     }
     key
 }
 
 /// Decodes the result of [`revision_key`]. Returns the revision, and whether it is marked as a deletion.
-fn revision(key: &[u8]) -> Result<(i64, bool), Fault> {
-    let (main, rest) = key.split_first_chunk().ok_or_else(|| unknown(KEY, key))?;
+fn revision(key: &[u8]) -> Result<(i64, bool), EtcdBackupError> {
+    let (main, rest) = key.split_first_chunk().ok_or_else(|| invalid_row(KEY, key))?;
     let deleted = match rest {
-        [BETWEEN, place @ ..] if place.len() == 8 => false,
-        [BETWEEN, place @ .., DELETION] if place.len() == 8 => true,
-        _ => return Err(unknown(KEY, key)),
+        [REVISION_SEPARATOR, sub_revision @ ..] if sub_revision.len() == 8 => false,
+        [REVISION_SEPARATOR, sub_revision @ .., TOMBSTONE_MARK] if sub_revision.len() == 8 => true,
+        _ => return Err(invalid_row(KEY, key)),
     };
     let revision = i64::from_be_bytes(*main);
     if revision < 0 {
-        return Err(unknown(KEY, key));
+        return Err(invalid_row(KEY, key));
     }
     Ok((revision, deleted))
 }
 
-fn unknown(bucket: &str, key: &[u8]) -> Fault {
-    Fault::damaged(format!("the row \"{}\" of \"{bucket}\" is invalid", key.escape_ascii()))
+fn invalid_row(bucket: &str, key: &[u8]) -> EtcdBackupError {
+    EtcdBackupError::damaged(format!("the row \"{}\" of \"{bucket}\" is invalid", key.escape_ascii()))
 }

@@ -13,38 +13,38 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The number of runs on one level that are merged into one run on the next level.
-const MERGED: usize = 64;
+const MERGE_FAN_IN: usize = 64;
 /// Size of the read buffer of a run.
-const READ: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 /// Memory overhead of a row.
-const OVERHEAD: usize = size_of::<Place>();
+const ROW_OVERHEAD: usize = size_of::<RowLocation>();
 
 /// A callback that is called with the size of each write to a run. An error aborts the sort.
 pub type SpaceCheck = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
 /// Accepts rows in any order. If two rows have the same key, the later one wins.
-pub struct Sorter {
+pub struct ExternalSorter {
     dir: PathBuf,
     space_check: SpaceCheck,
     limit: usize,
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    places: Vec<RowLocation>,
     /// The runs by level, shortest first, and within a level oldest first.
     runs: Vec<Vec<File>>,
 }
 
 /// The location of a row in memory.
-struct Place {
+struct RowLocation {
     at: usize,
     key: u32,
     value: u32,
 }
 
-impl Sorter {
+impl ExternalSorter {
     /// Writes runs to `dir`, and uses about `limit` bytes of memory.
     #[must_use]
-    pub fn new(dir: &Path, limit: usize) -> Sorter {
-        Sorter {
+    pub fn new(dir: &Path, limit: usize) -> ExternalSorter {
+        ExternalSorter {
             dir: dir.to_owned(),
             space_check: Arc::new(|_| Ok(())),
             limit,
@@ -56,8 +56,8 @@ impl Sorter {
 
     /// Makes the sorter call `space_check` before each write to a run.
     #[must_use]
-    pub fn with_space_check(self, space_check: SpaceCheck) -> Sorter {
-        Sorter { space_check, ..self }
+    pub fn with_space_check(self, space_check: SpaceCheck) -> ExternalSorter {
+        ExternalSorter { space_check, ..self }
     }
 
     /// Adds a row.
@@ -65,11 +65,11 @@ impl Sorter {
     /// # Errors
     /// Returns the I/O error if a run cannot be written.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        let used = self.bytes.len() + self.places.len() * OVERHEAD;
+        let used = self.bytes.len() + self.places.len() * ROW_OVERHEAD;
         if used + key.len() + value.len() > self.limit && !self.places.is_empty() {
             self.spill()?;
         }
-        self.places.push(Place {
+        self.places.push(RowLocation {
             at: self.bytes.len(),
             key: length(key)?,
             value: length(value)?,
@@ -83,48 +83,48 @@ impl Sorter {
     ///
     /// # Errors
     /// Returns the I/O error if a run cannot be written.
-    pub fn finish(mut self) -> io::Result<Sorted> {
+    pub fn finish(mut self) -> io::Result<SortedRuns> {
         if !self.places.is_empty() {
             self.spill()?;
         }
-        Ok(Sorted {
+        Ok(SortedRuns {
             runs: self.runs.into_iter().rev().flatten().collect(),
         })
     }
 
     fn spill(&mut self) -> io::Result<()> {
         let (bytes, mut places) = (std::mem::take(&mut self.bytes), std::mem::take(&mut self.places));
-        let key = |place: &Place| &bytes[place.at..place.at + place.key as usize];
+        let key = |place: &RowLocation| &bytes[place.at..place.at + place.key as usize];
         places.sort_unstable_by(|a, b| key(a).cmp(key(b)).then(b.at.cmp(&a.at)));
         places.dedup_by(|later, first| key(later) == key(first));
-        let mut run = Run::new(&self.dir, &self.space_check)?;
+        let mut run = RunWriter::new(&self.dir, &self.space_check)?;
         for place in &places {
             let (key, value) = bytes[place.at..].split_at(place.key as usize);
             run.push(key, &value[..place.value as usize])?;
         }
-        self.keep(run.finish()?, 0)?;
+        self.add_run(run.finish()?, 0)?;
         places.clear();
         (self.places, self.bytes) = (places, bytes);
         self.bytes.clear();
         Ok(())
     }
 
-    fn keep(&mut self, run: File, length: usize) -> io::Result<()> {
+    fn add_run(&mut self, run: File, length: usize) -> io::Result<()> {
         if self.runs.len() == length {
             self.runs.push(Vec::new());
         }
         self.runs[length].push(run);
-        if self.runs[length].len() < MERGED {
+        if self.runs[length].len() < MERGE_FAN_IN {
             return Ok(());
         }
         let runs = std::mem::take(&mut self.runs[length]);
-        let mut longer = Run::new(&self.dir, &self.space_check)?;
-        let short = Sorted { runs };
+        let mut longer = RunWriter::new(&self.dir, &self.space_check)?;
+        let short = SortedRuns { runs };
         let mut rows = short.rows()?;
         while let Some((key, value)) = rows.next()? {
             longer.push(&key, &value)?;
         }
-        self.keep(longer.finish()?, length + 1)
+        self.add_run(longer.finish()?, length + 1)
     }
 }
 
@@ -133,7 +133,7 @@ fn length(bytes: &[u8]) -> io::Result<u32> {
 }
 
 /// Writes a run. Each row is preceded by the lengths of its key and value.
-struct Run(BufWriter<CheckedFile>);
+struct RunWriter(BufWriter<CheckedFile>);
 
 struct CheckedFile {
     file: File,
@@ -151,10 +151,10 @@ impl Write for CheckedFile {
     }
 }
 
-impl Run {
-    fn new(dir: &Path, space_check: &SpaceCheck) -> io::Result<Run> {
+impl RunWriter {
+    fn new(dir: &Path, space_check: &SpaceCheck) -> io::Result<RunWriter> {
         let (file, space_check) = (tempfile::tempfile_in(dir)?, space_check.clone());
-        Ok(Run(BufWriter::with_capacity(READ, CheckedFile { file, space_check })))
+        Ok(RunWriter(BufWriter::with_capacity(BUFFER_BYTES, CheckedFile { file, space_check })))
     }
 
     fn push(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -170,19 +170,19 @@ impl Run {
 }
 
 /// Sorted rows, which can be read repeatedly.
-pub struct Sorted {
+pub struct SortedRuns {
     /// The runs, oldest first.
     runs: Vec<File>,
 }
 
-impl Sorted {
+impl SortedRuns {
     /// Returns a reader that starts at the first row.
     ///
     /// # Errors
     /// Returns the I/O error if a run cannot be read.
-    pub fn rows(&self) -> io::Result<Merge<'_>> {
-        let readers = self.runs.iter().map(|run| BufReader::with_capacity(READ, At(run, 0)));
-        let mut merge = Merge {
+    pub fn rows(&self) -> io::Result<MergeReader<'_>> {
+        let readers = self.runs.iter().map(|run| BufReader::with_capacity(BUFFER_BYTES, OffsetReader(run, 0)));
+        let mut merge = MergeReader {
             runs: readers.collect(),
             heads: BinaryHeap::new(),
         };
@@ -194,9 +194,9 @@ impl Sorted {
 }
 
 /// Reads a shared file at its own offset.
-struct At<'f>(&'f File, u64);
+struct OffsetReader<'f>(&'f File, u64);
 
-impl Read for At<'_> {
+impl Read for OffsetReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.0.read_at(buffer, self.1)?;
         self.1 += read as u64;
@@ -205,40 +205,40 @@ impl Read for At<'_> {
 }
 
 /// Reads all runs merged in key order.
-pub struct Merge<'s> {
-    runs: Vec<BufReader<At<'s>>>,
-    heads: BinaryHeap<Reverse<Head>>,
+pub struct MergeReader<'s> {
+    runs: Vec<BufReader<OffsetReader<'s>>>,
+    heads: BinaryHeap<Reverse<RunHead>>,
 }
 
 /// The next row of a run.
-struct Head {
+struct RunHead {
     key: Vec<u8>,
     value: Vec<u8>,
     run: usize,
 }
 
-impl Ord for Head {
-    fn cmp(&self, other: &Head) -> Ordering {
+impl Ord for RunHead {
+    fn cmp(&self, other: &RunHead) -> Ordering {
         // Of equal keys, the row of the newest run is first.
         self.key.cmp(&other.key).then(other.run.cmp(&self.run))
     }
 }
 
-impl PartialOrd for Head {
-    fn partial_cmp(&self, other: &Head) -> Option<Ordering> {
+impl PartialOrd for RunHead {
+    fn partial_cmp(&self, other: &RunHead) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Head {
-    fn eq(&self, other: &Head) -> bool {
+impl PartialEq for RunHead {
+    fn eq(&self, other: &RunHead) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for Head {}
+impl Eq for RunHead {}
 
-impl Merge<'_> {
+impl MergeReader<'_> {
     /// The next row; `None` after the last one.
     ///
     /// # Errors
@@ -248,7 +248,7 @@ impl Merge<'_> {
         reason = "an iterator's errors are easily overlooked"
     )]
     pub fn next(&mut self) -> io::Result<Option<(Vec<u8>, Vec<u8>)>> {
-        let Some(Reverse(Head { key, value, run })) = self.heads.pop() else {
+        let Some(Reverse(RunHead { key, value, run })) = self.heads.pop() else {
             return Ok(None);
         };
         self.read(run)?;
@@ -271,7 +271,7 @@ impl Merge<'_> {
         let (mut key, mut value) = (vec![0; key as usize], vec![0; value as usize]);
         from.read_exact(&mut key)?;
         from.read_exact(&mut value)?;
-        self.heads.push(Reverse(Head { key, value, run }));
+        self.heads.push(Reverse(RunHead { key, value, run }));
         Ok(())
     }
 }
@@ -292,7 +292,7 @@ mod tests {
             limit in 1usize..200,
         ) {
             let dir = tempfile::tempdir().expect("a folder");
-            let mut sorter = Sorter::new(dir.path(), limit);
+            let mut sorter = ExternalSorter::new(dir.path(), limit);
             let mut expected = BTreeMap::new();
             for (key, value) in rows {
                 sorter.put(&key, &value.to_le_bytes()).expect("enough disk space");

@@ -2,17 +2,17 @@
 
 use std::io::{self, Write};
 
-use crate::page::{BRANCH, BUCKET, ELEMENT, HEADER, LEAF, PAGE, header};
+use crate::page::{BRANCH, BUCKET_FLAG, ELEMENT_LEN, HEADER_LEN, LEAF, PAGE_SIZE, header};
 
 /// Writes the pages that follow the two meta pages.
-pub(crate) struct Pages<'o> {
+pub(crate) struct PageWriter<'o> {
     out: &'o mut dyn Write,
     /// The number of the next page.
     pub(crate) next: u64,
 }
 
 /// An element of a leaf or branch page.
-struct Element {
+struct PageElement {
     /// The flags of a leaf element, or `None` for a branch element.
     flags: Option<u32>,
     key: Vec<u8>,
@@ -20,9 +20,9 @@ struct Element {
     rest: Vec<u8>,
 }
 
-impl Element {
-    fn row(flags: u32, key: Vec<u8>, value: Vec<u8>) -> Element {
-        Element {
+impl PageElement {
+    fn row(flags: u32, key: Vec<u8>, value: Vec<u8>) -> PageElement {
+        PageElement {
             flags: Some(flags),
             key,
             rest: value,
@@ -35,21 +35,21 @@ impl Element {
     }
 }
 
-impl<'o> Pages<'o> {
-    pub(crate) fn new(out: &'o mut dyn Write) -> Pages<'o> {
-        Pages { out, next: 2 }
+impl<'o> PageWriter<'o> {
+    pub(crate) fn new(out: &'o mut dyn Write) -> PageWriter<'o> {
+        PageWriter { out, next: 2 }
     }
 
     /// Writes a page with the overflow pages that its elements need; returns its number.
-    fn write(&mut self, kind: u16, elements: &[Element]) -> io::Result<u64> {
-        let data: usize = elements.iter().map(Element::data).sum();
-        let len = (HEADER + elements.len() * ELEMENT + data).next_multiple_of(PAGE);
+    fn write(&mut self, kind: u16, elements: &[PageElement]) -> io::Result<u64> {
+        let data: usize = elements.iter().map(PageElement::data).sum();
+        let len = (HEADER_LEN + elements.len() * ELEMENT_LEN + data).next_multiple_of(PAGE_SIZE);
         let number = |number: usize| u32::try_from(number).map_err(|_| io::Error::other("a row is longer than 4 GiB"));
-        let (id, more) = (self.next, len / PAGE - 1);
+        let (id, more) = (self.next, len / PAGE_SIZE - 1);
         let count = u16::try_from(elements.len()).expect("as many fit into a page");
         let mut page = Vec::with_capacity(len);
         page.extend_from_slice(&header(id, kind, count, number(more)?));
-        let mut offset = elements.len() * ELEMENT;
+        let mut offset = elements.len() * ELEMENT_LEN;
         for element in elements {
             let (at, key) = (number(offset)?.to_le_bytes(), number(element.key.len())?.to_le_bytes());
             match element.flags {
@@ -59,7 +59,7 @@ impl<'o> Pages<'o> {
                 }
                 None => page.extend_from_slice(&[&at[..], &key, &element.rest].concat()),
             }
-            offset = offset + element.data() - ELEMENT;
+            offset = offset + element.data() - ELEMENT_LEN;
         }
         for element in elements {
             page.extend_from_slice(&element.key);
@@ -78,7 +78,7 @@ impl<'o> Pages<'o> {
         // The second number is the bucket's sequence, which etcd does not use.
         let rows = buckets.into_iter().map(|(name, first)| {
             let value = [first.to_le_bytes(), [0; 8]].concat();
-            Element::row(BUCKET, name, value)
+            PageElement::row(BUCKET_FLAG, name, value)
         });
         self.write(LEAF, &rows.collect::<Vec<_>>())
     }
@@ -86,18 +86,18 @@ impl<'o> Pages<'o> {
 
 /// A bucket that is being written; its rows must be in order.
 #[derive(Default)]
-pub(crate) struct Bucket {
-    leaf: Vec<Element>,
+pub(crate) struct BucketWriter {
+    leaf: Vec<PageElement>,
     leaf_bytes: usize,
     /// For each level, starting with the leaves: the pages that have no parent yet.
-    levels: Vec<Vec<Element>>,
+    levels: Vec<Vec<PageElement>>,
 }
 
-impl Bucket {
-    pub(crate) fn put(&mut self, pages: &mut Pages<'_>, key: Vec<u8>, value: Vec<u8>) -> io::Result<()> {
-        let row = Element::row(0, key, value);
-        let bytes = ELEMENT + row.data();
-        if !self.leaf.is_empty() && HEADER + self.leaf_bytes + bytes > PAGE {
+impl BucketWriter {
+    pub(crate) fn put(&mut self, pages: &mut PageWriter<'_>, key: Vec<u8>, value: Vec<u8>) -> io::Result<()> {
+        let row = PageElement::row(0, key, value);
+        let bytes = ELEMENT_LEN + row.data();
+        if !self.leaf.is_empty() && HEADER_LEN + self.leaf_bytes + bytes > PAGE_SIZE {
             self.finish_leaf(pages)?;
         }
         self.leaf.push(row);
@@ -106,7 +106,7 @@ impl Bucket {
     }
 
     /// Writes the remaining pages, and returns the bucket's root page. The bucket must have a row.
-    pub(crate) fn finish(mut self, pages: &mut Pages<'_>) -> io::Result<u64> {
+    pub(crate) fn finish(mut self, pages: &mut PageWriter<'_>) -> io::Result<u64> {
         self.finish_leaf(pages)?;
         let mut level = 0;
         loop {
@@ -123,7 +123,7 @@ impl Bucket {
         }
     }
 
-    fn finish_leaf(&mut self, pages: &mut Pages<'_>) -> io::Result<()> {
+    fn finish_leaf(&mut self, pages: &mut PageWriter<'_>) -> io::Result<()> {
         let mut rows = std::mem::take(&mut self.leaf);
         self.leaf_bytes = 0;
         let page = pages.write(LEAF, &rows)?;
@@ -131,12 +131,12 @@ impl Bucket {
         self.push(pages, 0, first, page)
     }
 
-    fn push(&mut self, pages: &mut Pages<'_>, level: usize, first: Vec<u8>, page: u64) -> io::Result<()> {
+    fn push(&mut self, pages: &mut PageWriter<'_>, level: usize, first: Vec<u8>, page: u64) -> io::Result<()> {
         if self.levels.len() == level {
             self.levels.push(Vec::new());
         }
         let waiting = &mut self.levels[level];
-        waiting.push(Element {
+        waiting.push(PageElement {
             flags: None,
             key: first,
             rest: page.to_le_bytes().to_vec(),
@@ -150,7 +150,7 @@ impl Bucket {
         self.branch(pages, level, full)
     }
 
-    fn branch(&mut self, pages: &mut Pages<'_>, level: usize, mut children: Vec<Element>) -> io::Result<()> {
+    fn branch(&mut self, pages: &mut PageWriter<'_>, level: usize, mut children: Vec<PageElement>) -> io::Result<()> {
         let page = pages.write(BRANCH, &children)?;
         let first = std::mem::take(&mut children[0].key);
         self.push(pages, level + 1, first, page)
@@ -158,11 +158,11 @@ impl Bucket {
 }
 
 /// Returns how many of the leading elements fit into a page, but at least two.
-fn fitting(elements: &[Element]) -> usize {
-    let mut bytes = HEADER;
-    let fits = |element: &&Element| {
-        bytes += ELEMENT + element.data();
-        bytes <= PAGE
+fn fitting(elements: &[PageElement]) -> usize {
+    let mut bytes = HEADER_LEN;
+    let fits = |element: &&PageElement| {
+        bytes += ELEMENT_LEN + element.data();
+        bytes <= PAGE_SIZE
     };
     elements.iter().take_while(fits).count().max(2)
 }

@@ -6,13 +6,13 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use etcd_backup::messages::{Alarm, KeyValue, Lease, Permission, Role, User, UserOptions};
-use etcd_backup::{Backup, Change, Export, Fault, Sum};
+use etcd_backup::{Backup, Change, BackupExporter, EtcdBackupError, ChecksumMode};
 use proptest::prelude::*;
 use ring::digest::{SHA256, digest};
 
 /// The whole content of a file.
 #[derive(Clone, PartialEq, Debug, Default)]
-struct Store {
+struct BackupContent {
     /// By revision, in the order of their keys.
     changes: Vec<(i64, Change)>,
     compacted: i64,
@@ -23,23 +23,23 @@ struct Store {
     alarms: Vec<Alarm>,
 }
 
-fn open(path: &Path, sum: Sum) -> Result<Backup, Fault> {
+fn open(path: &Path, sum: ChecksumMode) -> Result<Backup, EtcdBackupError> {
     Backup::open(path, sum, &mut |read, all| assert!(read <= all))
 }
 
-fn read(path: &Path, sum: Sum) -> Result<Store, Fault> {
+fn read(path: &Path, sum: ChecksumMode) -> Result<BackupContent, EtcdBackupError> {
     let backup = open(path, sum)?;
-    let mut store = Store {
+    let mut store = BackupContent {
         compacted: backup.compacted()?,
         auth: backup.auth()?,
         alarms: backup.alarms()?,
-        ..Store::default()
+        ..BackupContent::default()
     };
     backup.changes(&mut |revision, change| {
         store.changes.push((revision, change));
         Ok(())
     })?;
-    let Store {
+    let BackupContent {
         leases, users, roles, ..
     } = &mut store;
     backup.leases(&mut |lease| {
@@ -57,8 +57,8 @@ fn read(path: &Path, sum: Sum) -> Result<Store, Fault> {
     Ok(store)
 }
 
-fn write(store: &Store, path: &Path, limit: usize) -> std::io::Result<()> {
-    let mut export = Export::new(path.parent().expect("a folder"), limit);
+fn write(store: &BackupContent, path: &Path, limit: usize) -> std::io::Result<()> {
+    let mut export = BackupExporter::new(path.parent().expect("a folder"), limit);
     // Any order will do.
     for (revision, change) in store.changes.iter().rev() {
         match change {
@@ -99,7 +99,7 @@ fn put(key: &str, value: &str, [create_revision, mod_revision, version]: [i64; 3
 #[test]
 fn files_of_real_etcds_are_understood() {
     for name in ["etcd-3.4.db", "etcd-3.5.db", "etcd-3.5-bumped.db"] {
-        let store = read(&golden(name), Sum::Checked).expect(name);
+        let store = read(&golden(name), ChecksumMode::Checked).expect(name);
         let lease = store.leases[0].id;
         let (at, mut leased) = put("leased", "v", [10, 10, 1]);
         if let Change::Put(kv) = &mut leased {
@@ -163,7 +163,7 @@ fn files_of_real_etcds_are_understood() {
 }
 
 /// Random stores whose rows are as etcd's: each key at most once in a revision.
-fn stores() -> impl Strategy<Value = Store> {
+fn stores() -> impl Strategy<Value = BackupContent> {
     // Lengths around what fits into a page, and some far above.
     let value = prop_oneof![8 => 0usize..200, 2 => 1000usize..5000, 1 => 20_000usize..30_000];
     let change = (0u8..30, 1i64..40, prop::option::weighted(0.8, value), 0i64..3);
@@ -201,7 +201,7 @@ fn stores() -> impl Strategy<Value = Store> {
                 })
                 .collect();
             leases.sort_by_key(|lease| lease.id.cast_unsigned());
-            Store {
+            BackupContent {
                 changes: rows
                     .into_iter()
                     .map(|((revision, _), change)| (revision, change))
@@ -261,7 +261,7 @@ proptest! {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("a.db");
         write(&store, &path, limit).expect("enough disk space");
-        prop_assert_eq!(read(&path, Sum::Checked).expect("what was written"), store);
+        prop_assert_eq!(read(&path, ChecksumMode::Checked).expect("what was written"), store);
         // etcd panics when it empties the only child of a branch.
         let bytes = fs::read(&path).expect("a file");
         for (number, kind, count, _) in pages(&bytes) {
@@ -275,23 +275,23 @@ fn a_large_tree_has_branches_of_branches_and_every_row() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.db");
     let changes = (1..60_000).map(|revision| put("key", &"v".repeat(300), [1, revision, revision]));
-    let store = Store {
+    let store = BackupContent {
         changes: changes.collect(),
         auth: (false, 1),
-        ..Store::default()
+        ..BackupContent::default()
     };
     write(&store, &path, 1 << 20).expect("enough disk space");
-    assert!(read(&path, Sum::Checked).expect("what was written") == store);
+    assert!(read(&path, ChecksumMode::Checked).expect("what was written") == store);
     let branches = pages(&fs::read(&path).expect("a file"));
     let branches = branches.iter().filter(|(_, kind, ..)| *kind == 1).count();
     assert!(branches > 40, "{branches}");
 }
 
 fn small(path: &Path) -> Vec<u8> {
-    let store = Store {
+    let store = BackupContent {
         changes: vec![put("a", "1", [2, 2, 1]), put("b", "2", [3, 3, 1])],
         auth: (false, 1),
-        ..Store::default()
+        ..BackupContent::default()
     };
     write(&store, path, 1000).expect("enough disk space");
     fs::read(path).expect("a file")
@@ -303,7 +303,7 @@ fn every_flipped_byte_and_every_missing_one_is_noticed() {
     let path = dir.path().join("a.db");
     let whole = small(&path);
     let file = File::options().write(true).open(&path).expect("a file");
-    let refused = || open(&path, Sum::Checked).is_err();
+    let refused = || open(&path, ChecksumMode::Checked).is_err();
     for (at, byte) in whole.iter().enumerate() {
         file.write_all_at(&[byte ^ 1 << (at % 8)], at as u64)
             .expect("enough disk space");
@@ -318,7 +318,7 @@ fn every_flipped_byte_and_every_missing_one_is_noticed() {
 }
 
 #[test]
-fn without_its_sum_a_damaged_file_is_an_error_or_another_store_but_no_panic() {
+fn a_damaged_file_does_not_panic_when_the_checksum_is_skipped() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.db");
     let whole = small(&path);
@@ -326,14 +326,14 @@ fn without_its_sum_a_damaged_file_is_an_error_or_another_store_but_no_panic() {
     for (at, byte) in whole.iter().enumerate() {
         for damage in [0xff, byte ^ 1] {
             file.write_all_at(&[damage], at as u64).expect("enough disk space");
-            let _ = read(&path, Sum::Skipped);
+            let _ = read(&path, ChecksumMode::Skipped);
         }
         file.write_all_at(&[*byte], at as u64).expect("enough disk space");
     }
 }
 
 #[test]
-fn each_fault_has_its_own_sentence() {
+fn each_error_has_its_own_message() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.db");
     let whole = small(&path);
@@ -350,11 +350,11 @@ fn each_fault_has_its_own_sentence() {
     ];
     for (bytes, sentence) in cases {
         fs::write(&path, bytes).expect("enough disk space");
-        let fault = open(&path, Sum::Checked).expect_err(sentence).to_string();
+        let fault = open(&path, ChecksumMode::Checked).expect_err(sentence).to_string();
         assert!(fault.contains(sentence), "{fault}");
     }
     fs::write(&path, [body, &[0; 8192]].concat()).expect("enough disk space");
-    let store = read(&path, Sum::Skipped).expect("the db of a data folder");
+    let store = read(&path, ChecksumMode::Skipped).expect("the db of a data folder");
     assert_eq!(store.changes.len(), 2);
 }
 
@@ -363,10 +363,10 @@ fn pages_of_64_kib_are_read() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.db");
     let changes = (2..900).map(|revision| put("k", &"v".repeat(revision as usize * 10), [2, revision, revision - 1]));
-    let store = Store {
+    let store = BackupContent {
         changes: changes.collect(),
         auth: (true, 3),
-        ..Store::default()
+        ..BackupContent::default()
     };
     write(&store, &path, 1 << 20).expect("enough disk space");
     let small = fs::read(&path).expect("a file");
@@ -387,9 +387,9 @@ fn pages_of_64_kib_are_read() {
     let sum = digest(&SHA256, &large);
     large.extend_from_slice(sum.as_ref());
     fs::write(&path, &large).expect("enough disk space");
-    assert!(read(&path, Sum::Checked).expect("a backup") == store);
+    assert!(read(&path, ChecksumMode::Checked).expect("a backup") == store);
     // The second meta page is found without the first.
     large[16] = 0;
     fs::write(&path, &large).expect("enough disk space");
-    assert!(read(&path, Sum::Skipped).expect("a backup") == store);
+    assert!(read(&path, ChecksumMode::Skipped).expect("a backup") == store);
 }

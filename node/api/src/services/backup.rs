@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, Write};
 use archive::{Exporter, FORMAT};
 use base::space::Reserve;
 use bytes::{Bytes, BytesMut};
-use etcd_backup::Laid;
+use etcd_backup::PreparedBackup;
 use proto::etcdserverpb::{ResponseHeader, SnapshotResponse};
 use status::NodeStatus;
 use storage::machine::Revision;
@@ -49,7 +49,7 @@ impl Api {
     fn sort_backup(
         &self,
         sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
-    ) -> Result<Option<(Laid, Revision)>, Status> {
+    ) -> Result<Option<(PreparedBackup, Revision)>, Status> {
         let status = Api::status(self);
         if !has_room(&status) {
             return Err(Status::resource_exhausted(
@@ -81,7 +81,7 @@ impl Api {
 
     fn send_backup(
         &self,
-        layout: &Laid,
+        layout: &PreparedBackup,
         revision: Revision,
         sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
     ) -> Result<(), Status> {
