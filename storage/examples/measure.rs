@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 use paxos::{Ballot, Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Slot, Value, Write, WriteId};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
-use storage::journal::{Hooks, Identity, Journal, JournalSettings};
-use storage::machine::{Command, HEAD_CACHE_BYTES, Machine, Op, Put, Range, Txn};
+use storage::journal::{JournalHooks, Identity, Journal, JournalSettings};
+use storage::machine::{Command, HEAD_CACHE_BYTES, StateMachine, Op, Put, Range, Txn};
 use storage::tables::{MemoryTables, RocksTables, StateSettings, Tables};
 
-const VALUE: usize = 256;
+const VALUE_BYTES: usize = 256;
 
 /// Returns the CPU time of this thread. Unlike wall-clock time, it does not depend on the load of the machine.
-fn processor() -> Duration {
+fn cpu_time() -> Duration {
     let spent = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     let nanoseconds = spent.split(' ').next().and_then(|number| number.parse().ok());
     Duration::from_nanos(nanoseconds.unwrap_or(0))
@@ -64,7 +64,7 @@ fn journal(dir: &Path, in_flight: u64, commands: u64) -> Result<(), Box<dyn Erro
     };
     Journal::create(dir, &identity)?;
     let (persisted, durable) = sync_channel(65_536);
-    let hooks = Hooks {
+    let hooks = JournalHooks {
         release: Box::new(drop),
         persisted: Box::new(move |id| _ = persisted.send(id)),
         failed: Box::new(|error| eprintln!("{error}")),
@@ -105,14 +105,14 @@ fn journal(dir: &Path, in_flight: u64, commands: u64) -> Result<(), Box<dyn Erro
     }
     let per_second = done as f64 / begun.elapsed().as_secs_f64();
     println!(
-        "journal, {in_flight} writes in flight, {commands} commands of {VALUE} bytes each: {per_second:.0} slots/s, {:.0} commands/s",
+        "journal, {in_flight} writes in flight, {commands} commands of {VALUE_BYTES} bytes each: {per_second:.0} slots/s, {:.0} commands/s",
         per_second * commands as f64
     );
     Ok(())
 }
 
 fn put(sequence: u64, key: u64, seed: u64) -> Logged {
-    let mut value = vec![0; VALUE];
+    let mut value = vec![0; VALUE_BYTES];
     let mut word = seed;
     for chunk in value.chunks_mut(8) {
         word = word.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -135,7 +135,7 @@ fn put(sequence: u64, key: u64, seed: u64) -> Logged {
 }
 
 fn puts<T: Tables>(name: &str, tables: T, keys: u64, batch: u64) -> Result<(), Box<dyn Error>> {
-    let mut machine = Machine::open(tables, HEAD_CACHE_BYTES)?;
+    let mut machine = StateMachine::open(tables, HEAD_CACHE_BYTES)?;
     let mut random = 1u64;
     let (mut slot, mut sequence) = (0, 0);
     let (mut applying, mut working) = (Duration::ZERO, Duration::ZERO);
@@ -159,12 +159,12 @@ fn puts<T: Tables>(name: &str, tables: T, keys: u64, batch: u64) -> Result<(), B
                 }
             })
             .collect();
-        let (begun, worked) = (Instant::now(), processor());
+        let (begun, worked) = (Instant::now(), cpu_time());
         for entry in &entries {
             machine.apply([entry], |_| true, |_, applied| drop(applied))?;
         }
         applying += begun.elapsed();
-        working += processor() - worked;
+        working += cpu_time() - worked;
     }
     println!(
         "apply, {name}, batches of {batch}: {:.0} puts/s, {:.2} µs of this thread's CPU time each",
@@ -182,11 +182,11 @@ fn puts<T: Tables>(name: &str, tables: T, keys: u64, batch: u64) -> Result<(), B
     transactions(&mut machine, slot, keys)
 }
 
-fn reads<T: Tables>(machine: &Machine<T>, keys: u64) -> Result<(), Box<dyn Error>> {
+fn reads<T: Tables>(machine: &StateMachine<T>, keys: u64) -> Result<(), Box<dyn Error>> {
     let reader = machine.reader();
     let mut random = 7u64;
     let count = 200_000;
-    let begun = processor();
+    let begun = cpu_time();
     let mut found = 0;
     for _ in 0..count {
         random = random
@@ -203,9 +203,9 @@ fn reads<T: Tables>(machine: &Machine<T>, keys: u64) -> Result<(), Box<dyn Error
     }
     println!(
         "  read one key: {:.2} µs ({found} of {count} found)",
-        (processor() - begun).as_secs_f64() * 1e6 / f64::from(count)
+        (cpu_time() - begun).as_secs_f64() * 1e6 / f64::from(count)
     );
-    let begun = processor();
+    let begun = cpu_time();
     let count = 200_000;
     for number in 0..count {
         let key = format!("/registry/none/{number:012}").into();
@@ -216,9 +216,9 @@ fn reads<T: Tables>(machine: &Machine<T>, keys: u64) -> Result<(), Box<dyn Error
     }
     println!(
         "  read a key that does not exist: {:.2} µs",
-        (processor() - begun).as_secs_f64() * 1e6 / f64::from(count)
+        (cpu_time() - begun).as_secs_f64() * 1e6 / f64::from(count)
     );
-    let begun = processor();
+    let begun = cpu_time();
     let all = Range {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -228,12 +228,12 @@ fn reads<T: Tables>(machine: &Machine<T>, keys: u64) -> Result<(), Box<dyn Error
     let count = reader.range(&all)?.0.count;
     println!(
         "  count all {count} keys: {:.2} µs a key",
-        (processor() - begun).as_secs_f64() * 1e6 / count as f64
+        (cpu_time() - begun).as_secs_f64() * 1e6 / count as f64
     );
     Ok(())
 }
 
-fn transactions<T: Tables>(machine: &mut Machine<T>, mut slot: u64, keys: u64) -> Result<(), Box<dyn Error>> {
+fn transactions<T: Tables>(machine: &mut StateMachine<T>, mut slot: u64, keys: u64) -> Result<(), Box<dyn Error>> {
     let mut random = 11u64;
     let mut next = || {
         random = random
@@ -247,7 +247,7 @@ fn transactions<T: Tables>(machine: &mut Machine<T>, mut slot: u64, keys: u64) -
                 let key = format!("/registry/pods/{:012}", next()).into();
                 Op::Put(Put {
                     key,
-                    value: vec![1; VALUE].into(),
+                    value: vec![1; VALUE_BYTES].into(),
                     ..Put::default()
                 })
             });
@@ -271,9 +271,9 @@ fn transactions<T: Tables>(machine: &mut Machine<T>, mut slot: u64, keys: u64) -
             }
         })
         .collect();
-    let begun = processor();
+    let begun = cpu_time();
     machine.apply(&entries, |_| true, |_, applied| drop(applied))?;
-    let each = (processor() - begun).as_secs_f64() * 1e6 / 200_000.0;
+    let each = (cpu_time() - begun).as_secs_f64() * 1e6 / 200_000.0;
     println!("  transactions of 100 puts: {each:.2} µs of CPU time a key");
     Ok(())
 }

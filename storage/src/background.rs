@@ -34,18 +34,18 @@ pub(crate) enum BackgroundError {
 /// flushes, which write each byte once.
 const BYTES_PER_SECOND: i64 = 128 << 20;
 /// Refill interval of the rate limiter, in microseconds.
-const SHARE_MICROS: i64 = 20_000;
+const REFILL_INTERVAL_MICROS: i64 = 20_000;
 /// One in this many low-priority requests is served before the high-priority ones, so that flushes do not starve
 /// compactions.
-const FAIRNESS: i32 = 10;
+const RATE_LIMITER_FAIRNESS: i32 = 10;
 
 /// The size of the write buffer of a file, chosen to fit into a CPU cache. With RocksDB's default of 1 MiB, copying
 /// large values into files takes several times as long.
-const FILE_BUFFER: u64 = 64 << 10;
+const FILE_BUFFER_BYTES: u64 = 64 << 10;
 
 /// The size of each of the two thread pools: one for compactions, and one for flushes and file deletions. In each pool
 /// the journal needs one thread, the state needs one, and a manual compaction of the state needs one more.
-const THREADS: i32 = 3;
+const POOL_THREADS: i32 = 3;
 
 /// Sets the options that journal and state share.
 pub(crate) fn set_common_options(options: &mut Options) {
@@ -61,19 +61,19 @@ pub(crate) fn set_common_options(options: &mut Options) {
 
 /// Limits the write rate of flushes and compactions, and moves the deletion of files to RocksDB's background threads.
 fn limit_writes(options: &mut Options) {
-    options.set_ratelimiter(BYTES_PER_SECOND, SHARE_MICROS, FAIRNESS);
-    options.set_writable_file_max_buffer_size(FILE_BUFFER);
+    options.set_ratelimiter(BYTES_PER_SECOND, REFILL_INTERVAL_MICROS, RATE_LIMITER_FAIRNESS);
+    options.set_writable_file_max_buffer_size(FILE_BUFFER_BYTES);
     options.set_avoid_unnecessary_blocking_io(true);
     // Getting the default environment does not fail.
     if let Ok(mut environment) = Env::new() {
-        environment.set_background_threads(THREADS);
-        environment.set_high_priority_background_threads(THREADS);
+        environment.set_background_threads(POOL_THREADS);
+        environment.set_high_priority_background_threads(POOL_THREADS);
     }
 }
 
 /// Checks that every background write of this process has succeeded. After the first failure, this always returns an
 /// error.
-pub(crate) fn sound(db: &DB) -> Result<(), BackgroundError> {
+pub(crate) fn check_health(db: &DB) -> Result<(), BackgroundError> {
     match db.property_int_value(properties::BACKGROUND_ERRORS)? {
         Some(0) => Ok(()),
         Some(count) => Err(BackgroundError::WritesFailed { count }),

@@ -14,11 +14,11 @@ use paxos::Slot;
 use rustix::fs::FlockOperation;
 use thiserror::Error;
 
-use crate::journal::{self, Identity, JournalFindings};
-use crate::machine::StateFindings;
+use crate::journal::{self, Identity, JournalReport};
+use crate::machine::StateReport;
 use crate::snapshot::installed;
 use crate::store::{
-    CONDEMNED, Content, JOURNAL_CONDEMNED, MAKING, Store, foreign, interrupted, is_own, journal_condemned, journal_dir,
+    STATE_DAMAGED_FILE, DirectoryStatus, JOURNAL_UNUSABLE_FILE, CREATION_DIR, Store, owner_mismatch, interrupted_message, is_file_system_entry, journal_unusable_reason, journal_dir,
     owner, state_dir,
 };
 use crate::tables::{RocksTables, TablesError};
@@ -33,9 +33,9 @@ pub struct Inspection {
     /// The free space on its disk that is available to this user, in bytes.
     pub free_bytes: u64,
     /// The report on the journal.
-    pub journal: JournalFindings,
+    pub journal: JournalReport,
     /// The report on the state.
-    pub state: StateFindings,
+    pub state: StateReport,
     /// The owner of the state, if it is known.
     pub owner: Option<Identity>,
     /// Whether the state belongs to a different node than the journal.
@@ -43,14 +43,14 @@ pub struct Inspection {
     /// The slot of the last installed snapshot; 0 if there was none.
     pub installed: Slot,
     /// The files and directories other than the journal and the state.
-    pub leftovers: Vec<Leftover>,
+    pub leftovers: Vec<ExtraEntry>,
     /// The overall result.
-    pub verdict: Verdict,
+    pub verdict: DiskHealth,
 }
 
 /// An entry of a data directory other than the journal and the state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Leftover {
+pub struct ExtraEntry {
     /// The name of the file or directory.
     pub name: String,
     /// A description of its purpose.
@@ -59,7 +59,7 @@ pub struct Leftover {
 
 /// The condition of a data directory, which determines whether its node may vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
+pub enum DiskHealth {
     /// No damage.
     Healthy,
     /// The state is damaged, but the journal is intact. The node may vote, and must fetch a snapshot.
@@ -80,7 +80,7 @@ pub enum InspectError {
         dir: PathBuf,
     },
     /// The creation of the directory was interrupted.
-    #[error("{}", interrupted(dir))]
+    #[error("{}", interrupted_message(dir))]
     HalfMade {
         /// The folder.
         dir: PathBuf,
@@ -105,7 +105,7 @@ pub enum InspectError {
 
 /// The progress of an inspection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Looked {
+pub struct InspectionProgress {
     /// The part that is being read.
     pub part: &'static str,
     /// The number of bytes read from that part so far.
@@ -120,74 +120,74 @@ impl Inspection {
     /// # Errors
     /// Returns an [`InspectError`] if the inspection cannot run. Damaged data is not an error: it is reported in the
     /// result.
-    pub fn of(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Inspection, InspectError> {
+    pub fn of(dir: &Path, looked: &mut dyn FnMut(InspectionProgress)) -> Result<Inspection, InspectError> {
         let (journal, state) = (journal_dir(dir), state_dir(dir));
-        if Store::found(dir) == Content::HalfMade {
+        if Store::directory_status(dir) == DirectoryStatus::HalfMade {
             return Err(InspectError::HalfMade { dir: dir.to_owned() });
         }
         if !journal.exists() && !state.exists() {
             return Err(InspectError::Missing { dir: dir.to_owned() });
         }
         // The locks are held until the end, so that no node starts during the inspection.
-        let _locks = [hold(dir, &journal)?, hold(dir, &state)?];
+        let _locks = [lock_database(dir, &journal)?, lock_database(dir, &state)?];
         let (journal_bytes, state_bytes) = (size(&journal)?, size(&state)?);
         let mut inspection = Inspection {
             dir: dir.to_owned(),
             bytes: size(dir)?,
-            free_bytes: free(dir)?,
-            journal: JournalFindings::gather(&journal, &mut counter("journal", journal_bytes, looked)),
-            state: StateFindings::default(),
+            free_bytes: free_space(dir)?,
+            journal: JournalReport::inspect(&journal, &mut progress_reporter("journal", journal_bytes, looked)),
+            state: StateReport::default(),
             owner: None,
             foreign: false,
             installed: Slot::ZERO,
             leftovers: leftovers(dir)?,
-            verdict: Verdict::Healthy,
+            verdict: DiskHealth::Healthy,
         };
-        inspection.look_at_state(&state, &mut counter("state", state_bytes, looked));
-        inspection.compare();
-        if let Some(why) = journal_condemned(dir) {
+        inspection.inspect_state(&state, &mut progress_reporter("state", state_bytes, looked));
+        inspection.check_consistency();
+        if let Some(why) = journal_unusable_reason(dir) {
             inspection.journal.faults.push(format!(
                 "the journal was marked as unusable while the node ran ({why}). An outdated copy must never be used. If the reason was damage, and no other \
                  journal error is listed here, the whole journal is readable again: find the cause of the earlier error, then remove {} \
                  before the node starts",
-                dir.join(JOURNAL_CONDEMNED).display()
+                dir.join(JOURNAL_UNUSABLE_FILE).display()
             ));
         }
-        inspection.verdict = inspection.judge();
+        inspection.verdict = inspection.health();
         Ok(inspection)
     }
 
-    fn look_at_state(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) {
+    fn inspect_state(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) {
         // RocksDB creates a missing folder, even for reading.
         let what = if !dir.exists() {
             "the state is missing".to_owned()
         } else if !dir.join("CURRENT").exists() {
             "the file CURRENT is missing".to_owned()
         } else {
-            match RocksTables::open_to_look(dir) {
-                Ok(tables) => return self.look_at_tables(&tables, read),
+            match RocksTables::open_read_only(dir) {
+                Ok(tables) => return self.inspect_tables(&tables, read),
                 Err(error) => error.to_string(),
             }
         };
         self.state.faults.push(what);
     }
 
-    fn look_at_tables(&mut self, tables: &RocksTables, read: &mut dyn FnMut(u64)) {
-        self.state = StateFindings::gather(tables, read);
-        if let Ok(why) = fs::read_to_string(self.dir.join(CONDEMNED)) {
+    fn inspect_tables(&mut self, tables: &RocksTables, read: &mut dyn FnMut(u64)) {
+        self.state = StateReport::inspect(tables, read);
+        if let Ok(why) = fs::read_to_string(self.dir.join(STATE_DAMAGED_FILE)) {
             let fault = format!("the node has marked the state for replacement by a snapshot: {why}");
             self.state.faults.push(fault);
         }
-        if let Err(error) = self.look_at_marks(tables) {
+        if let Err(error) = self.inspect_metadata(tables) {
             self.state.faults.push(error.to_string());
         }
     }
 
-    fn look_at_marks(&mut self, tables: &RocksTables) -> Result<(), TablesError> {
+    fn inspect_metadata(&mut self, tables: &RocksTables) -> Result<(), TablesError> {
         self.installed = installed(tables)?;
         self.owner = owner(tables)?;
         if let Some(expected) = &self.journal.identity
-            && let Some(what) = foreign(tables, expected)?
+            && let Some(what) = owner_mismatch(tables, expected)?
         {
             self.foreign = true;
             self.state.faults.push(format!(
@@ -198,7 +198,7 @@ impl Inspection {
     }
 
     /// Checks that the journal and the state are consistent with each other.
-    fn compare(&mut self) {
+    fn check_consistency(&mut self) {
         let journal = &mut self.journal;
         if journal.identity.is_none() {
             return;
@@ -209,7 +209,7 @@ impl Inspection {
             _ => (Slot::ZERO, Slot::ZERO),
         };
         let base = journal.trimmed.max(installed);
-        let (due, reached) = (journal.chosen.max(applied), journal.reaches(base));
+        let (due, reached) = (journal.chosen.max(applied), journal.contiguous_end(base));
         if reached < due && journal.faults.is_empty() {
             journal.faults.push(format!(
                 "slot {} is missing, although every slot from {} to {due} was recorded as chosen or applied",
@@ -227,23 +227,23 @@ impl Inspection {
         }
     }
 
-    fn judge(&self) -> Verdict {
+    fn health(&self) -> DiskHealth {
         if self.journal.newer || self.state.newer {
-            Verdict::NewerBuild
+            DiskHealth::NewerBuild
         } else if !self.journal.faults.is_empty() {
-            Verdict::MustNotVote
+            DiskHealth::MustNotVote
         } else if !self.state.faults.is_empty() {
-            Verdict::FetchState
+            DiskHealth::FetchState
         } else {
-            Verdict::Healthy
+            DiskHealth::Healthy
         }
     }
 }
 
 /// Locks a RocksDB directory, which detects a running node and prevents a node from starting. The lock belongs to the
 /// process, and is released when the returned file is closed.
-pub(crate) fn hold(dir: &Path, folder: &Path) -> Result<Option<File>, InspectError> {
-    let path = folder.join("LOCK");
+pub(crate) fn lock_database(dir: &Path, directory: &Path) -> Result<Option<File>, InspectError> {
+    let path = directory.join("LOCK");
     let unreadable = |error: std::io::Error| InspectError::Unreadable {
         path: path.clone(),
         reason: error.to_string(),
@@ -266,16 +266,16 @@ pub(crate) fn hold(dir: &Path, folder: &Path) -> Result<Option<File>, InspectErr
 }
 
 /// The number of bytes read between two progress reports.
-const STRIDE: u64 = 8 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 8 << 20;
 
-fn counter<'l>(part: &'static str, of: u64, looked: &'l mut dyn FnMut(Looked)) -> impl FnMut(u64) + use<'l> {
+fn progress_reporter<'l>(part: &'static str, of: u64, looked: &'l mut dyn FnMut(InspectionProgress)) -> impl FnMut(u64) + use<'l> {
     let (mut bytes, mut told) = (0, 0);
-    looked(Looked { part, bytes, of });
+    looked(InspectionProgress { part, bytes, of });
     move |read| {
         bytes += read;
-        if bytes - told >= STRIDE {
+        if bytes - told >= PROGRESS_INTERVAL_BYTES {
             told = bytes;
-            looked(Looked { part, bytes, of });
+            looked(InspectionProgress { part, bytes, of });
         }
     }
 }
@@ -295,18 +295,18 @@ fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, InspectError> {
 /// Returns the total size of the files in a directory, or 0 if it does not exist. Skips `lost+found`, which only root
 /// may read.
 fn size(dir: &Path) -> Result<u64, InspectError> {
-    size_once(dir, &mut HashSet::new())
+    size_without_duplicates(dir, &mut HashSet::new())
 }
 
 /// Counts each hard-linked file only once, because the journal and the state both link to the value log files.
-fn size_once(dir: &Path, seen: &mut HashSet<(u64, u64)>) -> Result<u64, InspectError> {
+fn size_without_duplicates(dir: &Path, seen: &mut HashSet<(u64, u64)>) -> Result<u64, InspectError> {
     let mut bytes = 0;
     for entry in entries(dir)? {
-        if is_own(&entry.file_name()) {
+        if is_file_system_entry(&entry.file_name()) {
             continue;
         }
         match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => bytes += size_once(&entry.path(), seen)?,
+            Ok(metadata) if metadata.is_dir() => bytes += size_without_duplicates(&entry.path(), seen)?,
             Ok(metadata) if metadata.nlink() > 1 && !seen.insert((metadata.dev(), metadata.ino())) => {}
             Ok(metadata) => bytes += metadata.len(),
             Err(error) => {
@@ -320,7 +320,7 @@ fn size_once(dir: &Path, seen: &mut HashSet<(u64, u64)>) -> Result<u64, InspectE
     Ok(bytes)
 }
 
-fn free(dir: &Path) -> Result<u64, InspectError> {
+fn free_space(dir: &Path) -> Result<u64, InspectError> {
     match rustix::fs::statvfs(dir) {
         Ok(disk) => Ok(disk.f_bavail.saturating_mul(disk.f_frsize)),
         Err(error) => Err(InspectError::Unreadable {
@@ -330,21 +330,21 @@ fn free(dir: &Path) -> Result<u64, InspectError> {
     }
 }
 
-fn leftovers(dir: &Path) -> Result<Vec<Leftover>, InspectError> {
-    let mut leftovers: Vec<Leftover> = entries(dir)?
+fn leftovers(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
+    let mut leftovers: Vec<ExtraEntry> = entries(dir)?
         .into_iter()
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .filter(|name| name != "journal" && name != "state")
         .map(|name| {
-            let what = if is_own(name.as_ref()) {
+            let what = if is_file_system_entry(name.as_ref()) {
                 "created by the file system"
             } else if name == "incoming" {
                 "a snapshot that was being fetched; the next start installs it if it is complete, and removes it otherwise"
-            } else if name == MAKING {
+            } else if name == CREATION_DIR {
                 "left over from the creation of the folder; the next start removes it"
-            } else if name == CONDEMNED {
+            } else if name == STATE_DAMAGED_FILE {
                 "makes the next start replace the state with a snapshot"
-            } else if name == JOURNAL_CONDEMNED {
+            } else if name == JOURNAL_UNUSABLE_FILE {
                 "describes the error that was found in the journal while the node ran"
             } else if ["founded.toml", "join.toml", "restored.toml"].contains(&name.as_str()) {
                 "the first configuration of the cluster"
@@ -359,7 +359,7 @@ fn leftovers(dir: &Path) -> Result<Vec<Leftover>, InspectError> {
             } else {
                 "not part of a data folder"
             };
-            Leftover { name, what }
+            ExtraEntry { name, what }
         })
         .collect();
     leftovers.sort_by(|a, b| a.name.cmp(&b.name));

@@ -23,7 +23,7 @@
 //! | [`snapshot`] | the transfer of a complete state to another node, in checked pieces (C3) |
 //! | [`Store`] | creates, opens and checks a data directory |
 //! | [`Inspection`] | the offline check of a stopped node's data directory |
-//! | [`Survivor`] | read-only access to a surviving disk, for disaster recovery |
+//! | [`RecoveredDisk`] | read-only access to a surviving disk, for disaster recovery |
 //! | [`step`] | named points between disk operations, at which tests crash the process |
 //!
 //! The journal, [`Store`] and RocksDB require the default feature `rocks`. The simulator disables it, to run the real
@@ -54,11 +54,11 @@ pub mod tables;
 mod values;
 
 #[cfg(feature = "rocks")]
-pub use inspect::{InspectError, Inspection, Leftover, Looked, Verdict};
+pub use inspect::{InspectError, Inspection, ExtraEntry, InspectionProgress, DiskHealth};
 #[cfg(feature = "rocks")]
-pub use store::{Content, Store, StoreError, StoreSettings};
+pub use store::{DirectoryStatus, Store, StoreError, StoreSettings};
 #[cfg(feature = "rocks")]
-pub use survivor::{Survivor, SurvivorError};
+pub use survivor::{RecoveredDisk, RecoveredDiskError};
 
 //ALIAS #[cfg(feature = "rocks")]
 //ALIAS pub use deprecated::root::*;

@@ -16,81 +16,81 @@ use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::records::{self, At, FIRST, FULL, LAST, LooseEnd, MIDDLE};
+use crate::records::{self, ParsedRecord, FIRST, FULL, LAST, TornTail, MIDDLE};
 
 /// Why RocksDB must not open a folder.
 #[derive(Debug)]
-pub(crate) enum Fault {
+pub(crate) enum ManifestError {
     /// A file is damaged.
     Damaged(String),
     /// A file cannot be read.
     Unreadable(Error),
 }
 
-impl From<Error> for Fault {
-    fn from(error: Error) -> Fault {
-        Fault::Unreadable(error)
+impl From<Error> for ManifestError {
+    fn from(error: Error) -> ManifestError {
+        ManifestError::Unreadable(error)
     }
 }
 
 /// Checks the `MANIFEST` of the RocksDB directory `dir`, and truncates an incomplete tail. Fails if the file is
 /// missing, or damaged anywhere else.
-pub(crate) fn mend(dir: &Path) -> Result<(), Fault> {
+pub(crate) fn repair(dir: &Path) -> Result<(), ManifestError> {
     match check(dir)? {
-        Some(loose) => loose.cut().map_err(Fault::Unreadable),
+        Some(loose) => loose.truncate().map_err(ManifestError::Unreadable),
         None => Ok(()),
     }
 }
 
 /// Checks the `MANIFEST` of the RocksDB directory `dir`, and returns its incomplete tail, if any. Fails if the file is
 /// missing, or damaged anywhere else.
-fn check(dir: &Path) -> Result<Option<LooseEnd>, Fault> {
+fn check(dir: &Path) -> Result<Option<TornTail>, ManifestError> {
     let current = read(dir, "CURRENT")?;
     let Some(name) = named(&current) else {
-        return Err(Fault::Damaged(format!(
+        return Err(ManifestError::Damaged(format!(
             "the file CURRENT holds \"{}\" and names no MANIFEST",
             current.escape_ascii()
         )));
     };
     let bytes = read(dir, name)?;
     let end = verify(&bytes).map_err(|at| {
-        Fault::Damaged(format!(
+        ManifestError::Damaged(format!(
             "the file {name} ({} bytes) has a bad record at byte {at}, which is not a torn last write",
             bytes.len()
         ))
     })?;
-    Ok(LooseEnd::behind(&dir.join(name), end, bytes.len()))
+    Ok(TornTail::after(&dir.join(name), end, bytes.len()))
 }
 
 /// A directory that RocksDB can open read-only. It is the original directory, unless the `MANIFEST` has an incomplete
 /// tail. In that case it is a temporary directory with links to the original files and a truncated copy of the
 /// `MANIFEST`.
-pub(crate) struct StandIn {
-    place: PathBuf,
-    made: bool,
+pub(crate) struct ShadowDirectory {
+    path: PathBuf,
+    is_temporary: bool,
 }
 
-impl StandIn {
+impl ShadowDirectory {
     /// Creates the shadow of the RocksDB directory `dir`. Fails in the same cases as [`repair`].
-    pub(crate) fn of(dir: &Path) -> Result<StandIn, Fault> {
-        static MADE: AtomicU64 = AtomicU64::new(0);
+    pub(crate) fn new(dir: &Path) -> Result<ShadowDirectory, ManifestError> {
+        static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let Some(loose) = check(dir)? else {
-            let place = dir.to_owned();
-            return Ok(StandIn { place, made: false });
+            let path = dir.to_owned();
+            return Ok(ShadowDirectory { path, is_temporary: false });
         };
-        let number = MADE.fetch_add(1, Ordering::Relaxed);
-        let place = std::env::temp_dir().join(format!("synod-look-{}-{number}", std::process::id()));
-        let named = |error: Error| Error::new(error.kind(), format!("{}: {error}", place.display()));
-        DirBuilder::new().mode(0o700).create(&place).map_err(named)?;
-        let stand_in = StandIn { place, made: true };
+        let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
+        let path = std::env::temp_dir().join(format!("synod-look-{}-{number}", std::process::id()));
+        let named = |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
+        DirBuilder::new().mode(0o700).create(&path).map_err(named)?;
+        let stand_in = ShadowDirectory { path, is_temporary: true };
         stand_in.fill(dir, &loose)?;
         Ok(stand_in)
     }
 
-    fn fill(&self, dir: &Path, loose: &LooseEnd) -> Result<(), Error> {
+    fn fill(&self, dir: &Path, loose: &TornTail) -> Result<(), Error> {
         for file in fs::read_dir(dir.canonicalize()?)? {
             let file = file?;
-            let here = self.place.join(file.file_name());
+            let here = self.path.join(file.file_name());
             if Some(file.file_name().as_os_str()) == loose.file.file_name() {
                 let mut whole = fs::read(file.path())?;
                 whole.truncate(usize::try_from(loose.from).unwrap_or(usize::MAX));
@@ -103,25 +103,25 @@ impl StandIn {
     }
 
     /// Returns the path that RocksDB should open.
-    pub(crate) fn place(&self) -> &Path {
-        &self.place
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 }
 
-impl Drop for StandIn {
+impl Drop for ShadowDirectory {
     fn drop(&mut self) {
-        if self.made {
+        if self.is_temporary {
             // An error is ignored: the directory has only links and one small file, and the system cleans up temporary
             // directories.
-            let _ = fs::remove_dir_all(&self.place);
+            let _ = fs::remove_dir_all(&self.path);
         }
     }
 }
 
-fn read(dir: &Path, name: &str) -> Result<Vec<u8>, Fault> {
+fn read(dir: &Path, name: &str) -> Result<Vec<u8>, ManifestError> {
     fs::read(dir.join(name)).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Fault::Damaged(format!("the file {name} is missing")),
-        kind => Fault::Unreadable(Error::new(kind, format!("{name}: {error}"))),
+        ErrorKind::NotFound => ManifestError::Damaged(format!("the file {name} is missing")),
+        kind => ManifestError::Unreadable(Error::new(kind, format!("{name}: {error}"))),
     })
 }
 
@@ -137,7 +137,7 @@ fn verify(bytes: &[u8]) -> Result<usize, usize> {
     let (mut at, mut begun, mut end) = (0, false, 0);
     loop {
         match records::at(bytes, at) {
-            At::Record { kind, next, .. } => {
+            ParsedRecord::Record { kind, next, .. } => {
                 begun = match (begun, kind) {
                     (false, FULL) | (true, LAST) => false,
                     (false, FIRST) | (true, MIDDLE) => true,
@@ -149,9 +149,9 @@ fn verify(bytes: &[u8]) -> Result<usize, usize> {
                     end = next;
                 }
             }
-            At::Filler(next) => at = next,
-            At::End | At::Torn => return Ok(end),
-            At::Bad => return Err(at),
+            ParsedRecord::Padding(next) => at = next,
+            ParsedRecord::End | ParsedRecord::Torn => return Ok(end),
+            ParsedRecord::Bad => return Err(at),
         }
     }
 }
@@ -171,14 +171,14 @@ mod tests {
 
     fn fault(dir: &Path) -> String {
         match check(dir) {
-            Err(Fault::Damaged(what)) => what,
+            Err(ManifestError::Damaged(what)) => what,
             other => panic!("{other:?}"),
         }
     }
 
     #[test]
-    fn a_whole_file_passes_and_of_every_prefix_what_is_whole() {
-        let (bytes, starts) = records::file_of(&CHANGES);
+    fn every_prefix_is_accepted_up_to_its_last_complete_change() {
+        let (bytes, starts) = records::build_test_file(&CHANGES);
         // Changes begin with the first, second and last piece.
         let ends = [0, starts[1], starts[4], bytes.len()];
         for end in (0..=bytes.len())
@@ -198,23 +198,23 @@ mod tests {
     #[test]
     fn a_last_change_that_lacks_a_page_is_cut_off_and_one_that_others_follow_is_damage() {
         let changes = [(FULL, 4000), (FULL, 300), (FULL, 60)];
-        let (bytes, starts) = records::file_of(&changes);
+        let (bytes, starts) = records::build_test_file(&changes);
         let last = &bytes[..starts[2]];
         for (from, to) in [(starts[1], 4096), (4096, starts[2])] {
             let dir = tempfile::tempdir().expect("a folder");
             let mut torn = last.to_vec();
             torn[from..to].fill(0);
             put(dir.path(), b"MANIFEST-000007\n", &torn);
-            let stand_in = StandIn::of(dir.path()).expect("a torn end");
+            let stand_in = ShadowDirectory::new(dir.path()).expect("a torn end");
             let copied = |dir: &Path| fs::read(dir.join("MANIFEST-000007")).expect("it is there");
-            assert_eq!(copied(stand_in.place()), bytes[..starts[1]]);
+            assert_eq!(copied(stand_in.path()), bytes[..starts[1]]);
             assert_eq!(copied(dir.path()), torn, "an inspection changes nothing");
-            let elsewhere = stand_in.place().to_owned();
+            let elsewhere = stand_in.path().to_owned();
             drop(stand_in);
             assert!(!elsewhere.exists());
-            mend(dir.path()).expect("a torn end");
+            repair(dir.path()).expect("a torn end");
             assert_eq!(copied(dir.path()), bytes[..starts[1]]);
-            assert!(StandIn::of(dir.path()).is_ok_and(|stand_in| stand_in.place() == dir.path()));
+            assert!(ShadowDirectory::new(dir.path()).is_ok_and(|stand_in| stand_in.path() == dir.path()));
             let mut followed = bytes.clone();
             followed[from..to].fill(0);
             put(dir.path(), b"MANIFEST-000007\n", &followed);
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_is_noticed_where_its_record_begins() {
-        records::every_flip_is_noticed(&[(FULL, 90), (FIRST, 60), (LAST, 40), (FULL, 70)], |bytes| {
+        records::assert_every_flip_is_detected(&[(FULL, 90), (FIRST, 60), (LAST, 40), (FULL, 70)], |bytes| {
             verify(bytes).map(drop)
         });
     }
@@ -247,16 +247,16 @@ mod tests {
             (vec![FULL, 255], 1),
         ] {
             let changes: Vec<_> = kinds.iter().map(|kind| (*kind, 20)).collect();
-            let (bytes, starts) = records::file_of(&changes);
+            let (bytes, starts) = records::build_test_file(&changes);
             assert_eq!(verify(&bytes), Err(starts[at]), "{kinds:?}");
         }
     }
 
     #[test]
-    fn what_current_says_must_be_the_name_of_a_file_that_is_there() {
+    fn current_must_name_an_existing_manifest() {
         let dir = tempfile::tempdir().expect("a folder");
         assert_eq!(fault(dir.path()), "the file CURRENT is missing");
-        let (bytes, _) = records::file_of(&CHANGES);
+        let (bytes, _) = records::build_test_file(&CHANGES);
         put(dir.path(), b"MANIFEST-000007\n", &bytes);
         check(dir.path()).expect("an intact folder");
         for current in [

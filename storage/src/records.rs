@@ -26,15 +26,15 @@ pub(crate) const FIRST: u8 = 2;
 pub(crate) const MIDDLE: u8 = 3;
 pub(crate) const LAST: u8 = 4;
 
-const BLOCK: usize = 32 << 10;
-const HEADER: usize = 7;
+const BLOCK_SIZE: usize = 32 << 10;
+const HEADER_LEN: usize = 7;
 
 /// The size that a disk writes atomically; a page has several of them.
-const SECTOR: usize = 512;
+const SECTOR_SIZE: usize = 512;
 
 /// What a file contains at a given offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum At<'b> {
+pub(crate) enum ParsedRecord<'b> {
     /// A complete record.
     Record {
         /// The record type.
@@ -45,7 +45,7 @@ pub(crate) enum At<'b> {
         next: usize,
     },
     /// Padding at the end of a block, with the offset of the next record.
-    Filler(usize),
+    Padding(usize),
     /// The file ends here, or within an incomplete record, or in reserved space.
     End,
     /// A record with missing sectors and no later write: an incomplete last write.
@@ -56,57 +56,57 @@ pub(crate) enum At<'b> {
 
 /// Parses the record that should begin at offset `at`. The file counts as ending there only if no readable record
 /// follows.
-pub(crate) fn at(bytes: &[u8], at: usize) -> At<'_> {
-    let last = || (at + 1..bytes.len()).all(|later| !begins(bytes, later));
-    match look(bytes, at) {
+pub(crate) fn at(bytes: &[u8], at: usize) -> ParsedRecord<'_> {
+    let last = || (at + 1..bytes.len()).all(|later| !starts_write(bytes, later));
+    match read_raw(bytes, at) {
         // Space that was reserved for records which were never written reads as zeros.
-        Look::Cut | Look::Bad if written(&bytes[at.min(bytes.len())..]) == 0 => At::End,
-        Look::Cut if last() => At::End,
-        Look::Bad if lacks_bytes(bytes, at) && last() => At::Torn,
-        Look::Cut | Look::Bad => At::Bad,
-        Look::Filler(next) => At::Filler(next),
-        Look::Record(kind, data) => At::Record {
+        RawRecord::Truncated | RawRecord::Bad if unpadded_len(&bytes[at.min(bytes.len())..]) == 0 => ParsedRecord::End,
+        RawRecord::Truncated if last() => ParsedRecord::End,
+        RawRecord::Bad if lacks_bytes(bytes, at) && last() => ParsedRecord::Torn,
+        RawRecord::Truncated | RawRecord::Bad => ParsedRecord::Bad,
+        RawRecord::Padding(next) => ParsedRecord::Padding(next),
+        RawRecord::Record(kind, data) => ParsedRecord::Record {
             kind,
             data,
-            next: at + HEADER + data.len(),
+            next: at + HEADER_LEN + data.len(),
         },
     }
 }
 
-enum Look<'b> {
+enum RawRecord<'b> {
     Record(u8, &'b [u8]),
-    Filler(usize),
-    Cut,
+    Padding(usize),
+    Truncated,
     Bad,
 }
 
-fn look(bytes: &[u8], at: usize) -> Look<'_> {
-    let block_end = (at / BLOCK + 1) * BLOCK;
-    if block_end - at < HEADER && at < bytes.len() {
-        return Look::Filler(block_end);
+fn read_raw(bytes: &[u8], at: usize) -> RawRecord<'_> {
+    let block_end = (at / BLOCK_SIZE + 1) * BLOCK_SIZE;
+    if block_end - at < HEADER_LEN && at < bytes.len() {
+        return RawRecord::Padding(block_end);
     }
-    let Some(header) = bytes.get(at..).and_then(|rest| rest.first_chunk::<HEADER>()) else {
-        return Look::Cut;
+    let Some(header) = bytes.get(at..).and_then(|rest| rest.first_chunk::<HEADER_LEN>()) else {
+        return RawRecord::Truncated;
     };
     let [a, b, c, d, low, high, kind] = *header;
-    let end = at + HEADER + usize::from(u16::from_le_bytes([low, high]));
+    let end = at + HEADER_LEN + usize::from(u16::from_le_bytes([low, high]));
     if kind == 0 || end > block_end {
-        return Look::Bad;
+        return RawRecord::Bad;
     }
-    let Some(checked) = bytes.get(at + HEADER - 1..end) else {
-        return Look::Cut;
+    let Some(checked) = bytes.get(at + HEADER_LEN - 1..end) else {
+        return RawRecord::Truncated;
     };
     if mask(crc32c::crc32c(checked)) == u32::from_le_bytes([a, b, c, d]) {
-        Look::Record(kind, &checked[1..])
+        RawRecord::Record(kind, &checked[1..])
     } else {
-        Look::Bad
+        RawRecord::Bad
     }
 }
 
 /// Returns whether a valid first record of a write begins at offset `at`.
-fn begins(bytes: &[u8], at: usize) -> bool {
-    let kind = bytes.get(at + HEADER - 1).copied().unwrap_or(0);
-    (kind == FULL || kind == FIRST) && matches!(look(bytes, at), Look::Record(..))
+fn starts_write(bytes: &[u8], at: usize) -> bool {
+    let kind = bytes.get(at + HEADER_LEN - 1).copied().unwrap_or(0);
+    (kind == FULL || kind == FIRST) && matches!(read_raw(bytes, at), RawRecord::Record(..))
 }
 
 /// Returns whether the record at `at` lacks a sector or its end.
@@ -115,30 +115,30 @@ fn lacks_bytes(bytes: &[u8], at: usize) -> bool {
         Some(&[low, high]) => usize::from(u16::from_le_bytes([low, high])),
         _ => 0,
     };
-    let (mut from, end) = (at, (at + HEADER + length).min(bytes.len()));
+    let (mut from, end) = (at, (at + HEADER_LEN + length).min(bytes.len()));
     while from < end {
-        let to = ((from / SECTOR + 1) * SECTOR).min(bytes.len());
+        let to = ((from / SECTOR_SIZE + 1) * SECTOR_SIZE).min(bytes.len());
         if bytes[from..to].iter().all(|byte| *byte == 0) {
             return true;
         }
         from = to;
     }
-    end < bytes.len() && written(&bytes[at..]) < end - at
+    end < bytes.len() && unpadded_len(&bytes[at..]) < end - at
 }
 
 /// Returns the minimum total length of the records for a write of `data` bytes.
 pub(crate) fn length(data: usize) -> usize {
-    data + HEADER * data.div_ceil(BLOCK)
+    data + HEADER_LEN * data.div_ceil(BLOCK_SIZE)
 }
 
 /// Returns the length of `bytes` without trailing zeros.
-pub(crate) fn written(bytes: &[u8]) -> usize {
+pub(crate) fn unpadded_len(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 /// The incomplete tail of a file, left by a power failure or a killed process. Nothing depends on it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct LooseEnd {
+pub(crate) struct TornTail {
     pub(crate) file: PathBuf,
     /// The end of the last complete record.
     pub(crate) from: u64,
@@ -146,10 +146,10 @@ pub(crate) struct LooseEnd {
     pub(crate) bytes: u64,
 }
 
-impl LooseEnd {
+impl TornTail {
     /// Returns the tail after offset `from` of a file whose length is `bytes`, or `None` if that tail is empty.
-    pub(crate) fn behind(file: &Path, from: usize, bytes: usize) -> Option<LooseEnd> {
-        (from < bytes).then(|| LooseEnd {
+    pub(crate) fn after(file: &Path, from: usize, bytes: usize) -> Option<TornTail> {
+        (from < bytes).then(|| TornTail {
             file: file.to_owned(),
             from: from as u64,
             bytes: (bytes - from) as u64,
@@ -158,7 +158,7 @@ impl LooseEnd {
 
     /// Truncates the tail durably, so that RocksDB does not treat it as damage. Fails if a process has the directory
     /// open.
-    pub(crate) fn cut(&self) -> io::Result<()> {
+    pub(crate) fn truncate(&self) -> io::Result<()> {
         let lock = self.file.with_file_name("LOCK");
         // RocksDB takes the same lock later, so this one must be released by then.
         let lock = File::options().write(true).create(true).truncate(false).open(lock)?;
@@ -181,12 +181,12 @@ fn mask(checksum: u32) -> u32 {
 
 /// For tests: a file with records of these types and lengths, and the offset of each.
 #[cfg(test)]
-pub(crate) fn file_of(records: &[(u8, usize)]) -> (Vec<u8>, Vec<usize>) {
+pub(crate) fn build_test_file(records: &[(u8, usize)]) -> (Vec<u8>, Vec<usize>) {
     let mut bytes = Vec::new();
     let mut starts = Vec::new();
     for (number, (kind, length)) in records.iter().enumerate() {
-        let left = BLOCK - bytes.len() % BLOCK;
-        if left < HEADER + length {
+        let left = BLOCK_SIZE - bytes.len() % BLOCK_SIZE;
+        if left < HEADER_LEN + length {
             bytes.resize(bytes.len() + left, 0);
         }
         starts.push(bytes.len());
@@ -201,8 +201,8 @@ pub(crate) fn file_of(records: &[(u8, usize)]) -> (Vec<u8>, Vec<usize>) {
 
 /// For tests: flips each bit of these records, and checks that `verify` finds the damage in the right record.
 #[cfg(test)]
-pub(crate) fn every_flip_is_noticed(records: &[(u8, usize)], verify: impl Fn(&[u8]) -> Result<(), usize>) {
-    let (bytes, starts) = file_of(records);
+pub(crate) fn assert_every_flip_is_detected(records: &[(u8, usize)], verify: impl Fn(&[u8]) -> Result<(), usize>) {
+    let (bytes, starts) = build_test_file(records);
     for at in 0..bytes.len() {
         let start = starts.iter().rfind(|start| **start <= at);
         let start = *start.expect("the first begins at 0");

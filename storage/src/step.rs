@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 
 /// A point between two changes on the disk.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Step {
+pub enum CrashPoint {
     /// A new data directory is written, but its parts are not yet renamed into place.
     Made,
     /// The state of a new data folder is renamed, the journal is not.
@@ -63,54 +63,54 @@ pub enum Step {
     Installed,
 }
 
-impl Step {
+impl CrashPoint {
     /// All crash points.
-    pub const ALL: [Step; 25] = [
-        Step::Made,
-        Step::StateNamed,
-        Step::JournalNamed,
-        Step::Commit,
-        Step::Appended,
-        Step::Synced,
-        Step::Released,
-        Step::Persisted,
-        Step::Trimmed,
-        Step::Reclaim,
-        Step::Reclaimed,
-        Step::Apply,
-        Step::TableWrite,
-        Step::TableWritten,
-        Step::Flush,
-        Step::Flushed,
-        Step::Moved,
-        Step::Unlinked,
-        Step::RowsWritten,
-        Step::Built,
-        Step::BuiltSynced,
-        Step::Staged,
-        Step::Exchange,
-        Step::Exchanged,
-        Step::Installed,
+    pub const ALL: [CrashPoint; 25] = [
+        CrashPoint::Made,
+        CrashPoint::StateNamed,
+        CrashPoint::JournalNamed,
+        CrashPoint::Commit,
+        CrashPoint::Appended,
+        CrashPoint::Synced,
+        CrashPoint::Released,
+        CrashPoint::Persisted,
+        CrashPoint::Trimmed,
+        CrashPoint::Reclaim,
+        CrashPoint::Reclaimed,
+        CrashPoint::Apply,
+        CrashPoint::TableWrite,
+        CrashPoint::TableWritten,
+        CrashPoint::Flush,
+        CrashPoint::Flushed,
+        CrashPoint::Moved,
+        CrashPoint::Unlinked,
+        CrashPoint::RowsWritten,
+        CrashPoint::Built,
+        CrashPoint::BuiltSynced,
+        CrashPoint::Staged,
+        CrashPoint::Exchange,
+        CrashPoint::Exchanged,
+        CrashPoint::Installed,
     ];
 }
 
-static WATCHER: OnceLock<fn(Step)> = OnceLock::new();
+static OBSERVER: OnceLock<fn(CrashPoint)> = OnceLock::new();
 
 /// Installs a function that is called at every crash point of every store in this process, on the thread that reaches
 /// the point. For tests.
 ///
 /// # Panics
 /// Panics if an observer is already installed.
-pub fn watch(watcher: fn(Step)) {
+pub fn set_observer(observer: fn(CrashPoint)) {
     assert!(
-        WATCHER.set(watcher).is_ok(),
+        OBSERVER.set(observer).is_ok(),
         "a crash point observer is already installed"
     );
 }
 
 /// Reports a crash point to the observer, if there is one.
-pub(crate) fn reached(step: Step) {
-    if let Some(watcher) = WATCHER.get() {
-        watcher(step);
+pub(crate) fn reached(step: CrashPoint) {
+    if let Some(observer) = OBSERVER.get() {
+        observer(step);
     }
 }

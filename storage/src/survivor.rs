@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use paxos::{Ballot, Configurations, JournalEntry, Slot};
 use thiserror::Error;
 
-use crate::inspect::{InspectError, Inspection, Looked, Verdict, hold};
+use crate::inspect::{InspectError, Inspection, InspectionProgress, DiskHealth, lock_database};
 use crate::journal::{Identity, JournalView};
 use crate::machine::governance;
-use crate::snapshot::Source;
-use crate::snapshot::{Origin, PIECE_BYTES};
+use crate::snapshot::SnapshotSource;
+use crate::snapshot::{SnapshotOrigin, PIECE_BYTES};
 use crate::store::{journal_dir, state_dir};
-use crate::tables::{FrozenRocks, RocksTables, Tables as _, TablesError};
+use crate::tables::{RocksSnapshot, RocksTables, Tables as _, TablesError};
 
 /// A stopped node's data folder, locked until this is dropped.
-pub struct Survivor {
+pub struct RecoveredDisk {
     identity: Identity,
     inspection: Inspection,
     journal: JournalView,
@@ -27,7 +27,7 @@ pub struct Survivor {
 
 /// A data directory cannot be used for recovery.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum SurvivorError {
+pub enum RecoveredDiskError {
     /// The directory cannot be inspected.
     #[error(transparent)]
     Inspect(#[from] InspectError),
@@ -47,17 +47,17 @@ pub enum SurvivorError {
     },
 }
 
-impl Survivor {
+impl RecoveredDisk {
     /// Inspects and locks the data directory `dir`, and calls `looked` regularly with the progress.
     ///
     /// # Errors
     /// Returns a [`RecoveredDiskError`] if the directory is in use or unreadable, or a newer build wrote it.
-    pub fn open(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Survivor, SurvivorError> {
+    pub fn open(dir: &Path, looked: &mut dyn FnMut(InspectionProgress)) -> Result<RecoveredDisk, RecoveredDiskError> {
         let inspection = Inspection::of(dir, looked)?;
-        if inspection.verdict == Verdict::NewerBuild {
-            return Err(SurvivorError::Newer { dir: dir.to_owned() });
+        if inspection.verdict == DiskHealth::NewerBuild {
+            return Err(RecoveredDiskError::Newer { dir: dir.to_owned() });
         }
-        let silent = |what: String| SurvivorError::Silent {
+        let silent = |what: String| RecoveredDiskError::Silent {
             dir: dir.to_owned(),
             what,
         };
@@ -65,14 +65,14 @@ impl Survivor {
             return Err(silent(inspection.journal.faults.join("; ")));
         };
         let (journal, state) = (journal_dir(dir), state_dir(dir));
-        let locks = [hold(dir, &journal)?, hold(dir, &state)?];
+        let locks = [lock_database(dir, &journal)?, lock_database(dir, &state)?];
         let state = match &inspection.state {
             whole if whole.faults.is_empty() && whole.progress.is_some() => {
-                Some(RocksTables::open_to_look(&state).map_err(|error| silent(error.to_string()))?)
+                Some(RocksTables::open_read_only(&state).map_err(|error| silent(error.to_string()))?)
             }
             _ => None,
         };
-        Ok(Survivor {
+        Ok(RecoveredDisk {
             identity,
             journal: JournalView::open(&journal).map_err(|error| silent(error.to_string()))?,
             inspection,
@@ -127,14 +127,14 @@ impl Survivor {
     /// # Errors
     /// Returns a [`TablesError`] if the state cannot be read.
     pub fn configurations(&self) -> Result<Option<Configurations>, TablesError> {
-        let state = self.state.as_ref().map(|state| governance::frozen(&state.freeze()));
+        let state = self.state.as_ref().map(|state| governance::read_from_snapshot(&state.freeze()));
         let known = [self.journal.configurations(), state.transpose()?.flatten()];
         Ok(known.into_iter().flatten().reduce(Configurations::newer))
     }
 
     /// Returns whether the journal is undamaged, so that the node could vote (A6).
     #[must_use]
-    pub fn is_whole(&self) -> bool {
+    pub fn is_journal_intact(&self) -> bool {
         self.inspection.journal.faults.is_empty()
     }
 
@@ -148,10 +148,10 @@ impl Survivor {
     ///
     /// # Errors
     /// Returns a [`TablesError`] if it cannot be read.
-    pub fn source(&self, origin: Origin) -> Result<Option<Source<FrozenRocks<'_>>>, TablesError> {
+    pub fn source(&self, origin: SnapshotOrigin) -> Result<Option<SnapshotSource<RocksSnapshot<'_>>>, TablesError> {
         let Some(state) = &self.state else {
             return Ok(None);
         };
-        Source::new(state.freeze(), origin, state.rows(), PIECE_BYTES).map(Some)
+        SnapshotSource::new(state.freeze(), origin, state.rows(), PIECE_BYTES).map(Some)
     }
 }

@@ -22,17 +22,17 @@ use std::sync::{Mutex, MutexGuard};
 
 use paxos::Slot;
 
-use crate::tables::Source;
+use crate::tables::ValueSource;
 
 /// A byte range in a value log file.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
+pub(crate) struct ValueLocation {
     pub(crate) file: u64,
     pub(crate) offset: u32,
     pub(crate) length: u32,
 }
 
-impl Place {
+impl ValueLocation {
     pub(crate) fn encode(self, bytes: &mut Vec<u8>) {
         bytes.extend_from_slice(&self.file.to_le_bytes());
         bytes.extend_from_slice(&self.offset.to_le_bytes());
@@ -40,11 +40,11 @@ impl Place {
     }
 
     /// Decodes the location at the start of `bytes`. Returns it with the remaining bytes.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<(Place, &[u8])> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(ValueLocation, &[u8])> {
         let (file, rest) = bytes.split_first_chunk()?;
         let (offset, rest) = rest.split_first_chunk()?;
         let (length, rest) = rest.split_first_chunk()?;
-        let place = Place {
+        let place = ValueLocation {
             file: u64::from_le_bytes(*file),
             offset: u32::from_le_bytes(*offset),
             length: u32::from_le_bytes(*length),
@@ -60,7 +60,7 @@ impl Place {
 
 /// A value log file cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub(crate) enum ValueLogError {
     /// The file is missing or truncated.
     #[error("{0}")]
     Damaged(String),
@@ -69,13 +69,13 @@ pub(crate) enum Fault {
     Unreadable(String),
 }
 
-impl Fault {
-    pub(crate) fn of(file: u64, error: &io::Error) -> Fault {
+impl ValueLogError {
+    pub(crate) fn from_io(file: u64, error: &io::Error) -> ValueLogError {
         let name = name(file);
         match error.kind() {
-            io::ErrorKind::NotFound => Fault::Damaged(format!("the file {name} is missing")),
-            io::ErrorKind::UnexpectedEof => Fault::Damaged(format!("the end of the file {name} is missing")),
-            _ => Fault::Unreadable(format!("{name}: {error}")),
+            io::ErrorKind::NotFound => ValueLogError::Damaged(format!("the file {name} is missing")),
+            io::ErrorKind::UnexpectedEof => ValueLogError::Damaged(format!("the end of the file {name} is missing")),
+            _ => ValueLogError::Unreadable(format!("{name}: {error}")),
         }
     }
 }
@@ -99,25 +99,25 @@ pub(crate) fn list(dir: &Path) -> io::Result<Vec<u64>> {
 }
 
 /// Checks that a file exists, and is not shorter than `length`.
-pub(crate) fn check_length(dir: &Path, file: u64, length: u64) -> Result<(), Fault> {
+pub(crate) fn check_length(dir: &Path, file: u64, length: u64) -> Result<(), ValueLogError> {
     match fs::metadata(dir.join(name(file))) {
         Ok(found) if found.len() >= length => Ok(()),
-        Ok(_) => Err(Fault::of(file, &io::ErrorKind::UnexpectedEof.into())),
-        Err(error) => Err(Fault::of(file, &error)),
+        Ok(_) => Err(ValueLogError::from_io(file, &io::ErrorKind::UnexpectedEof.into())),
+        Err(error) => Err(ValueLogError::from_io(file, &error)),
     }
 }
 
 /// Reads byte ranges from the value log files of a directory. Only the last file stays open, so that many keyspaces
 /// need few file descriptors.
-pub(crate) struct PlaceReader<'d> {
+pub(crate) struct ValueReader<'d> {
     dir: &'d Path,
     open: Option<(u64, File)>,
     buffer: Vec<u8>,
 }
 
-impl<'d> PlaceReader<'d> {
-    pub(crate) fn new(dir: &'d Path) -> PlaceReader<'d> {
-        PlaceReader {
+impl<'d> ValueReader<'d> {
+    pub(crate) fn new(dir: &'d Path) -> ValueReader<'d> {
+        ValueReader {
             dir,
             open: None,
             buffer: Vec::new(),
@@ -125,8 +125,8 @@ impl<'d> PlaceReader<'d> {
     }
 
     /// Returns `head` followed by the bytes at `place`.
-    pub(crate) fn read(&mut self, head: &[u8], place: Place) -> Result<&[u8], Fault> {
-        let failed = |error| Fault::of(place.file, &error);
+    pub(crate) fn read(&mut self, head: &[u8], place: ValueLocation) -> Result<&[u8], ValueLogError> {
+        let failed = |error| ValueLogError::from_io(place.file, &error);
         let (_, file) = match self.open.take().filter(|(number, _)| *number == place.file) {
             Some(open) => self.open.insert(open),
             None => {
@@ -144,7 +144,7 @@ impl<'d> PlaceReader<'d> {
 
 /// The information about the value log that a journal shares with its state.
 #[derive(Debug)]
-pub(crate) struct JournalFiles {
+pub(crate) struct SharedValueLog {
     /// The journal's folder.
     pub(crate) dir: PathBuf,
     /// The minimum size of a value that goes to the value log.
@@ -154,12 +154,12 @@ pub(crate) struct JournalFiles {
     /// The journal has removed its links to all files with numbers below this one.
     oldest: AtomicU64,
     /// The locations of the durable batches with large values that this process has written and not yet trimmed.
-    batches: Mutex<BTreeMap<Slot, Place>>,
+    batches: Mutex<BTreeMap<Slot, ValueLocation>>,
 }
 
-impl JournalFiles {
-    pub(crate) fn new(dir: &Path, large_bytes: usize) -> JournalFiles {
-        JournalFiles {
+impl SharedValueLog {
+    pub(crate) fn new(dir: &Path, large_bytes: usize) -> SharedValueLog {
+        SharedValueLog {
             dir: dir.to_owned(),
             large_bytes,
             allowed: AtomicBool::new(false),
@@ -182,7 +182,7 @@ impl JournalFiles {
     }
 
     /// Records new entries. Each slot comes with the location of its batch if that has large values.
-    pub(crate) fn enter(&self, entries: impl Iterator<Item = (Slot, Option<Place>)>) {
+    pub(crate) fn record_batches(&self, entries: impl Iterator<Item = (Slot, Option<ValueLocation>)>) {
         let mut batches = self.batches();
         for (slot, place) in entries {
             match place {
@@ -201,9 +201,9 @@ impl JournalFiles {
 
     /// Returns the location of a value in the slot that is being applied. C2: the journal's entry for that slot is the
     /// chosen one, and is durable.
-    pub(crate) fn locate(&self, source: Source, length: usize) -> Option<Place> {
+    pub(crate) fn locate(&self, source: ValueSource, length: usize) -> Option<ValueLocation> {
         let batch = *self.batches().get(&source.slot)?;
-        let place = Place {
+        let place = ValueLocation {
             file: batch.file,
             offset: batch.offset.checked_add(source.offset.try_into().ok()?)?,
             length: length.try_into().ok()?,
@@ -211,7 +211,7 @@ impl JournalFiles {
         (place.end() <= batch.end()).then_some(place)
     }
 
-    fn batches(&self) -> MutexGuard<'_, BTreeMap<Slot, Place>> {
+    fn batches(&self) -> MutexGuard<'_, BTreeMap<Slot, ValueLocation>> {
         self.batches.lock().expect("no thread panics while it holds the lock")
     }
 }

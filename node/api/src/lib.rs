@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use storage::machine::{Limits, Revision};
+use storage::machine::{RequestLimits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
 pub use context::CertificateName;
@@ -104,7 +104,7 @@ struct Inner {
     requests: Requests,
     store: Arc<dyn AppliedState>,
     identity: Identity,
-    limits: Limits,
+    limits: RequestLimits,
     default_deadline: Duration,
     metrics: ApiMetrics,
     readers: Readers,
@@ -163,7 +163,7 @@ impl Api {
         requests: Requests,
         store: Arc<dyn AppliedState>,
         identity: Identity,
-        limits: Limits,
+        limits: RequestLimits,
         default_deadline: Duration,
         metrics: ApiMetrics,
         leases: Leases,

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use paxos::Slot;
-use storage::machine::auth::Auth;
-use storage::machine::{Alarms, Copied, Hash, KvError, Page, Range, Revision, Summary, Txn, TxnReply, Wanted};
-use storage::snapshot::Origin;
+use storage::machine::auth::AuthState;
+use storage::machine::{Alarms, CopyProgress, StoreHash, KvError, Page, Range, Revision, RangeSummary, Txn, TxnReply, StillWanted};
+use storage::snapshot::SnapshotOrigin;
 use tokio::sync::watch;
 
 /// Why a read of the state failed.
@@ -51,23 +51,23 @@ pub trait AppliedState: Send + Sync + 'static {
         &self,
         range: &Range,
         page: &mut dyn Page,
-        wanted: Wanted<'_>,
-    ) -> Result<Option<(Summary, Revision)>, Unread>;
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(RangeSummary, Revision)>, Unread>;
 
     /// Evaluates a read-only transaction.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn read_txn(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread>;
+    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread>;
 
     /// Returns the users and roles.
-    fn auth(&self) -> Arc<Auth>;
+    fn auth(&self) -> Arc<AuthState>;
 
     /// Returns the active alarms.
     fn alarms(&self) -> Arc<Alarms>;
 
     /// Returns the progress of the restore or migration that filled this store, if there was one.
-    fn copied(&self) -> Option<Arc<Copied>> {
+    fn copied(&self) -> Option<Arc<CopyProgress>> {
         None
     }
 
@@ -84,14 +84,14 @@ pub trait AppliedState: Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn hash(&self, revision: i64, wanted: Wanted<'_>) -> Result<Option<Hash>, Unread>;
+    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, Unread>;
 
     /// Passes the chunks of a snapshot of the current state, with its revision, to `take`. Stops early if `take`
     /// returns false. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn snapshot(&self, origin: Origin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread>;
+    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread>;
 
     /// Returns a directory for anonymous temporary files.
     fn folder(&self) -> &Path;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use etcd_backup::{Backup, EtcdBackupError, ChecksumMode, messages};
-use storage::machine::auth::{Access, Keys, Role, User};
+use storage::machine::auth::{Access, KeyRange, Role, User};
 
 /// All users and roles, each with its name.
 #[derive(Clone, Debug, Default)]
@@ -52,7 +52,7 @@ impl Accounts {
     }
 }
 
-fn permission(right: messages::Permission) -> Result<(Keys, Access), EtcdBackupError> {
+fn permission(right: messages::Permission) -> Result<(KeyRange, Access), EtcdBackupError> {
     let access = match right.access {
         0 => Access::Read,
         1 => Access::Write,
@@ -62,7 +62,7 @@ fn permission(right: messages::Permission) -> Result<(Keys, Access), EtcdBackupE
             return Err(EtcdBackupError::Damaged { what });
         }
     };
-    let keys = Keys {
+    let keys = KeyRange {
         key: right.key.into(),
         range_end: right.range_end.into(),
     };

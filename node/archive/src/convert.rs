@@ -4,8 +4,8 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use etcd_backup::{Backup, EtcdBackupError, ChecksumMode};
-use storage::machine::{Founding, Progress};
-use storage::snapshot::{Composer, Header, Piece};
+use storage::machine::{BootstrapOptions, ApplyProgress};
+use storage::snapshot::{SnapshotBuilder, SnapshotHeader, Piece};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
@@ -86,7 +86,7 @@ pub fn convert(
 }
 
 /// Returns `progress` with its revision raised by `bump`.
-pub(super) fn raised(progress: Progress, bump: u64) -> Result<Progress, ArchiveError> {
+pub(super) fn raised(progress: ApplyProgress, bump: u64) -> Result<ApplyProgress, ArchiveError> {
     let bump = rise(progress.revision.0, bump)?;
     Ok(progress.raised(bump).expect("the bump was checked"))
 }
@@ -167,11 +167,11 @@ fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Fac
     part.require(length(from))?;
     let (facts, header) = scan(from, &mut told(from, "checking", tell), &mut |_, _| Ok(()))?;
     let progress = raised(header.progress, bump)?;
-    let founding = Founding {
+    let founding = BootstrapOptions {
         bump: progress.revision.0 - header.progress.revision.0,
         seal,
     };
-    let (mut composer, mut encoder) = (Composer::new(&Header { progress, ..header }), Encoder::default());
+    let (mut composer, mut encoder) = (SnapshotBuilder::new(&SnapshotHeader { progress, ..header }), Encoder::default());
     let mut write = |piece: Piece| {
         let written = file.write_all(&encoder.piece(&piece.payload));
         written.map_err(|error| TablesError::Engine {

@@ -1,8 +1,8 @@
 //! Decodes a snapshot file into pieces. The bytes may arrive in chunks of any size.
 
 use ring::digest::{Context, SHA256};
-use storage::machine::{Progress, Revision};
-use storage::snapshot::{Header, LONGEST_PIECE, SnapshotError, Summary, TakeRow, Verifier};
+use storage::machine::{ApplyProgress, Revision};
+use storage::snapshot::{SnapshotHeader, MAX_PIECE_BYTES, SnapshotError, SnapshotSummary, RowVisitor, SnapshotVerifier};
 use thiserror::Error;
 
 use super::{BLOCK, CHECKSUM, MAGIC};
@@ -68,7 +68,7 @@ pub struct Decoder {
     sum: Context,
     /// Bytes decoded so far.
     len: u64,
-    verifier: Verifier,
+    verifier: SnapshotVerifier,
 }
 
 impl Default for Decoder {
@@ -78,7 +78,7 @@ impl Default for Decoder {
             held: Vec::new(),
             sum: Context::new(&SHA256),
             len: 0,
-            verifier: Verifier::new(),
+            verifier: SnapshotVerifier::new(),
         }
     }
 }
@@ -91,7 +91,7 @@ impl Decoder {
         &mut self,
         bytes: &[u8],
         piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-        row: &mut TakeRow<'_>,
+        row: &mut RowVisitor<'_>,
     ) -> Result<(), Fault> {
         self.held.extend_from_slice(bytes);
         let held = std::mem::take(&mut self.held);
@@ -113,7 +113,7 @@ impl Decoder {
 
     /// Returns the header of the file, once the first piece has been decoded.
     #[must_use]
-    pub fn header(&self) -> Option<&Header> {
+    pub fn header(&self) -> Option<&SnapshotHeader> {
         self.verifier.header()
     }
 
@@ -121,7 +121,7 @@ impl Decoder {
     ///
     /// # Errors
     /// [`Fault::Truncated`].
-    pub fn finish(self) -> Result<Summary, Fault> {
+    pub fn finish(self) -> Result<SnapshotSummary, Fault> {
         match (self.expect, self.verifier.summary()) {
             (Expect::Nothing, Some(summary)) => Ok(summary.clone()),
             _ => Err(Fault::Truncated {
@@ -145,7 +145,7 @@ impl Decoder {
         &mut self,
         bytes: &[u8],
         piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-        row: &mut TakeRow<'_>,
+        row: &mut RowVisitor<'_>,
     ) -> Result<Expect, Fault> {
         let damaged = |what: String| Fault::Damaged { what };
         Ok(match self.expect {
@@ -171,7 +171,7 @@ impl Decoder {
                     (0, true) => Expect::Padding((self.len.next_multiple_of(BLOCK) - self.len) as usize),
                     (0, false) => return Err(damaged("pieces are missing at its end".to_owned())),
                     (_, true) => return Err(damaged("there is a piece after the last one".to_owned())),
-                    (1..=LONGEST_PIECE, false) => Expect::Piece(len),
+                    (1..=MAX_PIECE_BYTES, false) => Expect::Piece(len),
                     _ => return Err(damaged(format!("a piece has the invalid length {len}"))),
                 }
             }
@@ -199,7 +199,7 @@ impl Decoder {
 }
 
 /// Rejects a slot or revisions that no store can have, because readers do arithmetic on them.
-fn check_progress(progress: Progress) -> Result<(), Fault> {
+fn check_progress(progress: ApplyProgress) -> Result<(), Fault> {
     let (slot, revision, compacted) = (progress.applied.0, progress.revision.0, progress.compacted);
     if slot <= MAX_SLOT && revision >= Revision::FIRST.0 && (-1..=revision).contains(&compacted) {
         return Ok(());
@@ -214,24 +214,24 @@ mod tests {
     use paxos::{ClusterId, Slot};
     use quorum::Epoch;
     use storage::machine::progress_row;
-    use storage::snapshot::{Composer, Origin};
+    use storage::snapshot::{SnapshotBuilder, SnapshotOrigin};
 
     use super::*;
     use crate::Encoder;
 
     fn decode(slot: u64, revision: i64, compacted: i64) -> Result<(), Fault> {
-        let progress = Progress {
+        let progress = ApplyProgress {
             applied: Slot(slot),
             revision: Revision(revision),
             digest: 0,
             compacted,
         };
-        let origin = Origin {
+        let origin = SnapshotOrigin {
             cluster: "test".to_owned(),
             cluster_id: ClusterId(1),
             epoch: Epoch(1),
         };
-        let mut composer = Composer::new(&Header {
+        let mut composer = SnapshotBuilder::new(&SnapshotHeader {
             origin,
             progress,
             estimated_rows: 1,

@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{Context, SHA256};
-use storage::snapshot::LONGEST_PIECE;
+use storage::snapshot::MAX_PIECE_BYTES;
 
 use super::{BLOCK, MAGIC};
 
@@ -28,7 +28,7 @@ impl Encoder {
     /// If `payload` is empty or longer than 1 GiB.
     pub fn piece(&mut self, payload: &[u8]) -> Bytes {
         assert!(
-            !payload.is_empty() && payload.len() <= LONGEST_PIECE,
+            !payload.is_empty() && payload.len() <= MAX_PIECE_BYTES,
             "a piece of {} bytes does not fit into a file",
             payload.len()
         );

@@ -10,7 +10,7 @@ use quorum::{Incarnation, NodeId};
 use storage::machine::ApplyError;
 use storage::snapshot::SnapshotError;
 use storage::tables::TablesError;
-use storage::{StoreError, SurvivorError};
+use storage::{StoreError, RecoveredDiskError};
 use thiserror::Error;
 
 use super::Fault;
@@ -240,7 +240,7 @@ pub enum RecoverError {
     NothingLost,
     /// A data directory cannot be opened.
     #[error(transparent)]
-    Open(#[from] SurvivorError),
+    Open(#[from] RecoveredDiskError),
     /// A node still has a keyspace's directory open.
     #[error("a node still has {} open. It closes the directory when it applies `synod keyspace delete {keyspace} --accept-risk \
          lost-writes`, or when it stops. Do not purge {keyspace} before this command has succeeded", dir.display())]

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use base::space::Reserve;
 use etcd_backup::{BackupExporter, PreparedBackup, messages};
 use serde::Serialize;
-use storage::machine::auth::{Access, Keys, Role, User};
-use storage::machine::{Content, KeyCount, Progress};
+use storage::machine::auth::{Access, KeyRange, Role, User};
+use storage::machine::{StateRow, LiveKeyCount, ApplyProgress};
 use storage::tables::TablesError;
 
 use super::part::space_check;
@@ -36,7 +36,7 @@ pub struct Exporter {
     dir: PathBuf,
     export: BackupExporter,
     facts: BackupFacts,
-    keys: KeyCount,
+    keys: LiveKeyCount,
     /// The highest revision that changed a key.
     highest: i64,
     /// Whether authentication is enabled, and the auth revision. The initial value applies if the state has no auth
@@ -54,7 +54,7 @@ impl Exporter {
             dir: dir.to_owned(),
             export: BackupExporter::new(dir, memory),
             facts: BackupFacts::default(),
-            keys: KeyCount::default(),
+            keys: LiveKeyCount::default(),
             highest: 0,
             auth: (false, 1),
             alarms: 0,
@@ -73,7 +73,7 @@ impl Exporter {
     /// # Errors
     /// [`TablesError`] if the row is invalid, or if the disk is full or fails.
     pub fn row(&mut self, table_key: &[u8], value: &[u8]) -> Result<(), TablesError> {
-        let Some(content) = Content::read(table_key, value)? else {
+        let Some(content) = StateRow::read(table_key, value)? else {
             return Ok(());
         };
         self.keys.row(table_key, value);
@@ -84,9 +84,9 @@ impl Exporter {
         })
     }
 
-    fn take(&mut self, content: Content<'_>) -> io::Result<()> {
+    fn take(&mut self, content: StateRow<'_>) -> io::Result<()> {
         match content {
-            Content::Version { key, revision, put } => {
+            StateRow::Version { key, revision, put } => {
                 self.highest = self.highest.max(revision);
                 self.facts.versions += 1;
                 let key = key.into_owned();
@@ -102,26 +102,26 @@ impl Exporter {
                     lease: put.lease,
                 })
             }
-            Content::Lease { id, ttl } => {
+            StateRow::Lease { id, ttl } => {
                 self.facts.leases += 1;
                 let remaining_ttl = 0;
                 self.export.lease(&messages::Lease { id, ttl, remaining_ttl })
             }
-            Content::Users { enabled, revision } => {
+            StateRow::Users { enabled, revision } => {
                 self.auth = (enabled, revision);
                 Ok(())
             }
-            Content::User(name, user) => {
+            StateRow::User(name, user) => {
                 self.facts.users += 1;
                 self.export.user(&user_of(name, user))
             }
-            Content::Role(name, role) => self.export.role(&role_of(name, role)),
-            Content::Alarms(alarms) => {
+            StateRow::Role(name, role) => self.export.role(&role_of(name, role)),
+            StateRow::Alarms(alarms) => {
                 self.alarms = alarms;
                 Ok(())
             }
             // etcd derives lease attachments from the keys.
-            Content::Attached { .. } => Ok(()),
+            StateRow::Attached { .. } => Ok(()),
         }
     }
 
@@ -129,7 +129,7 @@ impl Exporter {
     ///
     /// # Errors
     /// Fails if the disk is full or reports an error.
-    pub fn finish(mut self, progress: Progress) -> io::Result<(PreparedBackup, BackupFacts)> {
+    pub fn finish(mut self, progress: ApplyProgress) -> io::Result<(PreparedBackup, BackupFacts)> {
         let (revision, compacted) = (progress.revision.0, progress.compacted.max(0));
         let (enabled, changes) = self.auth;
         self.export.auth(enabled, changes)?;
@@ -164,7 +164,7 @@ fn user_of(name: String, user: User) -> messages::User {
 }
 
 fn role_of(name: String, role: Role) -> messages::Role {
-    let permission = |(Keys { key, range_end }, access): (Keys, Access)| messages::Permission {
+    let permission = |(KeyRange { key, range_end }, access): (KeyRange, Access)| messages::Permission {
         access: match access {
             Access::Read => 0,
             Access::Write => 1,

@@ -5,8 +5,8 @@ use std::io::Read as _;
 use std::path::Path;
 
 use serde::Serialize;
-use storage::machine::KeyCount;
-use storage::snapshot::{Header, SnapshotError, Summary, TakeRow};
+use storage::machine::LiveKeyCount;
+use storage::snapshot::{SnapshotHeader, SnapshotError, SnapshotSummary, RowVisitor};
 
 use super::ArchiveError;
 use super::MAGIC;
@@ -48,14 +48,14 @@ pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotErro
 pub(super) fn scan(
     path: &Path,
     piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-    take: &mut TakeRow<'_>,
-) -> Result<(Facts, Header), ArchiveError> {
+    take: &mut RowVisitor<'_>,
+) -> Result<(Facts, SnapshotHeader), ArchiveError> {
     let invalid = |cause| ArchiveError::InvalidSnapshot {
         path: path.to_owned(),
         cause,
     };
     let mut file = File::open(path).map_err(ArchiveError::io(path))?;
-    let (mut decoder, mut keys, mut bytes) = (Decoder::default(), KeyCount::default(), 0);
+    let (mut decoder, mut keys, mut bytes) = (Decoder::default(), LiveKeyCount::default(), 0);
     let mut buffer = vec![0; READ];
     loop {
         let count = file.read(&mut buffer).map_err(ArchiveError::io(path))?;
@@ -74,8 +74,8 @@ pub(super) fn scan(
 }
 
 /// Builds the summary of a verified snapshot with this number of keys and this file size.
-pub(super) fn facts(summary: &Summary, keys: u64, bytes: u64) -> Facts {
-    let Header { origin, progress, .. } = &summary.header;
+pub(super) fn facts(summary: &SnapshotSummary, keys: u64, bytes: u64) -> Facts {
+    let SnapshotHeader { origin, progress, .. } = &summary.header;
     Facts {
         cluster: origin.cluster.clone(),
         cluster_id: origin.cluster_id.0,

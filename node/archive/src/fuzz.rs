@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use ring::digest::{SHA256, digest};
-use storage::machine::{Founding, Progress, Revision, progress_row};
-use storage::snapshot::{Composer, Header, Origin, Verifier};
+use storage::machine::{BootstrapOptions, ApplyProgress, Revision, progress_row};
+use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin, SnapshotVerifier};
 
 use super::convert::{MEMORY, raised};
 use super::saved::Saved;
@@ -61,7 +61,7 @@ pub fn run(input: &[u8]) -> bool {
 /// Reads a snapshot in the same way as a restore and a conversion to an etcd backup do.
 fn export(path: &Path) {
     let mut exporter = Exporter::new(&std::env::temp_dir(), MEMORY);
-    let founding = Founding { bump: 0, seal };
+    let founding = BootstrapOptions { bump: 0, seal };
     let scanned = file::scan(path, &mut |_| Ok(()), &mut |key, value| {
         // Each of the two readers may reject a row that the other accepts.
         let _ = founding.row(key, value);
@@ -89,7 +89,7 @@ fn snapshot_file(pieces: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
 fn compose(input: &[u8]) -> Option<Vec<Vec<u8>>> {
     let (revision, input) = input.split_first_chunk()?;
     let (compacted, mut input) = input.split_first_chunk()?;
-    let progress = Progress {
+    let progress = ApplyProgress {
         applied: Slot(1),
         revision: Revision(i64::from_le_bytes(*revision)),
         digest: 0,
@@ -105,12 +105,12 @@ fn compose(input: &[u8]) -> Option<Vec<Vec<u8>>> {
         input = rest;
     }
     rows.insert(&progress_key[..], &progress_value[..]);
-    let origin = Origin {
+    let origin = SnapshotOrigin {
         cluster: "fuzz".to_owned(),
         cluster_id: ClusterId(1),
         epoch: Epoch(1),
     };
-    let mut composer = Composer::new(&Header {
+    let mut composer = SnapshotBuilder::new(&SnapshotHeader {
         origin,
         progress,
         estimated_rows: 0,
@@ -132,7 +132,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
     for backup in ETCD_BACKUPS {
         let file = TemporaryFile::new(backup);
-        let (mut verifier, mut piece, mut rows) = (Verifier::new(), Vec::new(), Vec::new());
+        let (mut verifier, mut piece, mut rows) = (SnapshotVerifier::new(), Vec::new(), Vec::new());
         let saved = Saved::open(&file.0, &std::env::temp_dir()).expect("an etcd backup");
         let read = saved.read(&mut |bytes| {
             piece = bytes.to_vec();

@@ -8,8 +8,8 @@ use engine::leases::shortest;
 use etcd_backup::{Backup, Change, EtcdBackupError, SortedRuns, ExternalSorter, messages};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
-use storage::machine::{Content, Leftovers, Progress, Revision, Version, progress_row};
-use storage::snapshot::{Composer, Header, LONGEST_PIECE, Origin, PIECE_BYTES, Piece};
+use storage::machine::{StateRow, CompactionFilter, ApplyProgress, Revision, KeyVersion, progress_row};
+use storage::snapshot::{SnapshotBuilder, SnapshotHeader, MAX_PIECE_BYTES, SnapshotOrigin, PIECE_BYTES, Piece};
 use storage::tables::TablesError;
 
 use super::accounts::Accounts;
@@ -28,7 +28,7 @@ const ELECTION: Duration = Duration::from_secs(1);
 
 /// An etcd backup that has been converted to sorted rows, ready to be written as a snapshot.
 pub(super) struct Import {
-    header: Header,
+    header: SnapshotHeader,
     rows: SortedRuns,
     /// The rows that attach keys to leases. They are derived from the other rows, but must be written before them.
     attached: SortedRuns,
@@ -47,7 +47,7 @@ impl Import {
         let leases = rows.leases(backup)?;
         let compacted = backup.compacted()?;
         let highest = rows.changes(backup, tell)?;
-        let progress = Progress {
+        let progress = ApplyProgress {
             applied: BORN,
             revision: Revision(highest.max(compacted).max(Revision::FIRST.0)),
             digest: 0,
@@ -58,13 +58,13 @@ impl Import {
         rows.0.put(&key, &value)?;
         let rows = rows.0.finish()?;
         let (attached, released, count) = attach(&rows, &leases, reserve)?;
-        let origin = Origin {
+        let origin = SnapshotOrigin {
             cluster: CLUSTER.to_owned(),
             cluster_id: ClusterId(0),
             epoch: Epoch(1),
         };
         Ok(Import {
-            header: Header {
+            header: SnapshotHeader {
                 origin,
                 progress,
                 estimated_rows: count,
@@ -83,7 +83,7 @@ impl Import {
         tell: &mut Tell<'_>,
         take: &mut dyn FnMut(Piece) -> Result<(), EtcdBackupError>,
     ) -> Result<(), EtcdBackupError> {
-        let mut composer = Composer::new(&self.header);
+        let mut composer = SnapshotBuilder::new(&self.header);
         let (mut rows, mut attached) = (self.rows.rows()?, self.attached.rows()?);
         let mut waiting = attached.next()?;
         let (mut newest, mut count) = (newest(), 0);
@@ -106,14 +106,14 @@ impl Import {
 
     /// Removes a lease that does not exist from the newest version of a key.
     fn release(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, EtcdBackupError> {
-        match Content::read(table_key, &value).map_err(unexpected)? {
-            Some(Content::Version {
+        match StateRow::read(table_key, &value).map_err(unexpected)? {
+            Some(StateRow::Version {
                 key,
                 revision,
                 put: Some(put),
             }) if put.lease != 0 && !self.leases.contains(&put.lease) => {
-                let put = Some(Version { lease: 0, ..put });
-                Ok(row(&Content::Version { key, revision, put }).1)
+                let put = Some(KeyVersion { lease: 0, ..put });
+                Ok(row(&StateRow::Version { key, revision, put }).1)
             }
             _ => Ok(value),
         }
@@ -125,8 +125,8 @@ fn sorter(reserve: &Reserve) -> ExternalSorter {
 }
 
 /// Returns a filter that keeps only the newest version of each existing key.
-fn newest() -> Leftovers {
-    Leftovers::new(i64::MAX)
+fn newest() -> CompactionFilter {
+    CompactionFilter::new(i64::MAX)
 }
 
 /// Returns the rows that attach keys to leases, the number of keys whose lease does not exist, and the number of rows.
@@ -139,13 +139,13 @@ fn attach(rows: &SortedRuns, leases: &BTreeSet<i64>, reserve: &Reserve) -> Resul
         if newest.drops(&key, &value) {
             continue;
         }
-        if let Some(Content::Version {
+        if let Some(StateRow::Version {
             key, put: Some(put), ..
-        }) = Content::read(&key, &value).map_err(unexpected)?
+        }) = StateRow::read(&key, &value).map_err(unexpected)?
         {
             let lease = put.lease;
             if leases.contains(&lease) {
-                let (key, value) = row(&Content::Attached { lease, key });
+                let (key, value) = row(&StateRow::Attached { lease, key });
                 attached.put(&key, &value)?;
             } else if lease != 0 {
                 released += 1;
@@ -159,7 +159,7 @@ fn unexpected(error: TablesError) -> EtcdBackupError {
     EtcdBackupError::Refused(error.to_string())
 }
 
-fn row(content: &Content<'_>) -> (Vec<u8>, Vec<u8>) {
+fn row(content: &StateRow<'_>) -> (Vec<u8>, Vec<u8>) {
     content.row(BORN).expect("all but alarms have a row")
 }
 
@@ -167,7 +167,7 @@ fn row(content: &Content<'_>) -> (Vec<u8>, Vec<u8>) {
 struct Rows(ExternalSorter);
 
 impl Rows {
-    fn put(&mut self, content: &Content<'_>) -> Result<(), EtcdBackupError> {
+    fn put(&mut self, content: &StateRow<'_>) -> Result<(), EtcdBackupError> {
         let (key, value) = row(content);
         Ok(self.0.put(&key, &value)?)
     }
@@ -183,12 +183,12 @@ impl Rows {
         if !enabled && revision <= 1 {
             return Ok(true);
         }
-        self.put(&Content::Users { enabled, revision })?;
+        self.put(&StateRow::Users { enabled, revision })?;
         for (name, role) in roles {
-            self.put(&Content::Role(name, role))?;
+            self.put(&StateRow::Role(name, role))?;
         }
         for (name, user) in users {
-            self.put(&Content::User(name, user))?;
+            self.put(&StateRow::User(name, user))?;
         }
         Ok(false)
     }
@@ -199,7 +199,7 @@ impl Rows {
         backup.leases(&mut |messages::Lease { id, ttl, .. }| {
             leases.insert(id);
             let ttl = ttl.max(shortest(ELECTION));
-            self.put(&Content::Lease { id, ttl })
+            self.put(&StateRow::Lease { id, ttl })
         })?;
         Ok(leases)
     }
@@ -211,7 +211,7 @@ impl Rows {
             highest = revision;
             match change {
                 Change::Bumped => Ok(()),
-                Change::Deleted(key) => self.put(&Content::Version {
+                Change::Deleted(key) => self.put(&StateRow::Version {
                     key: key.into(),
                     revision,
                     put: None,
@@ -243,16 +243,16 @@ impl Rows {
             return Err(EtcdBackupError::Damaged { what });
         }
         // The row encoding escapes each zero byte of a key as two bytes.
-        if 2 * key.len() + value.len() > LONGEST_PIECE - PIECE_BYTES {
+        if 2 * key.len() + value.len() > MAX_PIECE_BYTES - PIECE_BYTES {
             return Err(EtcdBackupError::Refused(format!(
                 "the key {} is too large in revision {revision}: a key and its value may have at most 1 GiB. Delete the key in etcd, and compact there",
                 shown(key)
             )));
         }
-        self.put(&Content::Version {
+        self.put(&StateRow::Version {
             key: key.into(),
             revision,
-            put: Some(Version {
+            put: Some(KeyVersion {
                 create_revision: *create_revision,
                 version: *version,
                 lease: *lease,

@@ -7,10 +7,10 @@ use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use settings::{Settings, restored};
 use storage::journal::Identity;
-use storage::machine::Founding;
-use storage::snapshot::{RocksSink, RocksSinkOptions, Staging};
+use storage::machine::BootstrapOptions;
+use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotStager};
 use storage::tables::{StateSettings, TablesError};
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 
 use super::ArchiveError;
 use super::file::Facts;
@@ -37,7 +37,7 @@ pub fn restore(
     identity: impl Fn(Epoch) -> Identity,
 ) -> Result<Facts, ArchiveError> {
     let dir = &settings.data_dir;
-    if Store::found(dir) == Content::Something {
+    if Store::directory_status(dir) == DirectoryStatus::Something {
         return Err(ArchiveError::DirectoryNotEmpty(dir.clone()));
     }
     // The whole file is checked before anything is written.
@@ -102,8 +102,8 @@ fn stage(
 ) -> Result<(), ArchiveError> {
     let options = RocksSinkOptions::new(StateSettings::default());
     let sink = RocksSink::begin(making, identity, &options)?;
-    let sink = sink.founding(Founding { bump, seal });
-    let mut staging = Staging::new(ClusterId(facts.cluster_id), Slot(facts.slot), sink);
+    let sink = sink.for_bootstrap(BootstrapOptions { bump, seal });
+    let mut staging = SnapshotStager::new(ClusterId(facts.cluster_id), Slot(facts.slot), sink);
     let mut lack = None;
     let again = saved.read(&mut |piece| {
         if let Err(error) = reserve.check(piece.len() as u64) {

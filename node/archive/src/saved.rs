@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use base::space::Reserve;
 use etcd_backup::{Backup, EtcdBackupError, ChecksumMode};
-use storage::machine::KeyCount;
-use storage::snapshot::{SnapshotError, Verifier};
+use storage::machine::LiveKeyCount;
+use storage::snapshot::{SnapshotError, SnapshotVerifier};
 
 use super::ArchiveError;
 use super::file::{Facts, facts, is_snapshot, read};
@@ -68,7 +68,7 @@ impl Saved {
             Saved::Snapshot(path) => return read(path, take),
             Saved::Backup { path, bytes, import } => (path, *bytes, import),
         };
-        let (mut verifier, mut keys) = (Verifier::new(), KeyCount::default());
+        let (mut verifier, mut keys) = (SnapshotVerifier::new(), LiveKeyCount::default());
         let mut row = |key: &[u8], value: &[u8]| {
             keys.row(key, value);
             Ok(())

@@ -6,8 +6,8 @@ use std::path::Path;
 use base::space::SizeEstimate;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
-use storage::machine::{Content, CopiedVersion, CopyStep, Inventory, Leftovers, Progress};
-use storage::snapshot::{PIECE_BYTES, SnapshotError, Verifier};
+use storage::machine::{StateRow, CopiedVersion, CopyStep, CopyTotals, CompactionFilter, ApplyProgress};
+use storage::snapshot::{PIECE_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
@@ -28,12 +28,12 @@ pub struct Steps {
     /// An ID that is derived from the file's content and the revision bump.
     pub source: u64,
     /// The totals of all steps.
-    pub inventory: Inventory,
+    pub inventory: CopyTotals,
     /// The total size of all keys and values.
     pub raw_bytes: u64,
     /// The estimated size of the keys and values in a store, after compression.
     pub stored_bytes: u64,
-    progress: Progress,
+    progress: ApplyProgress,
     /// The checksum of each piece, to detect that the file has changed since it was verified.
     pieces: Vec<[u8; 4]>,
     /// Approximate size of a step.
@@ -56,7 +56,7 @@ impl Steps {
     pub fn check(file: &Path, bump: u64, largest: usize) -> Result<Steps, ArchiveError> {
         let saved = Saved::open(file, &std::env::temp_dir())?;
         let mut size = SizeEstimate::default();
-        let (mut inventory, mut pieces) = (Inventory::default(), Vec::new());
+        let (mut inventory, mut pieces) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
         let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
             pieces.push(checksum);
@@ -135,18 +135,18 @@ impl Steps {
 }
 
 /// A callback that receives the checksum and the items of each piece, and the progress of the restored store.
-type TakePiece<'t, E> = dyn FnMut([u8; 4], Vec<Item>, Progress) -> Result<(), E> + 't;
+type TakePiece<'t, E> = dyn FnMut([u8; 4], Vec<Item>, ApplyProgress) -> Result<(), E> + 't;
 
 /// Reads the items that a store keeps from the file when its revision is raised by `bump`.
-fn read<E: From<ArchiveError>>(saved: &Saved, bump: u64, take: &mut TakePiece<'_, E>) -> Result<(Facts, Progress), E> {
-    let (mut verifier, mut refusal, mut progress) = (Verifier::new(), None, None);
+fn read<E: From<ArchiveError>>(saved: &Saved, bump: u64, take: &mut TakePiece<'_, E>) -> Result<(Facts, ApplyProgress), E> {
+    let (mut verifier, mut refusal, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
-    let mut leftovers = Leftovers::new(if bump > 0 { i64::MAX } else { -1 });
+    let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });
     let facts = saved.read(&mut |piece| {
         let mut items = Vec::new();
         verifier.take(piece, &mut |key, value| {
             if !leftovers.drops(key, value) {
-                items.extend(Content::read(key, value)?.and_then(Item::of));
+                items.extend(StateRow::read(key, value)?.and_then(Item::of));
             }
             Ok(())
         })?;
@@ -165,16 +165,16 @@ fn read<E: From<ArchiveError>>(saved: &Saved, bump: u64, take: &mut TakePiece<'_
 }
 
 impl Item {
-    fn of(content: Content<'_>) -> Option<Item> {
+    fn of(content: StateRow<'_>) -> Option<Item> {
         Some(match content {
-            Content::Version { key, revision, put } => {
+            StateRow::Version { key, revision, put } => {
                 Item::Version(CopiedVersion::new(key.into_owned().into(), revision, put))
             }
-            Content::Lease { id, ttl } => Item::Lease(id, ttl),
-            Content::Users { enabled, revision } => Item::Auth(enabled, revision),
-            Content::User(name, user) => Item::User(name, user),
-            Content::Role(name, role) => Item::Role(name, role),
-            Content::Attached { .. } | Content::Alarms(_) => return None,
+            StateRow::Lease { id, ttl } => Item::Lease(id, ttl),
+            StateRow::Users { enabled, revision } => Item::Auth(enabled, revision),
+            StateRow::User(name, user) => Item::User(name, user),
+            StateRow::Role(name, role) => Item::Role(name, role),
+            StateRow::Attached { .. } | StateRow::Alarms(_) => return None,
         })
     }
 

@@ -7,7 +7,7 @@ use std::path::Path;
 use etcd_backup::messages::{KeyValue, Lease, Permission, Role, User};
 use etcd_backup::{Backup, Change, BackupExporter, ChecksumMode};
 use proptest::prelude::*;
-use storage::machine::Content;
+use storage::machine::StateRow;
 
 use super::convert::{Conversion, Converted, Target, convert};
 use super::file::{Facts, scan};
@@ -127,7 +127,7 @@ fn visible(rows: &Rows, compacted: i64) -> Rows {
 fn content(path: &Path) -> (Rows, BTreeSet<(i64, Vec<u8>)>) {
     let (mut rows, mut attached) = (Rows::new(), BTreeSet::new());
     let read = scan(path, &mut |_| Ok(()), &mut |table_key, value| {
-        if let Some(Content::Version { key, revision, put }) = Content::read(table_key, value)? {
+        if let Some(StateRow::Version { key, revision, put }) = StateRow::read(table_key, value)? {
             let row = put.map(|put| (put.value.to_vec(), put.lease));
             rows.insert((key.into_owned(), revision), row);
         } else if let [b'e', lease @ .., _] = table_key

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow};
 use client::survey::get::{Operator, fetch, in_keyspace, post};
 use serde::de::DeserializeOwned;
 use server::http::copy::{PATH, Proposed, Reached, Terms};
-use storage::machine::{Copied, CopyChange, CopyStep, Objection};
+use storage::machine::{CopyProgress, CopyChange, CopyStep, MirrorRejection};
 
 use crate::keyspace::Whom;
 
@@ -27,7 +27,7 @@ pub(crate) enum Trouble {
     Passing(String),
     /// The keyspace's mirror rejected the step.
     #[error("{0}")]
-    Refused(Objection),
+    Refused(MirrorRejection),
     /// Retrying will not help; the administrator must act.
     #[error("{0}")]
     Final(String),
@@ -93,7 +93,7 @@ impl<'s> Sender<'s> {
     }
 
     /// Proposes a step.
-    pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<Copied, Trouble> {
+    pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<CopyProgress, Trouble> {
         let json = serde_json::to_string(&Proposed::of(CopyChange { source, step })).expect("a text is JSON");
         self.post::<Reached>(PATH, &json, timeout)?.map_err(Trouble::Refused)
     }

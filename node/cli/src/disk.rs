@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use settings::FOUNDED;
 use settings::join::KEPT;
 use settings::keyspace::FOLDER;
-use storage::{InspectError, Inspection, Leftover, Looked, Verdict};
+use storage::{InspectError, Inspection, ExtraEntry, InspectionProgress, DiskHealth};
 
 use super::Format;
 use keyspaces::Checked;
@@ -72,7 +72,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Format::Table => print!("{}", describe(&findings)),
         Format::Json => println!("{:#}", to_json(&findings)),
     }
-    if findings.own.verdict == Verdict::Healthy && findings.damaged().is_empty() {
+    if findings.own.verdict == DiskHealth::Healthy && findings.damaged().is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -87,7 +87,7 @@ struct Findings {
 }
 
 impl Findings {
-    fn of(dir: &Path, looked: &mut dyn FnMut(Looked)) -> Result<Findings, InspectError> {
+    fn of(dir: &Path, looked: &mut dyn FnMut(InspectionProgress)) -> Result<Findings, InspectError> {
         let mut findings = Findings {
             own: Inspection::of(dir, looked)?,
             keyspaces: Vec::new(),
@@ -103,7 +103,7 @@ impl Findings {
     fn damaged(&self) -> Vec<&Checked> {
         let keyspaces = self.keyspaces.iter();
         keyspaces
-            .filter(|checked| checked.verdict != Verdict::Healthy)
+            .filter(|checked| checked.verdict != DiskHealth::Healthy)
             .collect()
     }
 
@@ -112,7 +112,7 @@ impl Findings {
         let (word, (meaning, next)) = (word(self.own.verdict), sentences(&self.own));
         let damaged = self.damaged();
         // A node that must not vote in `default` is replaced in all keyspaces.
-        if damaged.is_empty() || matches!(self.own.verdict, Verdict::MustNotVote | Verdict::NewerBuild) {
+        if damaged.is_empty() || matches!(self.own.verdict, DiskHealth::MustNotVote | DiskHealth::NewerBuild) {
             return (word, meaning.to_owned(), next);
         }
         let names: Vec<String> = damaged.iter().map(|checked| checked.title()).collect();
@@ -120,7 +120,7 @@ impl Findings {
         let next = steps.chain([next]).collect::<Vec<_>>().join(" ");
         let names = names.join(", ");
         match self.own.verdict {
-            Verdict::Healthy => (
+            DiskHealth::Healthy => (
                 "keyspace_damaged",
                 format!("default is intact, but these keyspaces are damaged: {names}."),
                 next,
@@ -150,19 +150,19 @@ fn bar() -> ProgressBar {
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-fn show(bar: &ProgressBar, looked: Looked) {
+fn show(bar: &ProgressBar, looked: InspectionProgress) {
     bar.set_message(looked.part);
     bar.set_length(looked.of.max(looked.bytes));
     bar.set_position(looked.bytes);
 }
 
 /// Returns the value of the JSON field `verdict`.
-fn word(verdict: Verdict) -> &'static str {
+fn word(verdict: DiskHealth) -> &'static str {
     match verdict {
-        Verdict::Healthy => "healthy",
-        Verdict::FetchState => "fetch_state",
-        Verdict::MustNotVote => "must_not_vote",
-        Verdict::NewerBuild => "newer_build",
+        DiskHealth::Healthy => "healthy",
+        DiskHealth::FetchState => "fetch_state",
+        DiskHealth::MustNotVote => "must_not_vote",
+        DiskHealth::NewerBuild => "newer_build",
     }
 }
 
@@ -170,22 +170,22 @@ fn word(verdict: Verdict) -> &'static str {
 fn sentences(inspection: &Inspection) -> (&'static str, String) {
     let dir = inspection.dir.display();
     match inspection.verdict {
-        Verdict::Healthy => (
+        DiskHealth::Healthy => (
             "healthy: no damage was found.",
             "Start the node as usual: synod start --settings FILE".to_owned(),
         ),
-        Verdict::NewerBuild => (
+        DiskHealth::NewerBuild => (
             "a newer build wrote this folder, and this build cannot check it.",
             format!("Check it with the newer build: synod disk check {dir}"),
         ),
-        Verdict::FetchState if inspection.foreign => (
+        DiskHealth::FetchState if inspection.foreign => (
             "the journal is intact, but the state next to it belongs to another node.",
             format!(
                 "Find out how it got there. If the journal is this node's, the node may vote: mv {dir}/state {dir}/state.foreign, \
                  then start it as usual; it fetches its state from its peers."
             ),
         ),
-        Verdict::FetchState => (
+        DiskHealth::FetchState => (
             "the node may vote, but its state must be fetched again: the journal is intact, but the state is damaged.",
             format!(
                 "Start the node as usual: synod start --settings FILE. It sets {dir}/state aside and fetches it again from a \
@@ -193,7 +193,7 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
                  cluster of one node has no peer: restore it from a backup."
             ),
         ),
-        Verdict::MustNotVote => (
+        DiskHealth::MustNotVote => (
             "the node must not vote: its journal is damaged or incomplete, so it may have forgotten promises and votes.",
             format!(
                 "Leave the node stopped and keep {dir} as it is. The cluster works without it as long as it has its \
@@ -370,7 +370,7 @@ fn to_json(findings: &Findings) -> Value {
 }
 
 /// Describes a file other than the journal and the state. The store checks those two itself.
-fn what(leftover: &Leftover) -> &'static str {
+fn what(leftover: &ExtraEntry) -> &'static str {
     match leftover.name.as_str() {
         KEPT => "the join document; the node needs it at every start",
         FOUNDED => "members and quorum system of the first start; the node needs them at every start",

@@ -11,7 +11,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use settings::keyspace::{DEFAULT, Record};
 use settings::{Layers, Settings, private};
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 
 use super::environment::environment;
 
@@ -184,7 +184,7 @@ fn record(disk: &Path, keyspace: &str) -> Result<Record> {
             names.join(", ")
         );
     };
-    if Store::found(&Record::dir(disk, record.number())) != Content::Something {
+    if Store::directory_status(&Record::dir(disk, record.number())) != DirectoryStatus::Something {
         bail!("{shown} has lost the folder of {keyspace}: leave it out");
     }
     Ok(record.clone())

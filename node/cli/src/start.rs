@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use settings::{Layers, Log, LogFormat, Settings};
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 use time::OffsetDateTime;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -105,7 +105,7 @@ fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool> {
     if bootstrap == Bootstrap::Now && arguments.join.is_some() {
         bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
-    let has_data = settings.introduced.is_some() || Store::found(&settings.data_dir) == Content::Something;
+    let has_data = settings.introduced.is_some() || Store::directory_status(&settings.data_dir) == DirectoryStatus::Something;
     bootstrap.founds(has_data, OffsetDateTime::now_utc())
 }
 

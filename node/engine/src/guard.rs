@@ -78,7 +78,7 @@ impl StateGuard {
         } else {
             "Start the node again"
         };
-        match Store::condemn_state(&self.dir, damage) {
+        match Store::mark_state_damaged(&self.dir, damage) {
             Ok(()) => format!(
                 "{what}: the state in {dir} is damaged: {damage}. {restart}: it checks the journal, sets the state aside and \
                  fetches a peer's snapshot"
@@ -129,7 +129,7 @@ impl JournalGuard {
     /// journal.
     pub fn damaged(&self, what: &str, damage: &str) {
         let dir = self.dir.display();
-        let kept = match Store::condemn_journal(&self.dir, damage) {
+        let kept = match Store::mark_journal_unusable(&self.dir, damage) {
             Ok(()) => String::new(),
             Err(error) => format!(" (this could not be recorded for the next start: {error})"),
         };
@@ -150,7 +150,7 @@ impl JournalGuard {
              that it had reached ballot {} and slot {}",
             held.promised, held.chosen, remembered.promised, remembered.chosen
         );
-        if let Err(error) = Store::condemn_journal(&self.dir, &found) {
+        if let Err(error) = Store::mark_journal_unusable(&self.dir, &found) {
             // The next start will detect the same problem again.
             warn!(%error, "failed to mark the journal as outdated");
         }

@@ -7,8 +7,8 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use paxos::Slot;
-use storage::machine::auth::Auth;
-use storage::machine::{Alarms, Copied, Keyspaces, Leaves, Reader, Revision, Stretch, Wanted};
+use storage::machine::auth::AuthState;
+use storage::machine::{Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision, ScrubResult, StillWanted};
 use storage::tables::{RocksTables, TablesError};
 
 /// How often a waiting reader checks whether the next state is open.
@@ -31,7 +31,7 @@ struct Now {
     /// This field and the next three hold the last values of the previous state.
     revision: i64,
     applied: Slot,
-    auth: Arc<Auth>,
+    auth: Arc<AuthState>,
     alarms: Arc<Alarms>,
     /// The highest slot that clients may have seen applied before the current state was opened.
     had: Slot,
@@ -83,7 +83,7 @@ impl Present {
     /// # Errors
     /// Returns [`NoStateError::Cancelled`] if `wanted` returns false, and [`NoStateError::Stopped`] if the node is
     /// stopping.
-    pub fn reader(&self, wanted: Wanted<'_>) -> Result<Reader<RocksTables>, Absent> {
+    pub fn reader(&self, wanted: StillWanted<'_>) -> Result<Reader<RocksTables>, Absent> {
         loop {
             let now = self.read();
             if let Some(reader) = &now.reader {
@@ -128,7 +128,7 @@ impl Present {
 
     /// Returns the users and roles.
     #[must_use]
-    pub fn auth(&self) -> Arc<Auth> {
+    pub fn auth(&self) -> Arc<AuthState> {
         let now = self.read();
         match &now.reader {
             Some(reader) => reader.auth(),
@@ -149,8 +149,8 @@ impl Present {
     /// Returns the progress of a restore or migration into this state; `None` if there never was one, or no state is
     /// open.
     #[must_use]
-    pub fn copied(&self) -> Option<Arc<Copied>> {
-        self.read().reader.as_ref().and_then(Reader::copied)
+    pub fn copied(&self) -> Option<Arc<CopyProgress>> {
+        self.read().reader.as_ref().and_then(Reader::copy_progress)
     }
 
     /// Returns the keyspace catalogue, or `None` while no state is open.
@@ -161,8 +161,8 @@ impl Present {
 
     /// Returns the maintenance permits, or `None` while no state is open.
     #[must_use]
-    pub fn leaves(&self) -> Option<Arc<Leaves>> {
-        self.read().reader.as_ref().map(Reader::leaves)
+    pub fn leaves(&self) -> Option<Arc<MaintenancePermits>> {
+        self.read().reader.as_ref().map(Reader::maintenance_permits)
     }
 
     /// Returns whether the state includes everything that clients have read here before, and every slot up to
@@ -173,12 +173,12 @@ impl Present {
         now.applied() >= now.had.max(required)
     }
 
-    /// Calls [`Reader::examine`]. Returns `None` while no state is open.
-    pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<Option<Stretch>, TablesError> {
+    /// Calls [`Reader::scrub`]. Returns `None` while no state is open.
+    pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<Option<ScrubResult>, TablesError> {
         let Ok(reader) = self.reader(&|| false) else {
             return Ok(None);
         };
-        match reader.examine(from, max_bytes) {
+        match reader.scrub(from, max_bytes) {
             Err(TablesError::Closing) => Ok(None),
             examined => examined.map(Some),
         }
@@ -186,7 +186,7 @@ impl Present {
 
     /// Calls [`Reader::sound`]. Succeeds while no state is open.
     pub fn sound(&self) -> Result<(), TablesError> {
-        self.reader(&|| false).map_or(Ok(()), |reader| reader.sound())
+        self.reader(&|| false).map_or(Ok(()), |reader| reader.check_health())
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Now> {

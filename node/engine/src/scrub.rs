@@ -247,7 +247,7 @@ mod tests {
     use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Value, Write, WriteId};
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
-    use storage::journal::{Hooks, Identity};
+    use storage::journal::{JournalHooks, Identity};
     use storage::machine::{Command, Put};
     use storage::{Store, StoreSettings};
     use tokio::sync::mpsc;
@@ -266,7 +266,7 @@ mod tests {
         };
         Store::create(dir, &identity).expect("an empty folder");
         let (persisted, heard) = sync_channel(1000);
-        let hooks = Hooks {
+        let hooks = JournalHooks {
             release: Box::new(drop),
             persisted: Box::new(move |id| _ = persisted.send(id)),
             failed: Box::new(|error| panic!("{error}")),

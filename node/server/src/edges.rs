@@ -9,7 +9,7 @@ use engine::drain::{Drain, Signs};
 use engine::metrics::{ApiMetrics, NodeGauges, QuorumGauges, Quorums, Recent, RenewalMetrics};
 use prometheus::Registry;
 use settings::Settings;
-use storage::machine::Limits;
+use storage::machine::RequestLimits;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tracing::error;
@@ -211,7 +211,7 @@ impl Edges {
             cluster: settings.cluster_id().0,
             member: settings.node.0,
         };
-        let limits = Limits {
+        let limits = RequestLimits {
             max_txn_ops: settings.limits.max_txn_ops,
             max_request_bytes: settings.limits.largest_request(),
         };

@@ -12,7 +12,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::Path;
 
 use rustix::fs::Mode;
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
@@ -46,7 +46,7 @@ fn close_folder(dir: &Path) -> u32 {
     };
     let closed = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
     // The node will refuse a directory with unrelated content, so its permissions must stay unchanged.
-    if Store::found(dir) != Content::Strangers {
+    if Store::directory_status(dir) != DirectoryStatus::Strangers {
         take_away(dir, &metadata, closed);
         for name in OWN {
             close_all(&dir.join(name), closed);

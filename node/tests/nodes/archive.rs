@@ -5,7 +5,7 @@ use paxos::ClusterId;
 use proptest::prelude::*;
 use quorum::Epoch;
 use ring::digest::{SHA256, digest};
-use storage::snapshot::{Origin, Source, Summary};
+use storage::snapshot::{SnapshotOrigin, SnapshotSource, SnapshotSummary};
 use storage::tables::{MemoryTables, TableBatch, Tables};
 
 /// Returns a backup file with 50 rows in several snapshot pieces.
@@ -16,12 +16,12 @@ fn file() -> Vec<u8> {
         batch.put(format!("a row {number:03}").as_bytes(), &number.to_le_bytes());
     }
     tables.write(batch).expect("memory does not fail");
-    let origin = Origin {
+    let origin = SnapshotOrigin {
         cluster: "test".to_owned(),
         cluster_id: ClusterId(7),
         epoch: Epoch(1),
     };
-    let mut source = Source::new(tables.freeze(), origin, 50, 200).expect("memory does not fail");
+    let mut source = SnapshotSource::new(tables.freeze(), origin, 50, 200).expect("memory does not fail");
     let mut encoder = Encoder::default();
     let mut file = Vec::new();
     let mut number = 0;
@@ -34,7 +34,7 @@ fn file() -> Vec<u8> {
     file
 }
 
-fn decode(file: &[u8], at_once: usize) -> Result<Summary, Fault> {
+fn decode(file: &[u8], at_once: usize) -> Result<SnapshotSummary, Fault> {
     let mut decoder = Decoder::default();
     for bytes in file.chunks(at_once) {
         decoder.take(bytes, &mut |_| Ok(()), &mut |_, _| Ok(()))?;

@@ -6,8 +6,8 @@ use archive::Encoder;
 use paxos::{ClusterId, Slot};
 use proto::etcdserverpb::RangeRequest;
 use quorum::Epoch;
-use storage::machine::{Content, Progress, Revision, Version, progress_row};
-use storage::snapshot::{Composer, Header, Origin};
+use storage::machine::{StateRow, ApplyProgress, Revision, KeyVersion, progress_row};
+use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
 use transport::frames::MAX_FRAME;
 
 use crate::backup::told;
@@ -17,28 +17,28 @@ use crate::support::operator::{done, synod};
 
 /// Writes a backup whose only key, `large`, has this value.
 fn write_backup(path: &Path, value: &[u8]) {
-    let progress = Progress {
+    let progress = ApplyProgress {
         applied: Slot(1),
         revision: Revision(2),
         digest: 0,
         compacted: -1,
     };
-    let origin = Origin {
+    let origin = SnapshotOrigin {
         cluster: "other".to_owned(),
         cluster_id: ClusterId(1),
         epoch: Epoch(1),
     };
-    let version = Content::Version {
+    let version = StateRow::Version {
         key: b"large"[..].into(),
         revision: 2,
-        put: Some(Version {
+        put: Some(KeyVersion {
             create_revision: 2,
             version: 1,
             lease: 0,
             value,
         }),
     };
-    let mut composer = Composer::new(&Header {
+    let mut composer = SnapshotBuilder::new(&SnapshotHeader {
         origin,
         progress,
         estimated_rows: 2,

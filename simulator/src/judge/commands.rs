@@ -1,7 +1,7 @@
 //! Every command that a client has submitted to a process, and its outcome.
 
 use paxos::{Ballot, CommandId, RequestId, Slot};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 
 use crate::node_index::NodeIndex;
 use crate::world::workload::OpId;
@@ -37,7 +37,7 @@ pub(crate) struct CommandFacts {
     /// The slot in which the command takes effect, known once all slots up to that one are chosen (X1).
     pub(crate) effect: Option<Slot>,
     /// The expected reply, known once all slots up to the command's slot are chosen.
-    pub(crate) reply: Option<Applied>,
+    pub(crate) reply: Option<CommandResult>,
 }
 
 struct Boot {

@@ -1,7 +1,7 @@
 //! Converts the clients' requests and replies to single-key operations for the linearizability checker.
 
 use bytes::Bytes;
-use storage::machine::{Applied, Command, CompareTarget, KeyValue, Op as TxnOp, Reply as StoreReply};
+use storage::machine::{CommandResult, Command, CompareTarget, KeyValue, Op as TxnOp, Reply as StoreReply};
 
 use crate::judge::linearizable::register::{Compare, Content, Held, Op, Reply};
 use crate::world::workload::{Found, OpId, Query, Request};
@@ -44,7 +44,7 @@ pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
 }
 
 /// Converts the reply to a write.
-pub(crate) fn applied(request: &Request, told: &Applied) -> Option<Reply> {
+pub(crate) fn applied(request: &Request, told: &CommandResult) -> Option<Reply> {
     let Request::Command(_) = request else { return None };
     Some(match told.result.as_ref().ok()? {
         StoreReply::Put(_) => Reply::Done,

@@ -3,7 +3,7 @@
 
 use paxos::{Ballot, CommandId, Entry, Envelope, MemberId, Message, Record, RequestId, Slot, Value, Write, message};
 use quorum::{Configuration, Epoch, Incarnation, NodeSet};
-use storage::machine::Applied as Reply;
+use storage::machine::CommandResult as Reply;
 
 use crate::judge::checker::acknowledged::Acknowledged;
 use crate::judge::checker::applied::Applied;

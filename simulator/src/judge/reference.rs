@@ -9,7 +9,7 @@ use bytes::Bytes;
 use paxos::{Ballot, CommandId, Slot};
 use quorum::NodeId;
 use storage::machine::{
-    Applied, Command, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, KeyValue, KeyspaceChange,
+    CommandResult, Command, Compare, CompareResult, CompareTarget, DeleteRange, DeleteRangeReply, KeyValue, KeyspaceChange,
     KvError, LeaseExpire, LeaseGrant, LeaseRevoke, LeaseTerm, Op, OpReply, OpResult, Put, PutReply, Range, RangeReply,
     Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
 };
@@ -92,7 +92,7 @@ impl Reference {
 
     /// Applies the next command of the log and returns the expected reply. Returns `None` if the command has no effect,
     /// because it is a duplicate or a later process of its node has already submitted a command (X1).
-    pub(crate) fn apply(&mut self, slot: Slot, id: CommandId, payload: &Bytes) -> Option<Applied> {
+    pub(crate) fn apply(&mut self, slot: Slot, id: CommandId, payload: &Bytes) -> Option<CommandResult> {
         let newest = self.newest.entry(id.origin).or_default();
         *newest = id.boot.max(*newest);
         if id.boot < *newest || !self.done.insert(id) {
@@ -108,7 +108,7 @@ impl Reference {
                 _ => self.bounds.push((slot, self.now)),
             }
         }
-        Some(Applied {
+        Some(CommandResult {
             revision: Revision(self.now.revision),
             result,
         })

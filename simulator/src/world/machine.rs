@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use paxos::{Batch, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
-use storage::machine::watch::Hub;
-use storage::machine::{Applied, Keyspaces, Lease, LeaseNews, Machine as Store, Reader, Revision, Stride, Sweeper};
+use storage::machine::watch::WatchHub;
+use storage::machine::{CommandResult, Keyspaces, Lease, LeaseEvent, StateMachine as Store, Reader, Revision, GcLimits, GarbageCollector};
 use storage::tables::Tables;
 
 use crate::mutant::Mutant;
@@ -23,9 +23,9 @@ const HEAD_CACHE_BYTES: usize = 2 << 10;
 pub(crate) struct Machine {
     store: Store<DiskTables>,
     reader: Reader<DiskTables>,
-    sweeper: Sweeper<DiskTables>,
+    sweeper: GarbageCollector<DiskTables>,
     /// Delivers events to watchers.
-    pub(crate) hub: Hub<DiskTables>,
+    pub(crate) hub: WatchHub<DiskTables>,
     slip: Option<Slip>,
 }
 
@@ -39,7 +39,7 @@ struct Slip {
 }
 
 /// The size of one garbage collection step. It is small, so that many other events occur during a collection.
-const STRIDE: Stride = Stride {
+const STRIDE: GcLimits = GcLimits {
     rows: 7,
     bytes: u64::MAX,
 };
@@ -48,9 +48,9 @@ impl Machine {
     /// Opens the state machine in these tables, for a cluster whose initial configuration is `genesis`.
     pub(crate) fn open(tables: DiskTables, genesis: &Configuration) -> Machine {
         let mut store = Store::open(tables, HEAD_CACHE_BYTES).expect("tables in memory can be read");
-        store.found(genesis.clone());
+        store.set_genesis(genesis.clone());
         let reader = store.reader();
-        let sweeper = store.sweeper().expect("tables in memory can be read");
+        let sweeper = store.garbage_collector().expect("tables in memory can be read");
         let hub = store.hub(BOUNDS);
         Machine {
             store,
@@ -101,7 +101,7 @@ impl Machine {
     }
 
     /// Applies entries, and returns the replies to the commands that `wanted` selects.
-    pub(crate) fn apply(&mut self, entries: &[Entry], wanted: impl Fn(CommandId) -> bool) -> Vec<(CommandId, Applied)> {
+    pub(crate) fn apply(&mut self, entries: &[Entry], wanted: impl Fn(CommandId) -> bool) -> Vec<(CommandId, CommandResult)> {
         let mut answers = Vec::new();
         let renamed: Vec<Entry>;
         let entries = match &mut self.slip {
@@ -129,8 +129,8 @@ impl Machine {
     }
 
     /// Returns the lease changes since the last call.
-    pub(crate) fn lease_news(&mut self) -> Vec<LeaseNews> {
-        self.store.lease_news()
+    pub(crate) fn lease_news(&mut self) -> Vec<LeaseEvent> {
+        self.store.take_lease_events()
     }
 
     /// Returns the keyspace catalogue.

@@ -4,8 +4,8 @@
 use std::sync::{Arc, Mutex};
 
 use quorum::NodeId;
-use storage::machine::{Leftovers, is_session};
-use storage::tables::{FrozenMemory, LOCAL, MemoryTables, Step, TableBatch, Tables, TablesError};
+use storage::machine::{CompactionFilter, is_session};
+use storage::tables::{MemorySnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, TableBatch, Tables, TablesError};
 
 use crate::judge::trace::digest;
 
@@ -68,10 +68,10 @@ impl DiskTables {
         let mut last = None;
         tables
             .scan(b"", None, &mut |key, value| {
-                if key.first() != Some(&LOCAL) && key != PROGRESS && !value.is_empty() {
+                if key.first() != Some(&LOCAL_PREFIX) && key != PROGRESS && !value.is_empty() {
                     last = Some((key.to_vec(), value.to_vec()));
                 }
-                Step::Next
+                ScanStep::Next
             })
             .expect("memory does not fail");
         if let Some((key, mut value)) = last {
@@ -89,16 +89,16 @@ impl DiskTables {
     /// obsolete.
     pub(crate) fn digest(&self, compacted: i64) -> u64 {
         let mut whole = 0u64;
-        let mut leftovers = Leftovers::new(compacted);
+        let mut leftovers = CompactionFilter::new(compacted);
         self.memory
             .scan(b"", None, &mut |key, value| {
-                if key.first() == Some(&LOCAL) || is_slip(key) || leftovers.drops(key, value) {
-                    return Step::Next;
+                if key.first() == Some(&LOCAL_PREFIX) || is_slip(key) || leftovers.drops(key, value) {
+                    return ScanStep::Next;
                 }
                 for part in [digest(key), digest(value)] {
                     whole = (whole ^ part).wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(29);
                 }
-                Step::Next
+                ScanStep::Next
             })
             .expect("memory does not fail");
         whole
@@ -109,7 +109,7 @@ impl DiskTables {
         let mut bytes = 0;
         let counted = self.memory.scan(b"", None, &mut |key, value| {
             bytes += key.len() + value.len();
-            Step::Next
+            ScanStep::Next
         });
         counted.expect("memory does not fail");
         bytes
@@ -121,7 +121,7 @@ impl DiskTables {
         let mut batch = copy.batch(0);
         let copied = self.memory.scan(b"", None, &mut |key, value| {
             batch.put(key, value);
-            Step::Next
+            ScanStep::Next
         });
         copied
             .and_then(|()| copy.write(batch))
@@ -136,7 +136,7 @@ impl DiskTables {
 
 impl Tables for DiskTables {
     type Batch = DiskBatch;
-    type Frozen<'t> = FrozenMemory;
+    type Frozen<'t> = MemorySnapshot;
 
     fn batch(&self, bytes: usize) -> DiskBatch {
         DiskBatch {
@@ -157,12 +157,12 @@ impl Tables for DiskTables {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         self.memory.scan(from, to, visit)
     }
 
-    fn freeze(&self) -> FrozenMemory {
+    fn freeze(&self) -> MemorySnapshot {
         self.memory.freeze()
     }
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use storage::machine::auth::{Auth, AuthChange, ROOT};
-use storage::machine::{Command, Guarded, KvError};
+use storage::machine::auth::{AuthState, AuthChange, ROOT};
+use storage::machine::{Command, GuardedCommand, KvError};
 
 use crate::random::Random;
 
@@ -31,12 +31,12 @@ pub(crate) fn change(random: &mut Random) -> AuthChange {
 }
 
 /// Returns the payload that a node with this auth state proposes for a client that has all permissions.
-pub(crate) fn guarded(auth: &Auth, payload: Bytes) -> Bytes {
+pub(crate) fn guarded(auth: &AuthState, payload: Bytes) -> Bytes {
     if !auth.enabled {
         return payload;
     }
     let auth = auth.revision;
-    Command::Guarded(Guarded { auth, payload }).encode()
+    Command::Guarded(GuardedCommand { auth, payload }).encode()
 }
 
 /// The reference model of the users, according to the log.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use storage::machine::watch::{Bounds, Closed, Delivery, Hub, Letter, Mailbox, Request, Told, Wants};
+use storage::machine::watch::{WatchLimits, CloseReason, MailboxDelivery, WatchHub, WatchMessage, Mailbox, WatchSpec, WatchPayload, EventFilter};
 
 use crate::judge::checker::{Verdict, watches};
 use crate::judge::coverage::{CoveragePoint, Tally};
@@ -18,7 +18,7 @@ use crate::random::{Concern, Random};
 use crate::world::tables::DiskTables;
 
 /// Limits that are so low that watches constantly fall behind.
-pub(crate) const BOUNDS: Bounds = Bounds {
+pub(crate) const BOUNDS: WatchLimits = WatchLimits {
     stream_watches: 8,
     watches: 64,
     mailbox_bytes: 2500,
@@ -41,7 +41,7 @@ pub(crate) struct Watchers {
 }
 
 struct Watcher {
-    request: Request,
+    request: WatchSpec,
     at: Option<Connection>,
 }
 
@@ -57,7 +57,7 @@ struct Connection {
 pub(crate) struct Teller<'t> {
     pub(crate) host: NodeIndex,
     pub(crate) boot: u64,
-    pub(crate) hub: &'t mut Hub<DiskTables>,
+    pub(crate) hub: &'t mut WatchHub<DiskTables>,
     pub(crate) reference: &'t Reference,
     pub(crate) tally: &'t mut Tally,
 }
@@ -65,14 +65,14 @@ pub(crate) struct Teller<'t> {
 impl Watchers {
     pub(crate) fn new(seed: u64) -> Watchers {
         let watcher = |(key, range_end): &(&'static str, &'static str)| Watcher {
-            request: Request {
+            request: WatchSpec {
                 key: Bytes::from_static(key.as_bytes()),
                 range_end: Bytes::from_static(range_end.as_bytes()),
                 start: 1,
                 watch: 0,
-                wants: Wants {
+                wants: EventFilter {
                     previous: range_end.is_empty(),
-                    ..Wants::CHANGES
+                    ..EventFilter::CHANGES
                 },
                 progress: false,
                 fragment: false,
@@ -102,7 +102,7 @@ impl Watchers {
         }
         for _ in 0..self.random.index(5) {
             match self.random.index(4) {
-                0 | 1 => teller.hub.hear().expect("tables in memory do not fail"),
+                0 | 1 => teller.hub.process_changes().expect("tables in memory do not fail"),
                 2 => _ = teller.hub.catch_up().expect("tables in memory do not fail"),
                 _ => teller.read(),
             }
@@ -122,7 +122,7 @@ impl Watchers {
                 watcher.leave(&mut teller);
             }
             if let Some(at) = watcher.at.as_ref().filter(|_| here && self.random.chance(30)) {
-                teller.hub.ask_progress(at.stream);
+                teller.hub.request_progress(at.stream);
             }
         }
         Ok(())
@@ -130,11 +130,11 @@ impl Watchers {
 
     /// Makes this process deliver all remaining events to every watcher, at the end of a run.
     pub(crate) fn finish(&mut self, mut teller: Teller<'_>) -> Verdict {
-        teller.hub.dismiss(Closed::Stopping);
+        teller.hub.close_streams(CloseReason::Stopping);
         self.all.iter_mut().for_each(|watcher| watcher.at = None);
         let mut busy = true;
         while busy {
-            teller.hub.hear().expect("tables in memory do not fail");
+            teller.hub.process_changes().expect("tables in memory do not fail");
             busy = teller.hub.catch_up().expect("tables in memory do not fail");
             teller.read();
             for watcher in &mut self.all {
@@ -159,9 +159,9 @@ impl Watchers {
 impl Teller<'_> {
     /// Runs one step of a pass over the tables.
     fn read(&mut self) {
-        if let Some(mut pass) = self.hub.next_pass() {
+        if let Some(mut pass) = self.hub.next_scan() {
             pass.step(STRIDE).expect("tables in memory do not fail");
-            self.hub.passed(pass);
+            self.hub.return_scan(pass);
         }
     }
 }
@@ -190,30 +190,30 @@ impl Watcher {
         let Some(at) = self.at.as_ref().filter(here) else {
             return Ok(false);
         };
-        let Poll::Ready(Ok(Delivery { letter, room })) = at.mailbox.poll(&mut Context::from_waker(Waker::noop()))
+        let Poll::Ready(Ok(MailboxDelivery { letter, room })) = at.mailbox.poll(&mut Context::from_waker(Waker::noop()))
         else {
             return Ok(false);
         };
         if room {
             teller.tally.coverage.hit(CoveragePoint::WatchSlow);
-            teller.hub.on_room(at.stream);
+            teller.hub.on_mailbox_space(at.stream);
         }
         self.judge(&letter, teller)?;
         Ok(true)
     }
 
-    fn judge(&mut self, letter: &Letter, teller: &mut Teller<'_>) -> Verdict {
+    fn judge(&mut self, letter: &WatchMessage, teller: &mut Teller<'_>) -> Verdict {
         match &letter.told {
-            Told::Events { events, .. } => {
+            WatchPayload::Events { events, .. } => {
                 watches::on_events(teller.host, &self.request, events, teller.reference)?;
                 self.request.start = events.list.last().map_or(0, |event| event.revision()) + 1;
             }
-            Told::Progress(_) => {
+            WatchPayload::Progress(_) => {
                 watches::on_progress(teller.host, &self.request, letter.revision, teller.reference)?;
                 self.request.start = self.request.start.max(letter.revision + 1);
             }
             // A real client would read the current state here, and watch from that revision.
-            Told::Compacted { revision, .. } => {
+            WatchPayload::Compacted { revision, .. } => {
                 watches::on_compacted(teller.host, &self.request, *revision, teller.reference)?;
                 teller.tally.coverage.hit(CoveragePoint::WatchCompacted);
                 self.request.start = *revision;

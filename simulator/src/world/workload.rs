@@ -281,7 +281,7 @@ impl Mix {
 mod tests {
     use std::collections::HashSet;
 
-    use storage::machine::{Limits, validate, validate_range, validate_txn};
+    use storage::machine::{RequestLimits, validate, validate_range, validate_txn};
 
     use super::*;
     use crate::random::Concern;
@@ -305,7 +305,7 @@ mod tests {
                     panic!("a write is a command");
                 };
                 let command = Command::decode(&payload).expect("it was just encoded");
-                assert_eq!(validate(&command, Limits::default()), Ok(()), "{command:?}");
+                assert_eq!(validate(&command, RequestLimits::default()), Ok(()), "{command:?}");
                 seen.insert(std::mem::discriminant(&command));
                 let Request::Query(query) = mix.read(&mut random) else {
                     panic!("a read is a query");
@@ -313,7 +313,7 @@ mod tests {
                 match &*query {
                     Query::Range(range) => assert_eq!(validate_range(range), Ok(())),
                     Query::Txn(txn) => {
-                        assert_eq!(validate_txn(txn, Limits::default()), Ok(()));
+                        assert_eq!(validate_txn(txn, RequestLimits::default()), Ok(()));
                         assert!(txn.is_read_only());
                     }
                 }

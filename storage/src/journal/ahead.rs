@@ -15,50 +15,50 @@ use super::tail::log_files;
 use crate::records;
 
 /// One preallocation covers this many commits of the size of the last one.
-const COMMITS: usize = 32;
+const COMMITS_PER_ALLOCATION: usize = 32;
 
 /// The bounds for the size of one preallocation.
-const FEW: usize = 16 << 10;
-const MANY: usize = 256 << 10;
+const MIN_ALLOCATION_BYTES: usize = 16 << 10;
+const MAX_ALLOCATION_BYTES: usize = 256 << 10;
 
 /// Larger commits trigger no preallocation, because it would cost more than it saves.
-const LARGE: usize = 64 << 10;
+const MAX_COMMIT_BYTES: usize = 64 << 10;
 
 /// Tracks the preallocated space at the end of a file.
-pub(super) struct Zeros {
+pub(super) struct PreallocatedSpace {
     /// The number of bytes that can be written before the next preallocation.
     left: usize,
 }
 
-impl Default for Zeros {
+impl Default for PreallocatedSpace {
     /// Delays the first preallocation, because a file that is rarely written needs none.
-    fn default() -> Zeros {
-        Zeros { left: FEW }
+    fn default() -> PreallocatedSpace {
+        PreallocatedSpace { left: MIN_ALLOCATION_BYTES }
     }
 }
 
-impl Zeros {
+impl PreallocatedSpace {
     /// Records a commit of `bytes`. Returns the number of zeros to append if two more commits of that size might not
     /// fit.
-    pub(super) fn due(&mut self, bytes: usize) -> Option<usize> {
+    pub(super) fn record_commit(&mut self, bytes: usize) -> Option<usize> {
         self.left = self.left.saturating_sub(bytes);
-        let zeros = (self.left < 2 * bytes && bytes <= LARGE).then(|| (bytes * COMMITS).clamp(FEW, MANY))?;
+        let zeros = (self.left < 2 * bytes && bytes <= MAX_COMMIT_BYTES).then(|| (bytes * COMMITS_PER_ALLOCATION).clamp(MIN_ALLOCATION_BYTES, MAX_ALLOCATION_BYTES))?;
         self.left += zeros;
         Some(zeros)
     }
 }
 
 /// Preallocates space in the newest log file. Only the journal thread uses it.
-pub(super) struct Ahead {
+pub(super) struct WalPreallocator {
     dir: PathBuf,
-    zeros: Zeros,
+    zeros: PreallocatedSpace,
 }
 
-impl Ahead {
-    pub(super) fn new(dir: &Path) -> Ahead {
-        Ahead {
+impl WalPreallocator {
+    pub(super) fn new(dir: &Path) -> WalPreallocator {
+        WalPreallocator {
             dir: dir.to_owned(),
-            zeros: Zeros::default(),
+            zeros: PreallocatedSpace::default(),
         }
     }
 
@@ -66,8 +66,8 @@ impl Ahead {
     /// first extended when the space in the old one would have run out.
     ///
     /// A5: a failure here is fatal, like a failed commit.
-    pub(super) fn committed(&mut self, bytes: usize) -> io::Result<()> {
-        let zeros = self.zeros.due(records::length(bytes));
+    pub(super) fn on_commit(&mut self, bytes: usize) -> io::Result<()> {
+        let zeros = self.zeros.record_commit(records::length(bytes));
         zeros.map_or(Ok(()), |zeros| extend(&self.dir, zeros))
     }
 }
@@ -86,7 +86,7 @@ mod tests {
     use paxos::{Ballot, ClusterId};
     use quorum::{Incarnation, NodeId};
 
-    use super::super::engine::{Changes, Engine as _};
+    use super::super::engine::{WriteSet, StorageEngine as _};
     use super::super::identity::Identity;
     use super::super::rocks::RocksEngine;
     use super::super::{JournalSettings, tail};
@@ -116,9 +116,9 @@ mod tests {
         let mut lengths = Vec::new();
         for round in 1..=1000 {
             let promised = Some(promise(round));
-            let changes = Changes {
+            let changes = WriteSet {
                 promised,
-                ..Changes::default()
+                ..WriteSet::default()
             };
             engine.commit(&changes).expect("a healthy disk");
             lengths.push(newest(dir.path()).len());
@@ -132,12 +132,12 @@ mod tests {
             fs::copy(file.path(), crashed.path().join(file.file_name())).expect("a copy");
         }
         let bytes = newest(crashed.path());
-        assert!(records::written(&bytes) < bytes.len());
+        assert!(records::unpadded_len(&bytes) < bytes.len());
         let found = tail::check(crashed.path()).expect("an intact log");
-        assert_eq!((found.torn, &found.loose), (0, &None));
-        assert_eq!(open(crashed.path()).marks().expect("marks").promised, promise(1000));
+        assert_eq!((found.torn, &found.torn_tail), (0, &None));
+        assert_eq!(open(crashed.path()).metadata().expect("marks").promised, promise(1000));
         drop(engine);
         let bytes = newest(dir.path());
-        assert_eq!(records::written(&bytes), bytes.len());
+        assert_eq!(records::unpadded_len(&bytes), bytes.len());
     }
 }

@@ -5,31 +5,31 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::engine::Engine;
+use super::engine::StorageEngine;
 use super::error::JournalError;
-use super::queue::Queue;
+use super::queue::WriteQueue;
 
 /// How often the watchdog checks the engine's background threads.
-const EVERY: Duration = Duration::from_secs(1);
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
 
-type Failed = Box<dyn FnOnce(JournalError) + Send>;
+type FailureCallback = Box<dyn FnOnce(JournalError) + Send>;
 
 /// Reports the journal's failure at most once. After that, the journal reports nothing else.
-pub(super) struct Alarm {
-    queue: Arc<Queue>,
-    failed: Mutex<Option<Failed>>,
+pub(super) struct FailureReporter {
+    queue: Arc<WriteQueue>,
+    failed: Mutex<Option<FailureCallback>>,
 }
 
-impl Alarm {
-    pub(super) fn new(queue: Arc<Queue>, failed: Failed) -> Alarm {
-        Alarm {
+impl FailureReporter {
+    pub(super) fn new(queue: Arc<WriteQueue>, failed: FailureCallback) -> FailureReporter {
+        FailureReporter {
             queue,
             failed: Mutex::new(Some(failed)),
         }
     }
 
     /// Reports that the journal has failed permanently.
-    pub(super) fn raise(&self, error: JournalError) {
+    pub(super) fn report(&self, error: JournalError) {
         let mut failed = self.lock();
         if let Some(failed) = failed.take() {
             self.queue.poison(error.clone());
@@ -39,7 +39,7 @@ impl Alarm {
 
     /// Calls `then` unless a failure was reported, and blocks failure reports during the call. Returns whether `then`
     /// was called.
-    pub(super) fn unless_raised(&self, then: impl FnOnce()) -> bool {
+    pub(super) fn unless_failed(&self, then: impl FnOnce()) -> bool {
         let failed = self.lock();
         let well = failed.is_some();
         if well {
@@ -48,7 +48,7 @@ impl Alarm {
         well
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Failed>> {
+    fn lock(&self) -> MutexGuard<'_, Option<FailureCallback>> {
         self.failed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -57,32 +57,32 @@ impl Alarm {
 ///
 /// When its memtables are full, RocksDB blocks a write until a flush completes. If writing a file fails and RocksDB
 /// then recovers, the flush and the write deadlock, so the journal thread cannot report the failure.
-pub(super) struct Watch {
+pub(super) struct Watchdog {
     stop: Option<SyncSender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Watch {
-    pub(super) fn start(engine: Arc<dyn Engine>, alarm: Arc<Alarm>) -> std::io::Result<Watch> {
+impl Watchdog {
+    pub(super) fn start(engine: Arc<dyn StorageEngine>, alarm: Arc<FailureReporter>) -> std::io::Result<Watchdog> {
         let (stop, stopped) = sync_channel::<()>(1);
         let work = move || {
-            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(EVERY) {
-                if let Err(error) = engine.sound() {
-                    return alarm.raise(JournalError::Write(error.to_string()));
+            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(WATCHDOG_INTERVAL) {
+                if let Err(error) = engine.check_health() {
+                    return alarm.report(JournalError::Write(error.to_string()));
                 }
             }
         };
         let thread = std::thread::Builder::new()
             .name("journal-watch".to_owned())
             .spawn(work)?;
-        Ok(Watch {
+        Ok(Watchdog {
             stop: Some(stop),
             thread: Some(thread),
         })
     }
 }
 
-impl Drop for Watch {
+impl Drop for Watchdog {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {

@@ -22,7 +22,7 @@ use paxos::{RecoveredState, Slot};
 use super::{Journal, OpenError};
 
 /// The file's name in the journal's folder.
-const FILE: &str = "APPLIED";
+const FILE_NAME: &str = "APPLIED";
 
 /// The open file, written only by the thread that applies entries.
 pub struct AppliedMark {
@@ -49,9 +49,9 @@ impl Journal {
     ///
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
-    pub fn recall_applied(&self, recovered: &mut RecoveredState) -> Result<(), OpenError> {
-        let last = self.engine.marks().map_err(|error| self.engine_error(&error))?.process;
-        let mark = fs::read(self.place.join(FILE)).ok();
+    pub fn restore_applied_mark(&self, recovered: &mut RecoveredState) -> Result<(), OpenError> {
+        let last = self.engine.metadata().map_err(|error| self.engine_error(&error))?.process;
+        let mark = fs::read(self.dir.join(FILE_NAME)).ok();
         if let Some((process, slot)) = mark.as_deref().and_then(decode)
             && process == last
             && slot <= last_without_gap(recovered)
@@ -69,7 +69,7 @@ impl Journal {
     pub fn applied_mark(&self, process: u64, chosen: Slot) -> io::Result<AppliedMark> {
         let mut options = File::options();
         let file = options.write(true).create(true).truncate(false);
-        let file = file.open(self.place.join(FILE))?;
+        let file = file.open(self.dir.join(FILE_NAME))?;
         let slot = Slot::ZERO;
         let mut mark = AppliedMark { file, process, slot };
         mark.raise(chosen)?;

@@ -7,7 +7,7 @@ use paxos::{Ballot, Configurations, DiskWatermark, JournalEntry, MemberId, Slot}
 use thiserror::Error;
 
 use crate::background::BackgroundError;
-use crate::values::Fault;
+use crate::values::ValueLogError;
 
 /// An operation of the storage engine failed.
 #[derive(Debug, Error)]
@@ -21,7 +21,7 @@ pub(super) enum EngineError {
     Io { target: &'static str, error: io::Error },
     /// A value log file cannot be read.
     #[error(transparent)]
-    ValueLog(#[from] Fault),
+    ValueLog(#[from] ValueLogError),
     /// A row passed RocksDB's checksum, but cannot be decoded.
     #[error("invalid row \"{}\": {reason}", key.escape_ascii())]
     InvalidRow { key: Vec<u8>, reason: String },
@@ -39,16 +39,16 @@ impl EngineError {
     pub(super) fn is_corruption(&self) -> bool {
         match self {
             EngineError::Rocks(error) => error.kind() == rocksdb::ErrorKind::Corruption,
-            EngineError::ValueLog(error) => matches!(error, Fault::Damaged(_)),
+            EngineError::ValueLog(error) => matches!(error, ValueLogError::Damaged(_)),
             EngineError::Background(_) | EngineError::Io { .. } | EngineError::InvalidRow { .. } => false,
         }
     }
 }
 
 /// Ordered, durable storage for log entries and the journal's metadata.
-pub(super) trait Engine: Send + Sync + 'static {
+pub(super) trait StorageEngine: Send + Sync + 'static {
     /// Returns the last committed metadata.
-    fn marks(&self) -> Result<Marks, EngineError>;
+    fn metadata(&self) -> Result<JournalMetadata, EngineError>;
 
     /// Visits the entries of the slots `from..=to` in slot order.
     fn scan(
@@ -60,24 +60,24 @@ pub(super) trait Engine: Send + Sync + 'static {
 
     /// Makes all changes durable, atomically and after all earlier commits. Once this returns, opening the journal
     /// detects the loss of these changes (A6).
-    fn commit(&self, changes: &Changes) -> Result<(), EngineError>;
+    fn commit(&self, changes: &WriteSet) -> Result<(), EngineError>;
 
     /// Releases the disk space of slots up to `to`, which a commit has trimmed; best effort.
     fn reclaim(&self, to: Slot) -> Result<(), EngineError>;
 
     /// Does deferred work that no message waits for. Called after every commit, and with `last` set at shutdown.
-    fn settle(&self, last: bool) -> Result<(), EngineError>;
+    fn run_maintenance(&self, last: bool) -> Result<(), EngineError>;
 
     /// Returns the approximate size on disk.
     fn size(&self) -> u64;
 
     /// Checks that all writes of the engine's background threads have succeeded. Never waits for the disk.
-    fn sound(&self) -> Result<(), EngineError>;
+    fn check_health(&self) -> Result<(), EngineError>;
 }
 
 /// Everything that the journal stores besides log entries.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct JournalMetadata {
     /// The highest ballot promised.
     pub(super) promised: Ballot,
     /// The end of the chosen prefix: the entry of every slot up to this one is its chosen value.
@@ -87,14 +87,14 @@ pub(super) struct Marks {
     /// The configurations, if there was a change.
     pub(super) configurations: Option<Configurations>,
     /// A10: the known watermarks of the other members' disks.
-    pub(super) heard: Vec<(MemberId, DiskWatermark)>,
+    pub(super) peer_watermarks: Vec<(MemberId, DiskWatermark)>,
     /// The newest process number of this node (X1), or 0 if none was assigned.
     pub(super) process: u64,
 }
 
 /// The changes of one commit.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub(super) struct Changes {
+pub(super) struct WriteSet {
     /// Entries, in order; later ones replace earlier ones.
     pub(super) entries: Vec<(Slot, JournalEntry)>,
     /// The new promised ballot, if it changed.
@@ -103,24 +103,24 @@ pub(super) struct Changes {
     /// The configurations, if they changed.
     pub(super) configurations: Option<Configurations>,
     /// The known watermarks of the other members' disks, if they changed.
-    pub(super) heard: Option<Vec<(MemberId, DiskWatermark)>>,
+    pub(super) peer_watermarks: Option<Vec<(MemberId, DiskWatermark)>>,
     /// The last slot to trim.
     pub(super) trimmed: Option<Slot>,
     /// The number of a new process.
     pub(super) process: Option<u64>,
 }
 
-impl Changes {
+impl WriteSet {
     /// Returns whether only entries and the chosen prefix change.
-    pub(super) fn are_entries(&self) -> bool {
+    pub(super) fn has_only_entries(&self) -> bool {
         matches!(
             self,
-            Changes {
+            WriteSet {
                 entries: _,
                 chosen: _,
                 promised: None,
                 configurations: None,
-                heard: None,
+                peer_watermarks: None,
                 trimmed: None,
                 process: None,
             }

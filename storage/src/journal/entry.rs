@@ -6,7 +6,7 @@
 use bytes::{Bytes, BytesMut};
 use paxos::{JournalEntry, EncodedPieces, Slot};
 
-use crate::values::Place;
+use crate::values::ValueLocation;
 
 /// A stored entry is damaged.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
@@ -19,22 +19,22 @@ pub(super) enum EntryError {
     Undecodable(String),
 }
 
-const CHECKSUM: usize = 4;
+const CHECKSUM_LEN: usize = 4;
 
 /// The tag after the checksum of a row that only points into the value log. No entry begins with this byte.
-const PLACE: u8 = 0xfe;
+const POINTER_TAG: u8 = 0xfe;
 
 /// Encodes a slot's entry to `bytes`, whose memory is reused for all entries.
 pub(super) fn encode(slot: Slot, logged: &JournalEntry, bytes: &mut BytesMut) {
     bytes.clear();
-    bytes.extend_from_slice(&[0; CHECKSUM]);
+    bytes.extend_from_slice(&[0; CHECKSUM_LEN]);
     logged.encode_into(bytes);
-    let (head, content) = bytes.split_at_mut(CHECKSUM);
+    let (head, content) = bytes.split_at_mut(CHECKSUM_LEN);
     head.copy_from_slice(&checksum(slot, content).to_le_bytes());
 }
 
 /// Encodes a slot's entry without copying a large batch. Returns the checksum and the remaining bytes in pieces.
-pub(super) fn pieces(slot: Slot, logged: &JournalEntry) -> ([u8; CHECKSUM], Vec<Bytes>) {
+pub(super) fn encode_vectored(slot: Slot, logged: &JournalEntry) -> ([u8; CHECKSUM_LEN], Vec<Bytes>) {
     let EncodedPieces { mut before, last } = logged.pieces();
     before.extend(Some(last).filter(|last| !last.is_empty()));
     let sum = before
@@ -45,13 +45,13 @@ pub(super) fn pieces(slot: Slot, logged: &JournalEntry) -> ([u8; CHECKSUM], Vec<
 
 /// Verifies and decodes a slot's entry.
 pub(super) fn decode(slot: Slot, bytes: &[u8]) -> Result<JournalEntry, EntryError> {
-    JournalEntry::decode(Bytes::copy_from_slice(checked(slot, bytes)?))
+    JournalEntry::decode(Bytes::copy_from_slice(verify(slot, bytes)?))
         .map_err(|error| EntryError::Undecodable(error.to_string()))
 }
 
 /// Verifies the checksum of a slot's entry, and returns the bytes after it.
-pub(super) fn checked(slot: Slot, bytes: &[u8]) -> Result<&[u8], EntryError> {
-    let Some((stored, content)) = bytes.split_first_chunk::<CHECKSUM>() else {
+pub(super) fn verify(slot: Slot, bytes: &[u8]) -> Result<&[u8], EntryError> {
+    let Some((stored, content)) = bytes.split_first_chunk::<CHECKSUM_LEN>() else {
         return Err(EntryError::TooShort { length: bytes.len() });
     };
     let stored = u32::from_le_bytes(*stored);
@@ -63,16 +63,16 @@ pub(super) fn checked(slot: Slot, bytes: &[u8]) -> Result<&[u8], EntryError> {
 }
 
 /// Encodes the row for an entry that is stored in the value log.
-pub(super) fn encode_place(slot: Slot, place: Place) -> Vec<u8> {
-    let mut content = vec![PLACE];
+pub(super) fn encode_pointer(slot: Slot, place: ValueLocation) -> Vec<u8> {
+    let mut content = vec![POINTER_TAG];
     place.encode(&mut content);
     [&checksum(slot, &content).to_le_bytes()[..], &content].concat()
 }
 
 /// Returns the value log location in a row, or `None` if the row is not a valid pointer.
-pub(super) fn decode_place(slot: Slot, row: &[u8]) -> Option<Place> {
-    let (place, _) = Place::decode(row.get(CHECKSUM..)?.strip_prefix(&[PLACE])?)?;
-    checked(slot, row).is_ok().then_some(place)
+pub(super) fn decode_pointer(slot: Slot, row: &[u8]) -> Option<ValueLocation> {
+    let (place, _) = ValueLocation::decode(row.get(CHECKSUM_LEN..)?.strip_prefix(&[POINTER_TAG])?)?;
+    verify(slot, row).is_ok().then_some(place)
 }
 
 fn checksum(slot: Slot, content: &[u8]) -> u32 {
@@ -95,7 +95,7 @@ mod tests {
         let logged = JournalEntry::Voted(ballot, Value::Commands(Batch::pack([])));
         let mut bytes = BytesMut::from(&b"another entry"[..]);
         encode(Slot(7), &logged, &mut bytes);
-        let (sum, rest) = pieces(Slot(7), &logged);
+        let (sum, rest) = encode_vectored(Slot(7), &logged);
         assert_eq!([&sum[..], &rest.concat()].concat(), bytes);
         assert_eq!(decode(Slot(7), &bytes), Ok(logged));
         assert!(decode(Slot(8), &bytes).is_err());

@@ -25,7 +25,7 @@ pub struct Identity {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredIdentity {
     cluster: String,
     cluster_id: u64,
     node: u64,
@@ -34,32 +34,32 @@ struct Stored {
 
 /// The result of decoding an identity.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Decoded {
-    Identity(Identity, Format),
+pub(super) enum DecodedIdentity {
+    Identity(Identity, JournalFormat),
     Newer(u32),
-    Rubbish,
+    Invalid,
 }
 
 /// The format of a journal.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Format(pub(super) u32);
+pub(super) struct JournalFormat(pub(super) u32);
 
-impl Format {
+impl JournalFormat {
     /// The first format with a synced mark.
-    pub(super) const SYNCED: Format = Format(2);
+    pub(super) const SYNCED: JournalFormat = JournalFormat(2);
     /// The format of a journal without a value log.
-    pub(super) const PLAIN: Format = Format(3);
+    pub(super) const PLAIN: JournalFormat = JournalFormat(3);
 }
 
 impl Identity {
     /// Encodes the identity for the journal and the state.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.encode(Format::PLAIN)
+        self.encode(JournalFormat::PLAIN)
     }
 
-    pub(super) fn encode(&self, format: Format) -> Vec<u8> {
-        let stored = Stored {
+    pub(super) fn encode(&self, format: JournalFormat) -> Vec<u8> {
+        let stored = StoredIdentity {
             cluster: self.cluster.clone(),
             cluster_id: self.cluster_id.0,
             node: self.node.0,
@@ -68,13 +68,13 @@ impl Identity {
         postcard::to_extend(&stored, format.0.to_le_bytes().to_vec()).expect("writing to a vector does not fail")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Decoded {
+    pub(super) fn decode(bytes: &[u8]) -> DecodedIdentity {
         let Some((format, rest)) = bytes.split_first_chunk() else {
-            return Decoded::Rubbish;
+            return DecodedIdentity::Invalid;
         };
         match u32::from_le_bytes(*format) {
-            0 => Decoded::Rubbish,
-            format @ 1..=FORMAT => match postcard::from_bytes::<Stored>(rest) {
+            0 => DecodedIdentity::Invalid,
+            format @ 1..=FORMAT => match postcard::from_bytes::<StoredIdentity>(rest) {
                 Ok(stored) => {
                     let identity = Identity {
                         cluster: stored.cluster,
@@ -82,11 +82,11 @@ impl Identity {
                         node: NodeId(stored.node),
                         incarnation: Incarnation(stored.incarnation),
                     };
-                    Decoded::Identity(identity, Format(format))
+                    DecodedIdentity::Identity(identity, JournalFormat(format))
                 }
-                Err(_) => Decoded::Rubbish,
+                Err(_) => DecodedIdentity::Invalid,
             },
-            newer => Decoded::Newer(newer),
+            newer => DecodedIdentity::Newer(newer),
         }
     }
 
@@ -94,8 +94,8 @@ impl Identity {
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Identity> {
         match Identity::decode(bytes) {
-            Decoded::Identity(identity, _) => Some(identity),
-            Decoded::Newer(_) | Decoded::Rubbish => None,
+            DecodedIdentity::Identity(identity, _) => Some(identity),
+            DecodedIdentity::Newer(_) | DecodedIdentity::Invalid => None,
         }
     }
 

@@ -8,14 +8,14 @@ use rocksdb::DB;
 
 use super::error::OpenError;
 use super::identity::Identity;
-use super::opening::{Looking, judge, open_to_look, present, read_identity};
-use super::rows::{read_marks, scan_entries};
-use super::value_log::{Recovered, Unindexed};
+use super::opening::{ReadOnlyDb, check_synced_mark, open_read_only, check_exists, read_identity};
+use super::rows::{read_metadata, scan_entries};
+use super::value_log::{RecoveredValueLog, UnindexedCommits};
 use super::{entry, synced, tail};
 
 /// The result of inspecting a journal.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct JournalFindings {
+pub struct JournalReport {
     /// The node that owns the journal, if its identity is readable.
     pub identity: Option<Identity>,
     /// The journal's format version.
@@ -56,15 +56,15 @@ pub struct JournalFindings {
 
 /// Read-only access to single slots of a stopped node's journal.
 pub(crate) struct JournalView {
-    db: Looking,
+    db: ReadOnlyDb,
     dir: PathBuf,
-    unindexed: Unindexed,
+    unindexed: UnindexedCommits,
 }
 
 impl JournalView {
     /// Opens the journal in `dir` read-only.
     pub(crate) fn open(dir: &Path) -> Result<JournalView, OpenError> {
-        let db = open_to_look(dir)?;
+        let db = open_read_only(dir)?;
         // Errors are ignored here, because the inspection reports them.
         let unindexed = read_identity(&db, dir).and_then(|(identity, _)| unindexed(&db, dir, &identity));
         Ok(JournalView {
@@ -81,7 +81,7 @@ impl JournalView {
 
     /// Returns the log's configurations, if the journal has recorded a change (R2) and the record is readable.
     pub(crate) fn configurations(&self) -> Option<Configurations> {
-        read_marks(&self.db, Slot::ZERO).ok()?.configurations
+        read_metadata(&self.db, Slot::ZERO).ok()?.configurations
     }
 
     /// Returns the entry of a slot, if it exists and is undamaged.
@@ -97,23 +97,23 @@ impl JournalView {
 }
 
 /// Returns the commits that are in the value log but not yet in RocksDB.
-fn unindexed(db: &Looking, dir: &Path, identity: &Identity) -> Result<Unindexed, OpenError> {
-    let found = Recovered::read(db, dir, synced::owner(identity))?;
+fn unindexed(db: &ReadOnlyDb, dir: &Path, identity: &Identity) -> Result<UnindexedCommits, OpenError> {
+    let found = RecoveredValueLog::read(db, dir, synced::owner(identity))?;
     Ok(found.map(|found| found.unindexed).unwrap_or_default())
 }
 
 /// The maximum number of slot ranges to track. Gaps occur only above the chosen prefix, so their number is bounded by
 /// the window of open slots.
-const RUNS: usize = 1 << 16;
+const MAX_RANGES: usize = 1 << 16;
 
 /// The maximum number of damaged slots to list. Further ones are only counted.
-const LISTED: u64 = 10;
+const MAX_LISTED_ERRORS: u64 = 10;
 
-impl JournalFindings {
+impl JournalReport {
     /// Inspects the whole journal in `dir`, and calls `read` with the size of each read.
-    pub(crate) fn gather(dir: &Path, read: &mut dyn FnMut(u64)) -> JournalFindings {
-        let mut findings = JournalFindings::default();
-        if let Err(error) = findings.look(dir, read) {
+    pub(crate) fn inspect(dir: &Path, read: &mut dyn FnMut(u64)) -> JournalReport {
+        let mut findings = JournalReport::default();
+        if let Err(error) = findings.read_journal(dir, read) {
             findings.newer = matches!(error, OpenError::Newer { .. });
             findings.faults.push(match error {
                 // Only the detail is kept, because the printed report adds the context.
@@ -126,24 +126,24 @@ impl JournalFindings {
 
     /// Returns the last slot of the contiguous range that begins after `base`.
     #[must_use]
-    pub fn reaches(&self, base: Slot) -> Slot {
+    pub fn contiguous_end(&self, base: Slot) -> Slot {
         let next = base.next();
         let run = self.runs.iter().find(|(from, to)| *from <= next && next <= *to);
         run.map_or(base, |(_, to)| *to)
     }
 
-    fn run_on(&mut self, slot: Slot) {
+    fn add_slot(&mut self, slot: Slot) {
         if let Some((_, last)) = self.runs.last_mut()
             && last.next() == slot
         {
             *last = slot;
-        } else if self.runs.len() < RUNS {
+        } else if self.runs.len() < MAX_RANGES {
             self.runs.push((slot, slot));
         }
     }
 
-    fn look(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) -> Result<(), OpenError> {
-        present(dir)?;
+    fn read_journal(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) -> Result<(), OpenError> {
+        check_exists(dir)?;
         let tail = tail::check(dir)?;
         read(tail.bytes);
         (self.log_files, self.log_bytes, self.torn_bytes) = (tail.files, tail.bytes, tail.torn);
@@ -152,7 +152,7 @@ impl JournalFindings {
             reason,
         };
         let mark = synced::read(&dir.join(synced::FILE)).map_err(|error| engine(error.to_string()))?;
-        if let synced::MarkFile::Mark { number, alone, .. } = mark {
+        if let synced::MarkFile::Mark { number, single_cell: alone, .. } = mark {
             self.synced = Some(number);
             if alone {
                 self.notes.push(format!(
@@ -161,30 +161,30 @@ impl JournalFindings {
                 ));
             }
         }
-        let db = open_to_look(dir)?;
+        let db = open_read_only(dir)?;
         self.last_change = db.latest_sequence_number();
         let (identity, format) = read_identity(&db, dir)?;
         let owner = synced::owner(&identity);
         let unindexed = unindexed(&db, dir, &identity);
         (self.identity, self.format) = (Some(identity), Some(format.0));
-        if let Err(OpenError::Damaged { what, .. }) = judge(dir, format, &mark, owner, self.last_change) {
+        if let Err(OpenError::Damaged { what, .. }) = check_synced_mark(dir, format, &mark, owner, self.last_change) {
             self.faults.push(what);
         }
         let unindexed = match unindexed {
             Err(OpenError::Damaged { what, .. }) => {
                 self.faults.push(what);
-                Unindexed::default()
+                UnindexedCommits::default()
             }
             found => found?,
         };
-        let marks = read_marks(&db, unindexed.chosen).map_err(|error| engine(error.to_string()))?;
+        let marks = read_metadata(&db, unindexed.chosen).map_err(|error| engine(error.to_string()))?;
         (self.promised, self.chosen, self.trimmed) = (marks.promised, marks.chosen, marks.trimmed);
-        self.heard = marks.heard;
-        self.look_at_entries((&db, dir, &unindexed), read);
+        self.heard = marks.peer_watermarks;
+        self.read_entries((&db, dir, &unindexed), read);
         Ok(())
     }
 
-    fn look_at_entries(&mut self, entries: (&DB, &Path, &Unindexed), read: &mut dyn FnMut(u64)) {
+    fn read_entries(&mut self, entries: (&DB, &Path, &UnindexedCommits), read: &mut dyn FnMut(u64)) {
         let mut bad = 0;
         let scanned = scan_entries(entries, self.trimmed.next(), Slot(u64::MAX), &mut |slot, bytes| {
             read(bytes.len() as u64);
@@ -196,16 +196,16 @@ impl JournalFindings {
                 }
                 Err(reason) => {
                     bad += 1;
-                    if bad <= LISTED {
+                    if bad <= MAX_LISTED_ERRORS {
                         self.faults.push(format!("slot {slot} cannot be read: {reason}"));
                     }
                 }
             }
-            self.run_on(slot);
+            self.add_slot(slot);
             ControlFlow::Continue(())
         });
-        if bad > LISTED {
-            self.faults.push(format!("{} more slots cannot be read", bad - LISTED));
+        if bad > MAX_LISTED_ERRORS {
+            self.faults.push(format!("{} more slots cannot be read", bad - MAX_LISTED_ERRORS));
         }
         if let Err(reason) = scanned {
             let behind = self.last.max(self.trimmed);

@@ -46,7 +46,7 @@ mod writer;
 pub use applied::{AppliedMark, last_without_gap};
 pub use error::{JournalError, LoadError, OpenError, SubmitError};
 pub use identity::{FORMAT, Identity};
-pub use inspect::JournalFindings;
+pub use inspect::JournalReport;
 
 //ALIAS pub use crate::deprecated::journal::*;
 pub(crate) use inspect::JournalView;
@@ -60,14 +60,14 @@ use std::time::{Duration, Instant};
 use paxos::{Configurations, Envelope, JournalEntry, RecoveredState, Slot, Value, Write, WriteId};
 use prometheus::Registry;
 
-use alarm::Watch;
-use engine::{Changes, Engine, EngineError};
+use alarm::Watchdog;
+use engine::{WriteSet, StorageEngine, EngineError};
 use metrics::Metrics;
 pub(crate) use opening::holder;
-use queue::Queue;
+use queue::WriteQueue;
 use rocks::RocksEngine;
 
-use crate::values::JournalFiles;
+use crate::values::SharedValueLog;
 
 /// Options of the journal.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -108,7 +108,7 @@ impl Default for JournalSettings {
 }
 
 /// Callbacks for the journal's results. They run on the journal thread, so a slow callback delays the next sync.
-pub struct Hooks {
+pub struct JournalHooks {
     /// Receives the messages of completed writes, in order. Called before `persisted`.
     pub release: Box<dyn FnMut(Vec<Envelope>) + Send>,
     /// Reports that this write and all earlier ones are durable, and that their messages are released.
@@ -120,17 +120,17 @@ pub struct Hooks {
 
 /// The journal of one node. Dropping it completes the queued writes and stops its threads.
 pub struct Journal {
-    place: PathBuf,
-    engine: Arc<dyn Engine>,
-    files: Arc<JournalFiles>,
-    queue: Arc<Queue>,
+    dir: PathBuf,
+    engine: Arc<dyn StorageEngine>,
+    files: Arc<SharedValueLog>,
+    queue: Arc<WriteQueue>,
     writer: Option<JoinHandle<()>>,
     /// Dropped after the writer, which may be blocked.
-    _watch: Watch,
+    _watch: Watchdog,
 }
 
 /// How long dropping a failed journal waits for the journal thread, which RocksDB may block forever.
-const GOODBYE: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Journal {
     /// Creates an empty journal in `dir`, which must be empty or not exist, and closes it.
@@ -149,7 +149,7 @@ impl Journal {
         dir: &Path,
         expected: &Identity,
         settings: JournalSettings,
-        hooks: Hooks,
+        hooks: JournalHooks,
         registry: &Registry,
     ) -> Result<Journal, OpenError> {
         let metrics = Metrics::register(registry).map_err(|error| OpenError::Engine {
@@ -158,9 +158,9 @@ impl Journal {
         })?;
         let engine = RocksEngine::open(dir, expected, settings)?;
         let files = engine.files();
-        let engine: Arc<dyn Engine> = Arc::new(engine);
-        let queue = Arc::new(Queue::new(settings.max_queued_writes, settings.max_queued_bytes));
-        let marks = engine.marks().map_err(|error| OpenError::Engine {
+        let engine: Arc<dyn StorageEngine> = Arc::new(engine);
+        let queue = Arc::new(WriteQueue::new(settings.max_queued_writes, settings.max_queued_bytes));
+        let marks = engine.metadata().map_err(|error| OpenError::Engine {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;
@@ -177,9 +177,9 @@ impl Journal {
             metrics,
         )
         .map_err(no_thread)?;
-        let watch = Watch::start(Arc::clone(&engine), alarm).map_err(no_thread)?;
+        let watch = Watchdog::start(Arc::clone(&engine), alarm).map_err(no_thread)?;
         Ok(Journal {
-            place: dir.to_owned(),
+            dir: dir.to_owned(),
             engine,
             files,
             queue,
@@ -201,7 +201,7 @@ impl Journal {
     }
 
     /// Returns the information about the value log that is shared with the state.
-    pub(crate) fn files(&self) -> Arc<JournalFiles> {
+    pub(crate) fn files(&self) -> Arc<SharedValueLog> {
         Arc::clone(&self.files)
     }
 
@@ -211,7 +211,7 @@ impl Journal {
     /// # Errors
     /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
     pub fn recover(&self, applied: Slot) -> Result<RecoveredState, OpenError> {
-        self.recover_beside(applied, Slot::ZERO)
+        self.recover_with_snapshot(applied, Slot::ZERO)
     }
 
     /// Reads the journal for a state machine that has durably applied every slot up to `applied`. The slots up to
@@ -227,17 +227,17 @@ impl Journal {
     ///
     /// # Errors
     /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
-    pub fn recover_beside(&self, applied: Slot, installed: Slot) -> Result<RecoveredState, OpenError> {
+    pub fn recover_with_snapshot(&self, applied: Slot, installed: Slot) -> Result<RecoveredState, OpenError> {
         assert!(
             installed <= applied,
             "C3: a state that was installed at slot {installed} has applied only up to slot {applied}"
         );
-        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
+        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         let trimmed = marks.trimmed.max(installed);
         let chosen = marks.chosen.max(applied);
         let (log, log_bytes) = self.scan_log(trimmed, applied, chosen)?;
         if trimmed > marks.trimmed {
-            self.queue.trim_at_once(trimmed);
+            self.queue.trim_immediately(trimmed);
         }
         Ok(RecoveredState {
             promised: marks.promised,
@@ -248,7 +248,7 @@ impl Journal {
             log_bytes,
             log,
             configurations: marks.configurations,
-            heard: marks.heard,
+            heard: marks.peer_watermarks,
         })
     }
 
@@ -297,11 +297,11 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read or written.
     pub fn begin_process(&self, least: u64) -> Result<u64, OpenError> {
-        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
+        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         let process = least.max(marks.process + 1);
-        let changes = Changes {
+        let changes = WriteSet {
             process: Some(process),
-            ..Changes::default()
+            ..WriteSet::default()
         };
         self.engine
             .commit(&changes)
@@ -314,7 +314,7 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn trimmed(&self) -> Result<Slot, OpenError> {
-        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
+        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         Ok(marks.trimmed)
     }
 
@@ -323,7 +323,7 @@ impl Journal {
     /// # Errors
     /// Returns [`OpenError::Engine`] if the journal cannot be read.
     pub fn configurations(&self) -> Result<Option<Configurations>, OpenError> {
-        let marks = self.engine.marks().map_err(|error| self.engine_error(&error))?;
+        let marks = self.engine.metadata().map_err(|error| self.engine_error(&error))?;
         Ok(marks.configurations)
     }
 
@@ -337,7 +337,7 @@ impl Journal {
 
     /// Waits until all submitted writes and trims are completed and reported, or the journal has failed. Write ids
     /// restart afterwards, so that a new replica can use the journal.
-    pub fn rest(&self) {
+    pub fn wait_until_idle(&self) {
         // The channel closes if the journal fails, which was already reported.
         let _ = self.queue.notify_when_idle().recv();
     }
@@ -401,14 +401,14 @@ impl Journal {
 
     fn damaged(&self, what: String) -> OpenError {
         OpenError::Damaged {
-            dir: self.place.clone(),
+            dir: self.dir.clone(),
             what,
         }
     }
 
     fn engine_error(&self, error: &EngineError) -> OpenError {
         OpenError::Engine {
-            dir: self.place.clone(),
+            dir: self.dir.clone(),
             reason: error.to_string(),
         }
     }
@@ -420,7 +420,7 @@ impl Drop for Journal {
         let Some(writer) = self.writer.take() else { return };
         let mut failed_since = None;
         while !writer.is_finished() {
-            if self.queue.failed() && failed_since.get_or_insert_with(Instant::now).elapsed() > GOODBYE {
+            if self.queue.failed() && failed_since.get_or_insert_with(Instant::now).elapsed() > SHUTDOWN_TIMEOUT {
                 // A5: the process must be able to exit even if the disk hangs.
                 return;
             }

@@ -9,22 +9,22 @@ use rocksdb::{DB, DBRecoveryMode};
 
 use super::JournalSettings;
 use super::error::OpenError;
-use super::identity::{Decoded, FORMAT, Format, Identity};
+use super::identity::{DecodedIdentity, FORMAT, JournalFormat, Identity};
 use super::rocks::options;
 use super::rows::IDENTITY;
 use super::synced;
 use crate::manifest;
-use crate::manifest::StandIn;
+use crate::manifest::ShadowDirectory;
 
 /// Fragments of RocksDB's error messages for a lock held by another process, and by this process.
 const LOCK_CONFLICTS: [&str; 2] = ["While lock file", "lock hold by current process"];
 
 /// A6: converts a failed `MANIFEST` check into an [`OpenError`]. RocksDB might loop forever on a damaged `MANIFEST`.
-pub(super) fn unsound(dir: &Path, fault: manifest::Fault) -> OpenError {
+pub(super) fn manifest_error(dir: &Path, fault: manifest::ManifestError) -> OpenError {
     let dir = dir.to_owned();
     match fault {
-        manifest::Fault::Damaged(what) => OpenError::Damaged { dir, what },
-        manifest::Fault::Unreadable(error) => OpenError::Engine {
+        manifest::ManifestError::Damaged(what) => OpenError::Damaged { dir, what },
+        manifest::ManifestError::Unreadable(error) => OpenError::Engine {
             dir,
             reason: error.to_string(),
         },
@@ -32,12 +32,12 @@ pub(super) fn unsound(dir: &Path, fault: manifest::Fault) -> OpenError {
 }
 
 /// A journal that is open for reading only.
-pub(super) struct Looking {
+pub(super) struct ReadOnlyDb {
     db: DB,
-    _place: StandIn,
+    _dir: ShadowDirectory,
 }
 
-impl Deref for Looking {
+impl Deref for ReadOnlyDb {
     type Target = DB;
 
     fn deref(&self) -> &DB {
@@ -46,30 +46,30 @@ impl Deref for Looking {
 }
 
 /// Opens a journal read-only, ignoring the incomplete tails of its files.
-pub(super) fn open_to_look(dir: &Path) -> Result<Looking, OpenError> {
-    let place = StandIn::of(dir).map_err(|fault| unsound(dir, fault))?;
+pub(super) fn open_read_only(dir: &Path) -> Result<ReadOnlyDb, OpenError> {
+    let place = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
     let mut options = options(JournalSettings::default());
     // The checks have shown that nothing follows the first unreadable record.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
-    let db = DB::open_for_read_only(&options, place.place(), false).map_err(|error| refusal(dir, &error))?;
-    Ok(Looking { db, _place: place })
+    let db = DB::open_for_read_only(&options, place.path(), false).map_err(|error| open_error(dir, &error))?;
+    Ok(ReadOnlyDb { db, _dir: place })
 }
 
 /// Reads the owner and the format of the journal.
-pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, Format), OpenError> {
-    let identity = db.get(IDENTITY).map_err(|error| refusal(dir, &error))?;
+pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, JournalFormat), OpenError> {
+    let identity = db.get(IDENTITY).map_err(|error| open_error(dir, &error))?;
     let dir = dir.to_owned();
     let Some(identity) = identity else {
         return Err(OpenError::Unfinished { dir });
     };
     match Identity::decode(&identity) {
-        Decoded::Identity(found, format) => Ok((found, format)),
-        Decoded::Newer(found) => Err(OpenError::Newer {
+        DecodedIdentity::Identity(found, format) => Ok((found, format)),
+        DecodedIdentity::Newer(found) => Err(OpenError::Newer {
             dir,
             found,
             known: FORMAT,
         }),
-        Decoded::Rubbish => {
+        DecodedIdentity::Invalid => {
             let what = format!("{identity:?} is not an identity");
             Err(OpenError::Damaged { dir, what })
         }
@@ -77,7 +77,7 @@ pub(super) fn read_identity(db: &DB, dir: &Path) -> Result<(Identity, Format), O
 }
 
 /// Checks that the directory contains a journal.
-pub(super) fn present(dir: &Path) -> Result<(), OpenError> {
+pub(super) fn check_exists(dir: &Path) -> Result<(), OpenError> {
     let has_current = dir.join("CURRENT").try_exists().map_err(|error| OpenError::Engine {
         dir: dir.to_owned(),
         reason: error.to_string(),
@@ -98,7 +98,7 @@ pub(super) fn present(dir: &Path) -> Result<(), OpenError> {
 }
 
 /// Checks that the journal belongs to `expected` and has a known format. Returns the format.
-pub(super) fn identify(db: &DB, dir: &Path, expected: &Identity) -> Result<Format, OpenError> {
+pub(super) fn check_identity(db: &DB, dir: &Path, expected: &Identity) -> Result<JournalFormat, OpenError> {
     let (found, format) = read_identity(db, dir)?;
     match found.differences(expected) {
         Some(differences) => Err(OpenError::Foreign {
@@ -111,17 +111,17 @@ pub(super) fn identify(db: &DB, dir: &Path, expected: &Identity) -> Result<Forma
 
 /// A6: checks the journal's last sequence number, `last`, against the synced mark. Fails if later changes were durable,
 /// or if the mark is missing.
-pub(super) fn judge(
+pub(super) fn check_synced_mark(
     dir: &Path,
-    format: Format,
+    format: JournalFormat,
     mark: &synced::MarkFile,
     owner: u32,
     last: u64,
 ) -> Result<(), OpenError> {
-    if format < Format::SYNCED {
+    if format < JournalFormat::SYNCED {
         return Ok(());
     }
-    let what = match mark.of(owner, synced::FILE) {
+    let what = match mark.validate(owner, synced::FILE) {
         Ok((number, _)) if number <= last => return Ok(()),
         Ok((number, _)) => format!(
             "the end of the journal is missing: it was durable up to change {number}, and now ends at change {last}; {} acknowledged \
@@ -137,7 +137,7 @@ pub(super) fn judge(
 }
 
 /// Classifies an error that RocksDB returns when it opens a directory.
-pub(super) fn refusal(dir: &Path, error: &rocksdb::Error) -> OpenError {
+pub(super) fn open_error(dir: &Path, error: &rocksdb::Error) -> OpenError {
     let reason = error.to_string();
     let dir = dir.to_owned();
     match error.kind() {

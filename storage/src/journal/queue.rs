@@ -9,47 +9,47 @@ use super::error::{JournalError, SubmitError};
 
 /// The maximum size of a commit, not counting its last write. The limit exists because the engine copies the bytes
 /// several times.
-const COMMIT_BYTES: usize = 32 << 20;
+const MAX_COMMIT_BYTES: usize = 32 << 20;
 
 /// A bounded queue between the core's thread and the journal thread.
-pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+pub(super) struct WriteQueue {
+    waiting: Mutex<QueueState>,
     arrived: Condvar,
     max_writes: usize,
     max_bytes: usize,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct QueueState {
     writes: Vec<Write>,
     bytes: usize,
     trim: Slot,
     /// Whether to trim with the next commit, even if only a few slots can be trimmed.
-    at_once: bool,
+    trim_now: bool,
     /// Notifies a caller that waits for the queue to drain.
-    resting: Option<SyncSender<()>>,
-    ended: Option<JournalError>,
+    idle_waiter: Option<SyncSender<()>>,
+    closed: Option<JournalError>,
 }
 
 /// The work that the journal thread takes from the queue in one go.
 #[derive(Debug)]
-pub(super) struct Work {
+pub(super) struct WorkBatch {
     pub(super) writes: Vec<Write>,
     pub(super) bytes: usize,
     /// The last slot that may be trimmed.
     pub(super) trim: Slot,
     /// Whether to trim now, even if only a few slots can be trimmed.
-    pub(super) at_once: bool,
+    pub(super) trim_now: bool,
     /// Notified when this work is done. The queue was empty when the work was taken, and later writes come from a new
     /// replica.
-    pub(super) rested: Option<SyncSender<()>>,
+    pub(super) idle_waiter: Option<SyncSender<()>>,
     /// Whether the queue is closed and no work follows.
     pub(super) last: bool,
 }
 
-impl Queue {
-    pub(super) fn new(max_writes: usize, max_bytes: usize) -> Queue {
-        Queue {
+impl WriteQueue {
+    pub(super) fn new(max_writes: usize, max_bytes: usize) -> WriteQueue {
+        WriteQueue {
             waiting: Mutex::default(),
             arrived: Condvar::new(),
             max_writes,
@@ -60,7 +60,7 @@ impl Queue {
     pub(super) fn push(&self, writes: Vec<Write>) -> Result<(), SubmitError> {
         let bytes: usize = writes.iter().map(Write::size).sum();
         let mut waiting = self.lock();
-        if let Some(error) = &waiting.ended {
+        if let Some(error) = &waiting.closed {
             return Err(error.clone().into());
         }
         let full = waiting.writes.len() + writes.len() > self.max_writes || waiting.bytes + bytes > self.max_bytes;
@@ -89,17 +89,17 @@ impl Queue {
         self.arrived.notify_one();
     }
 
-    pub(super) fn trim_at_once(&self, to: Slot) {
-        self.lock().at_once = true;
+    pub(super) fn trim_immediately(&self, to: Slot) {
+        self.lock().trim_now = true;
         self.trim(to);
     }
 
     /// Blocks until there are writes, a trim beyond slot `trim` is requested, or the queue is closed. Takes as many
     /// writes as fit into one commit.
-    pub(super) fn take(&self, trim: Slot) -> Work {
+    pub(super) fn take(&self, trim: Slot) -> WorkBatch {
         let mut waiting = self.lock();
-        let idle = |waiting: &Waiting| waiting.writes.is_empty() && waiting.trim <= trim && waiting.resting.is_none();
-        while idle(&waiting) && waiting.ended.is_none() {
+        let idle = |waiting: &QueueState| waiting.writes.is_empty() && waiting.trim <= trim && waiting.idle_waiter.is_none();
+        while idle(&waiting) && waiting.closed.is_none() {
             waiting = self
                 .arrived
                 .wait(waiting)
@@ -107,7 +107,7 @@ impl Queue {
         }
         let mut bytes = 0;
         let count = waiting.writes.iter().take_while(|write| {
-            let fits = bytes < COMMIT_BYTES;
+            let fits = bytes < MAX_COMMIT_BYTES;
             bytes += if fits { write.size() } else { 0 };
             fits
         });
@@ -115,22 +115,22 @@ impl Queue {
         let rest = waiting.writes.split_off(count);
         waiting.bytes -= bytes;
         let all = rest.is_empty();
-        Work {
+        WorkBatch {
             writes: std::mem::replace(&mut waiting.writes, rest),
             bytes,
             trim: waiting.trim,
-            at_once: std::mem::take(&mut waiting.at_once),
-            rested: waiting.resting.take_if(|_| all),
-            last: waiting.ended.is_some() && waiting.writes.is_empty(),
+            trim_now: std::mem::take(&mut waiting.trim_now),
+            idle_waiter: waiting.idle_waiter.take_if(|_| all),
+            last: waiting.closed.is_some() && waiting.writes.is_empty(),
         }
     }
 
     /// Returns a channel that is notified when all queued work is done, or is closed if the journal fails.
     pub(super) fn notify_when_idle(&self) -> Receiver<()> {
-        let (rested, done) = sync_channel(1);
+        let (idle_waiter, done) = sync_channel(1);
         let mut waiting = self.lock();
-        if waiting.ended.is_none() {
-            waiting.resting = Some(rested);
+        if waiting.closed.is_none() {
+            waiting.idle_waiter = Some(idle_waiter);
         }
         drop(waiting);
         self.arrived.notify_one();
@@ -139,29 +139,29 @@ impl Queue {
 
     /// Rejects further writes. Queued writes are still completed.
     pub(super) fn close(&self) {
-        self.lock().ended.get_or_insert(JournalError::Closed);
+        self.lock().closed.get_or_insert(JournalError::Closed);
         self.arrived.notify_one();
     }
 
     /// A5: rejects further writes, and drops the queued ones.
     pub(super) fn poison(&self, error: JournalError) {
         let mut waiting = self.lock();
-        waiting.ended = Some(error);
+        waiting.closed = Some(error);
         waiting.writes.clear();
         waiting.bytes = 0;
-        waiting.resting = None;
+        waiting.idle_waiter = None;
     }
 
     /// Returns whether the queue was closed by a failure of the journal.
     pub(super) fn failed(&self) -> bool {
-        !matches!(self.lock().ended, None | Some(JournalError::Closed))
+        !matches!(self.lock().closed, None | Some(JournalError::Closed))
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.lock().bytes
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.waiting.lock().expect("no thread panics while it holds the lock")
     }
 }

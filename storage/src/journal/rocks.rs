@@ -25,26 +25,26 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options, WriteBatch, WriteOptions,
 };
 
-use super::ahead::Ahead;
-use super::engine::{Changes, Engine, EngineError, Marks};
+use super::ahead::WalPreallocator;
+use super::engine::{WriteSet, StorageEngine, EngineError, JournalMetadata};
 use super::error::OpenError;
-use super::identity::{FORMAT, Format, Identity};
-use super::needed::Needed;
-use super::opening::{holder, identify, judge, open_to_look, present, refusal, unsound};
-use super::rows::{CHOSEN, IDENTITY, log_key, put_marks, read_marks, scan_entries};
+use super::identity::{FORMAT, JournalFormat, Identity};
+use super::needed::FlushPolicy;
+use super::opening::{holder, check_identity, check_synced_mark, open_read_only, check_exists, open_error, manifest_error};
+use super::rows::{CHOSEN, IDENTITY, log_key, put_metadata, read_metadata, scan_entries};
 use super::synced::{self, SyncedMark};
-use super::value_log::{Appended, Recovered, Unindexed, ValueLog, large_batch};
+use super::value_log::{AppendedCommit, RecoveredValueLog, UnindexedCommits, ValueLog, large_batch};
 use super::{JournalSettings, entry, tail};
-use crate::step::{Step, reached};
-use crate::values::{JournalFiles, Place};
+use crate::step::{CrashPoint, reached};
+use crate::values::{SharedValueLog, ValueLocation};
 use crate::{background, manifest};
 
 /// Maximum overhead of an entry in bytes.
-const ENTRY_BYTES: usize = 96;
+const MAX_ENTRY_OVERHEAD: usize = 96;
 /// Maximum size of the reused buffer.
-const SCRATCH_BYTES: usize = 4 << 20;
+const MAX_SCRATCH_BYTES: usize = 4 << 20;
 /// A memtable with many live entries grows to this multiple of its nominal size before it is flushed.
-const PATIENCE: usize = 3;
+const MAX_MEMTABLE_FACTOR: usize = 3;
 
 pub(super) struct RocksEngine {
     db: DB,
@@ -52,25 +52,25 @@ pub(super) struct RocksEngine {
     /// Used only by the journal's thread.
     mark: Mutex<SyncedMark>,
     /// Memory for encoding; used only by the journal's thread.
-    scratch: Mutex<Scratch>,
+    scratch: Mutex<WriterState>,
     /// The minimum size at which a memtable with few live entries is flushed.
-    worthwhile: u64,
+    min_flush_bytes: u64,
     identity: Identity,
-    files: Arc<JournalFiles>,
+    files: Arc<SharedValueLog>,
     file_bytes: u32,
     /// The total size of the value log files.
-    filed: AtomicU64,
+    value_log_bytes: AtomicU64,
     /// The commits that are only in the value log. Readers copy this before they read RocksDB, and the journal thread
     /// clears it after writing the rows to RocksDB.
-    unindexed: Mutex<Unindexed>,
+    unindexed: Mutex<UnindexedCommits>,
 }
 
 /// The state that only the journal thread uses.
-struct Scratch {
+struct WriterState {
     /// The reused buffer for entries.
     entry: BytesMut,
-    needed: Needed,
-    ahead: Ahead,
+    flush_policy: FlushPolicy,
+    preallocator: WalPreallocator,
     /// The value log, or `None` until the first large value is written.
     values: Option<ValueLog>,
 }
@@ -92,7 +92,7 @@ impl RocksEngine {
         let mut options = options(JournalSettings::default());
         options.create_if_missing(true);
         options.set_error_if_exists(true);
-        let db = DB::open(&options, dir).map_err(|error| refusal(dir, &error))?;
+        let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
         // Written before the identity, so that a journal with an identity always has a mark, even after a power failure.
         SyncedMark::create(&dir.join(synced::FILE), synced::owner(identity), 0)
             .map_err(|error| failed(error.to_string()))?;
@@ -112,7 +112,7 @@ impl RocksEngine {
     }
 
     pub(super) fn open(dir: &Path, expected: &Identity, settings: JournalSettings) -> Result<RocksEngine, OpenError> {
-        present(dir)?;
+        check_exists(dir)?;
         if let Some(holder) = holder(&dir.join("LOCK")) {
             return Err(OpenError::Locked {
                 dir: dir.to_owned(),
@@ -124,7 +124,7 @@ impl RocksEngine {
             reason: error.to_string(),
         };
         let tail = tail::check(dir)?;
-        manifest::mend(dir).map_err(|fault| unsound(dir, fault))?;
+        manifest::repair(dir).map_err(|fault| manifest_error(dir, fault))?;
         let marked = dir.join(synced::FILE);
         let mark = synced::read(&marked).map_err(failed)?;
         let owner = synced::owner(expected);
@@ -132,44 +132,44 @@ impl RocksEngine {
             matches!(mark, synced::MarkFile::Mark { owner: of, number, .. } if of == owner && number <= tail.last);
         let mut options = options(settings);
         options.create_if_missing(false);
-        if !reached || tail.loose.is_some() || ValueLog::is_in(dir) {
+        if !reached || tail.torn_tail.is_some() || ValueLog::exists_in(dir) {
             // Either the log files do not reach the synced mark, or a log file must be truncated, or the value log must
             // be checked against RocksDB's rows. Open the journal read-only first, so that a damaged one is not
             // modified.
-            let db = open_to_look(dir)?;
-            let format = identify(&db, dir, expected)?;
-            judge(dir, format, &mark, owner, db.latest_sequence_number())?;
-            Recovered::read(&db, dir, owner)?;
+            let db = open_read_only(dir)?;
+            let format = check_identity(&db, dir, expected)?;
+            check_synced_mark(dir, format, &mark, owner, db.latest_sequence_number())?;
+            RecoveredValueLog::read(&db, dir, owner)?;
         }
-        if let Some(loose) = tail.loose {
-            loose.cut().map_err(failed)?;
+        if let Some(loose) = tail.torn_tail {
+            loose.truncate().map_err(failed)?;
         }
-        let db = DB::open(&options, dir).map_err(|error| refusal(dir, &error))?;
-        let format = identify(&db, dir, expected)?;
+        let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+        let format = check_identity(&db, dir, expected)?;
         let last = db.latest_sequence_number();
-        judge(dir, format, &mark, owner, last)?;
+        check_synced_mark(dir, format, &mark, owner, last)?;
         let mark = match mark {
-            synced::MarkFile::Mark { number, cell, .. } if format >= Format::SYNCED => {
+            synced::MarkFile::Mark { number, cell, .. } if format >= JournalFormat::SYNCED => {
                 SyncedMark::open(&marked, owner, number, cell, last)
             }
             _ => SyncedMark::create(&marked, owner, last),
         };
-        let found = Recovered::read(&db, dir, owner)?;
+        let found = RecoveredValueLog::read(&db, dir, owner)?;
         let engine = RocksEngine {
             db,
             synced: synced(),
             mark: Mutex::new(mark.map_err(failed)?),
-            scratch: Mutex::new(Scratch {
+            scratch: Mutex::new(WriterState {
                 entry: BytesMut::new(),
-                needed: Needed::default(),
-                ahead: Ahead::new(dir),
+                flush_policy: FlushPolicy::default(),
+                preallocator: WalPreallocator::new(dir),
                 values: None,
             }),
-            worthwhile: settings.memtable_bytes as u64 / 2,
+            min_flush_bytes: settings.memtable_bytes as u64 / 2,
             identity: expected.clone(),
-            files: Arc::new(JournalFiles::new(dir, settings.large_value_bytes)),
+            files: Arc::new(SharedValueLog::new(dir, settings.large_value_bytes)),
             file_bytes: settings.value_file_bytes,
-            filed: AtomicU64::new(0),
+            value_log_bytes: AtomicU64::new(0),
             unindexed: Mutex::default(),
         };
         engine.resume(format, found).map_err(|error| OpenError::Engine {
@@ -180,52 +180,52 @@ impl RocksEngine {
     }
 
     /// Upgrades a journal in an old format, and reopens the value log if the journal has one.
-    fn resume(&self, format: Format, found: Option<Recovered>) -> Result<(), EngineError> {
-        if format < Format::PLAIN {
+    fn resume(&self, format: JournalFormat, found: Option<RecoveredValueLog>) -> Result<(), EngineError> {
+        if format < JournalFormat::PLAIN {
             let mut batch = WriteBatch::default();
             batch.put(IDENTITY, self.identity.to_bytes());
             self.write(batch)?;
-            let (dir, from, to) = (self.files.dir.display(), format.0, Format::PLAIN.0);
+            let (dir, from, to) = (self.files.dir.display(), format.0, JournalFormat::PLAIN.0);
             tracing::info!(%dir, from, to, "journal format upgraded");
         }
         let Some(found) = found else { return Ok(()) };
         *lock(&self.unindexed) = found.unindexed.clone();
         let owner = synced::owner(&self.identity);
-        let values = ValueLog::resume(Arc::clone(&self.files), self.file_bytes, owner, found).map_err(of_files)?;
-        self.filed.store(values.size(), Ordering::Relaxed);
+        let values = ValueLog::resume(Arc::clone(&self.files), self.file_bytes, owner, found).map_err(value_log_error)?;
+        self.value_log_bytes.store(values.size(), Ordering::Relaxed);
         lock(&self.scratch).values = Some(values);
         self.files.allow();
         Ok(())
     }
 
     /// Returns the information about the value log that is shared with the state.
-    pub(super) fn files(&self) -> Arc<JournalFiles> {
+    pub(super) fn files(&self) -> Arc<SharedValueLog> {
         Arc::clone(&self.files)
     }
 
     /// Appends the entries durably to the value log, if one of them has a large value.
-    fn append(&self, changes: &Changes, values: &mut Option<ValueLog>) -> Result<Option<Appended>, EngineError> {
+    fn append(&self, changes: &WriteSet, values: &mut Option<ValueLog>) -> Result<Option<AppendedCommit>, EngineError> {
         let is_large = |(_, logged): &(Slot, _)| large_batch(logged, self.files.large_bytes).is_some();
         if !self.files.are_allowed() || !changes.entries.iter().any(is_large) {
             return Ok(None);
         }
         let values = match values {
             Some(values) => values,
-            None => values.insert(self.begin_files()?),
+            None => values.insert(self.create_value_log()?),
         };
-        let appended = values.append(changes).map_err(of_files)?;
-        reached(Step::Appended);
-        background::sound(&self.db)?;
+        let appended = values.append(changes).map_err(value_log_error)?;
+        reached(CrashPoint::Appended);
+        background::check_health(&self.db)?;
         appended.add_to(&mut lock(&self.unindexed));
         Ok(Some(appended))
     }
 
     /// Creates the value log. From here on, builds without value log support refuse to open the journal.
-    fn begin_files(&self) -> Result<ValueLog, EngineError> {
+    fn create_value_log(&self) -> Result<ValueLog, EngineError> {
         let owner = synced::owner(&self.identity);
-        let mut values = ValueLog::begin(self.files(), self.file_bytes, owner).map_err(of_files)?;
+        let mut values = ValueLog::begin(self.files(), self.file_bytes, owner).map_err(value_log_error)?;
         let mut batch = WriteBatch::default();
-        batch.put(IDENTITY, self.identity.encode(Format(FORMAT)));
+        batch.put(IDENTITY, self.identity.encode(JournalFormat(FORMAT)));
         values.index_into(&mut batch, None);
         self.write(batch)?;
         Ok(values)
@@ -236,16 +236,16 @@ impl RocksEngine {
     fn commit_rows(
         &self,
         entries: &[(Slot, JournalEntry)],
-        changes: &Changes,
-        scratch: &mut Scratch,
+        changes: &WriteSet,
+        scratch: &mut WriterState,
     ) -> Result<(), EngineError> {
         let unindexed = lock(&self.unindexed).clone();
         let bytes: usize = entries.iter().map(|(_, logged)| logged.value().size()).sum();
         let rows = entries.len() + unindexed.entries.len();
-        let mut batch = WriteBatch::with_capacity_bytes(bytes + rows * ENTRY_BYTES + 128);
+        let mut batch = WriteBatch::with_capacity_bytes(bytes + rows * MAX_ENTRY_OVERHEAD + 128);
         for (slot, place) in unindexed.entries {
-            batch.put(log_key(slot), entry::encode_place(slot, place));
-            scratch.needed.add(slot, ENTRY_BYTES);
+            batch.put(log_key(slot), entry::encode_pointer(slot, place));
+            scratch.flush_policy.add(slot, MAX_ENTRY_OVERHEAD);
         }
         if unindexed.chosen > Slot::ZERO {
             batch.put(CHOSEN, unindexed.chosen.0.to_be_bytes());
@@ -253,19 +253,19 @@ impl RocksEngine {
         for (slot, logged) in entries {
             entry::encode(*slot, logged, &mut scratch.entry);
             batch.put(log_key(*slot), &scratch.entry);
-            scratch.needed.add(*slot, scratch.entry.len());
+            scratch.flush_policy.add(*slot, scratch.entry.len());
         }
-        if scratch.entry.capacity() > SCRATCH_BYTES {
+        if scratch.entry.capacity() > MAX_SCRATCH_BYTES {
             scratch.entry = BytesMut::new();
         }
-        put_marks(&mut batch, changes);
+        put_metadata(&mut batch, changes);
         if let Some(values) = &mut scratch.values {
             values.index_into(&mut batch, changes.trimmed);
         }
         let bytes = batch.size_in_bytes();
         self.write(batch)?;
-        *lock(&self.unindexed) = Unindexed::default();
-        let zeros = scratch.ahead.committed(bytes);
+        *lock(&self.unindexed) = UnindexedCommits::default();
+        let zeros = scratch.preallocator.on_commit(bytes);
         zeros.map_err(|error| EngineError::Io {
             target: "preallocation of the write-ahead log",
             error,
@@ -273,14 +273,14 @@ impl RocksEngine {
     }
 
     /// Publishes the value log locations of these entries' batches to the state.
-    fn show_places(&self, changes: &Changes, appended: Option<&Appended>) {
-        let places = appended.map_or(&[][..], Appended::entries);
+    fn publish_locations(&self, changes: &WriteSet, appended: Option<&AppendedCommit>) {
+        let places = appended.map_or(&[][..], AppendedCommit::entries);
         self.files
-            .enter(changes.entries.iter().enumerate().map(|(at, (slot, logged))| {
+            .record_batches(changes.entries.iter().enumerate().map(|(at, (slot, logged))| {
                 let batch = places.get(at).and_then(|(_, entry)| {
                     let length = u32::try_from(large_batch(logged, self.files.large_bytes)?).ok()?;
                     let offset = entry.offset + entry.length - length;
-                    Some(Place {
+                    Some(ValueLocation {
                         offset,
                         length,
                         ..*entry
@@ -294,7 +294,7 @@ impl RocksEngine {
     /// also fatal.
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
         self.db.write_opt(batch, &self.synced)?;
-        background::sound(&self.db)?;
+        background::check_health(&self.db)?;
         self.with_mark(|mark| mark.raise(self.db.latest_sequence_number()))
     }
 
@@ -320,7 +320,7 @@ impl RocksEngine {
     }
 }
 
-fn of_files(error: std::io::Error) -> EngineError {
+fn value_log_error(error: std::io::Error) -> EngineError {
     EngineError::Io {
         target: "value log",
         error,
@@ -332,10 +332,10 @@ fn lock<T>(own: &Mutex<T>) -> MutexGuard<'_, T> {
         .expect("a thread that panicked with the lock has ended the journal")
 }
 
-impl Engine for RocksEngine {
-    fn marks(&self) -> Result<Marks, EngineError> {
+impl StorageEngine for RocksEngine {
+    fn metadata(&self) -> Result<JournalMetadata, EngineError> {
         let unindexed = lock(&self.unindexed).chosen;
-        read_marks(&self.db, unindexed)
+        read_metadata(&self.db, unindexed)
     }
 
     fn scan(
@@ -348,7 +348,7 @@ impl Engine for RocksEngine {
         scan_entries((&self.db, &self.files.dir, &unindexed), from, to, visit)
     }
 
-    fn commit(&self, changes: &Changes) -> Result<(), EngineError> {
+    fn commit(&self, changes: &WriteSet) -> Result<(), EngineError> {
         let scratch = &mut *lock(&self.scratch);
         let appended = self.append(changes, &mut scratch.values)?;
         match &appended {
@@ -357,34 +357,34 @@ impl Engine for RocksEngine {
             None => self.commit_rows(&changes.entries, changes, scratch)?,
         }
         if let Some(values) = &mut scratch.values {
-            values.raise_mark().map_err(of_files)?;
-            self.filed.store(values.size(), Ordering::Relaxed);
-            self.show_places(changes, appended.as_ref());
+            values.raise_mark().map_err(value_log_error)?;
+            self.value_log_bytes.store(values.size(), Ordering::Relaxed);
+            self.publish_locations(changes, appended.as_ref());
         }
         Ok(())
     }
 
-    fn settle(&self, last: bool) -> Result<(), EngineError> {
+    fn run_maintenance(&self, last: bool) -> Result<(), EngineError> {
         let scratch = &mut *lock(&self.scratch);
         if let Some(values) = &mut scratch.values {
-            values.settle(last).map_err(of_files)?;
+            values.sync_mark_if_due(last).map_err(value_log_error)?;
         }
-        if scratch.needed.should_flush_early() {
+        if scratch.flush_policy.should_flush_early() {
             self.begin_flush()?;
         }
-        self.with_mark(|mark| mark.settle(last))
+        self.with_mark(|mark| mark.sync_if_due(last))
     }
 
     /// Deletes the files that contain only trimmed slots. This may make older entries of trimmed slots visible again.
     /// That is harmless, because reads never go below the trimmed slot, and the next call deletes those entries too.
     fn reclaim(&self, to: Slot) -> Result<(), EngineError> {
         if let Some(values) = &mut lock(&self.scratch).values {
-            values.reclaim(to).map_err(of_files)?;
+            values.reclaim(to).map_err(value_log_error)?;
         }
         self.db.delete_file_in_range(log_key(Slot::ZERO), log_key(to))?;
         let memtable = self.property("rocksdb.cur-size-active-mem-table");
-        let little = lock(&self.scratch).needed.trim(to, memtable);
-        if little && memtable >= self.worthwhile {
+        let little = lock(&self.scratch).flush_policy.trim(to, memtable);
+        if little && memtable >= self.min_flush_bytes {
             self.begin_flush()?;
         }
         Ok(())
@@ -394,11 +394,11 @@ impl Engine for RocksEngine {
         self.property("rocksdb.total-sst-files-size")
             + self.property("rocksdb.total-blob-file-size")
             + self.property("rocksdb.cur-size-all-mem-tables")
-            + self.filed.load(Ordering::Relaxed)
+            + self.value_log_bytes.load(Ordering::Relaxed)
     }
 
-    fn sound(&self) -> Result<(), EngineError> {
-        Ok(background::sound(&self.db)?)
+    fn check_health(&self) -> Result<(), EngineError> {
+        Ok(background::check_health(&self.db)?)
     }
 }
 
@@ -419,7 +419,7 @@ pub(super) fn options(settings: JournalSettings) -> Options {
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_paranoid_checks(true);
-    options.set_write_buffer_size(settings.memtable_bytes * PATIENCE);
+    options.set_write_buffer_size(settings.memtable_bytes * MAX_MEMTABLE_FACTOR);
     options.set_max_write_buffer_number(2);
     // With a single column family, this option limits only the size of preallocated blocks.
     options.set_max_total_wal_size(settings.log_block_bytes);
@@ -443,7 +443,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_log_files_tell_the_same_last_change_as_the_engine() {
+    fn log_files_and_engine_agree_on_the_last_sequence_number() {
         let dir = tempfile::tempdir().expect("a folder");
         let identity = Identity {
             cluster: "test".to_owned(),
@@ -469,11 +469,11 @@ mod tests {
             };
             let logged = JournalEntry::Learned(Value::Commands(Batch::pack([&command])));
             let entries = (0..1 + slot % 3).map(|entry| (Slot((slot * 4 + entry) as u64), logged.clone()));
-            let changes = Changes {
+            let changes = WriteSet {
                 entries: entries.collect(),
                 chosen: Some(Slot(slot as u64)),
                 trimmed: (slot % 7 == 0).then_some(Slot(slot as u64)),
-                ..Changes::default()
+                ..WriteSet::default()
             };
             engine.commit(&changes).expect("a healthy disk");
             batches += 1;

@@ -8,10 +8,10 @@ use paxos::{Ballot, Configurations, DiskWatermark, MemberId, Slot};
 use quorum::NodeId;
 use rocksdb::{DB, ReadOptions, WriteBatch};
 
-use super::engine::{Changes, EngineError, Marks};
+use super::engine::{WriteSet, EngineError, JournalMetadata};
 use super::entry;
-use super::value_log::Unindexed;
-use crate::values::{Fault, Place, PlaceReader};
+use super::value_log::UnindexedCommits;
+use crate::values::{ValueLogError, ValueLocation, ValueReader};
 
 const LOG: &[u8; 4] = b"log/";
 /// The end of the range of entries.
@@ -21,7 +21,7 @@ const PROMISED: &[u8] = b"promised";
 pub(super) const CHOSEN: &[u8] = b"chosen";
 const TRIMMED: &[u8] = b"trimmed";
 const CONFIGURATIONS: &[u8] = b"configurations";
-const HEARD: &[u8] = b"heard";
+const PEER_WATERMARKS: &[u8] = b"heard";
 const PROCESS: &[u8] = b"process";
 pub(super) const VALUE_FILES: &[u8] = b"values";
 
@@ -37,7 +37,7 @@ fn slot_of(key: &[u8]) -> Option<Slot> {
 }
 
 /// Adds the changed metadata to the batch, and deletes trimmed entries.
-pub(super) fn put_marks(batch: &mut WriteBatch, changes: &Changes) {
+pub(super) fn put_metadata(batch: &mut WriteBatch, changes: &WriteSet) {
     if let Some(ballot) = changes.promised {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&ballot.round.to_be_bytes());
@@ -50,8 +50,8 @@ pub(super) fn put_marks(batch: &mut WriteBatch, changes: &Changes) {
     if let Some(configurations) = &changes.configurations {
         batch.put(CONFIGURATIONS, configurations.encode());
     }
-    if let Some(heard) = &changes.heard {
-        batch.put(HEARD, DiskWatermark::encode_all(heard));
+    if let Some(heard) = &changes.peer_watermarks {
+        batch.put(PEER_WATERMARKS, DiskWatermark::encode_all(heard));
     }
     if let Some(process) = changes.process {
         batch.put(PROCESS, process.to_be_bytes());
@@ -64,7 +64,7 @@ pub(super) fn put_marks(batch: &mut WriteBatch, changes: &Changes) {
 
 /// Reads the metadata. `unindexed` is the chosen prefix of the commits that are only in the value log, and is a lower
 /// bound for the result's.
-pub(super) fn read_marks(db: &DB, unindexed: Slot) -> Result<Marks, EngineError> {
+pub(super) fn read_metadata(db: &DB, unindexed: Slot) -> Result<JournalMetadata, EngineError> {
     let promised = match db.get(PROMISED)? {
         None => Ballot::ZERO,
         Some(bytes) => match bytes.split_first_chunk::<8>() {
@@ -76,12 +76,12 @@ pub(super) fn read_marks(db: &DB, unindexed: Slot) -> Result<Marks, EngineError>
         },
     };
     let slot = |key| number(db, key).map(|number| Slot(number.unwrap_or(0)));
-    Ok(Marks {
+    Ok(JournalMetadata {
         promised,
         chosen: slot(CHOSEN)?.max(unindexed),
         trimmed: slot(TRIMMED)?,
         configurations: configurations(db)?,
-        heard: read_peer_watermarks(db)?,
+        peer_watermarks: read_peer_watermarks(db)?,
         process: number(db, PROCESS)?.unwrap_or(0),
     })
 }
@@ -100,9 +100,9 @@ fn configurations(db: &DB) -> Result<Option<Configurations>, EngineError> {
 
 /// Reads the watermarks of the other members' disks. The list is empty if they were never recorded (A10).
 fn read_peer_watermarks(db: &DB) -> Result<Vec<(MemberId, DiskWatermark)>, EngineError> {
-    let bytes = db.get(HEARD)?;
+    let bytes = db.get(PEER_WATERMARKS)?;
     let decoded = bytes.map_or(Ok(Vec::new()), |bytes| DiskWatermark::decode_all(bytes.into()));
-    decoded.map_err(|error| EngineError::invalid_row(HEARD, error))
+    decoded.map_err(|error| EngineError::invalid_row(PEER_WATERMARKS, error))
 }
 
 fn number(db: &DB, key: &[u8]) -> Result<Option<u64>, EngineError> {
@@ -117,7 +117,7 @@ fn number(db: &DB, key: &[u8]) -> Result<Option<u64>, EngineError> {
 
 /// Visits the entries of the slots `from..=to`, whether they are stored in rows or in the value log in `dir`.
 pub(super) fn scan_entries(
-    (db, dir, unindexed): (&DB, &Path, &Unindexed),
+    (db, dir, unindexed): (&DB, &Path, &UnindexedCommits),
     from: Slot,
     to: Slot,
     visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>,
@@ -128,7 +128,7 @@ pub(super) fn scan_entries(
     let mut cursor = db.raw_iterator_opt(options);
     cursor.seek(log_key(from));
     let mut newer = unindexed.entries.range(from..).peekable();
-    let mut files = PlaceReader::new(dir);
+    let mut files = ValueReader::new(dir);
     loop {
         let row = match cursor.item() {
             Some((key, row)) => {
@@ -141,10 +141,10 @@ pub(super) fn scan_entries(
             newer.next_if(|(slot, _)| row.is_none_or(|(older, _)| **slot <= older)),
             row,
         ) {
-            (Some((slot, place)), _) => (*slot, Kept::InFile(*place)),
+            (Some((slot, place)), _) => (*slot, EntryLocation::InFile(*place)),
             (None, Some((slot, row))) => (
                 slot,
-                entry::decode_place(slot, row).map_or(Kept::InRow(row), Kept::InFile),
+                entry::decode_pointer(slot, row).map_or(EntryLocation::InRow(row), EntryLocation::InFile),
             ),
             (None, None) => return Ok(()),
         };
@@ -152,11 +152,11 @@ pub(super) fn scan_entries(
             return Ok(());
         }
         let bytes = match kept {
-            Kept::InRow(row) => row,
-            Kept::InFile(place) => match files.read(&[], place) {
+            EntryLocation::InRow(row) => row,
+            EntryLocation::InFile(place) => match files.read(&[], place) {
                 Ok(bytes) => bytes,
                 // The entry was trimmed during this scan, and its file was deleted.
-                Err(Fault::Damaged(_)) if number(db, TRIMMED)? >= Some(slot.0) => return Ok(()),
+                Err(ValueLogError::Damaged(_)) if number(db, TRIMMED)? >= Some(slot.0) => return Ok(()),
                 Err(error) => return Err(error.into()),
             },
         };
@@ -170,7 +170,7 @@ pub(super) fn scan_entries(
 }
 
 /// Where the bytes of an entry are.
-enum Kept<'r> {
+enum EntryLocation<'r> {
     InRow(&'r [u8]),
-    InFile(Place),
+    InFile(ValueLocation),
 }

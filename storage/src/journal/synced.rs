@@ -31,15 +31,15 @@ use super::identity::Identity;
 pub(super) const FILE: &str = "SYNCED";
 
 const MAGIC: &[u8; 6] = b"SYNCED";
-const LAYOUT: u16 = 1;
-const CELL: usize = 24;
+const FORMAT_VERSION: u16 = 1;
+const CELL_LEN: usize = 24;
 /// The offset of the second cell. It is on a separate page, so that an interrupted write cannot damage both cells.
-const STRIDE: u64 = 4096;
+const CELL_OFFSET: u64 = 4096;
 const CELLS: u64 = 2;
 
 /// How often the mark is synced while the journal is being written. One extra sync per interval is cheap. On an idle
 /// system, the kernel writes the mark back.
-const SETTLE_EVERY: Duration = Duration::from_secs(5);
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The open file, written only by the journal's thread.
 pub(super) struct SyncedMark {
@@ -48,8 +48,8 @@ pub(super) struct SyncedMark {
     /// The cell that is written next: the one that does not hold the latest number.
     next: u64,
     number: u64,
-    settled: Instant,
-    settled_number: u64,
+    last_sync: Instant,
+    synced_number: u64,
 }
 
 /// The result of reading a mark file.
@@ -68,7 +68,7 @@ pub(super) enum MarkFile {
         /// The cell with this number.
         cell: u64,
         /// Whether the other cell is unreadable, in which case the mark may be one step too low.
-        alone: bool,
+        single_cell: bool,
     },
 }
 
@@ -83,7 +83,7 @@ pub(super) fn owner(identity: &Identity) -> u32 {
 impl MarkFile {
     /// Returns the number and the cell that holds it. If the mark is missing, damaged or not owned by `expected`,
     /// returns a description that names `file`.
-    pub(super) fn of(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
+    pub(super) fn validate(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
         let fault = match *self {
             MarkFile::Mark {
                 owner, number, cell, ..
@@ -104,8 +104,8 @@ pub(super) fn read(path: &Path) -> io::Result<MarkFile> {
         Err(error) => return Err(error),
     };
     let cells = (0..CELLS).filter_map(|cell| {
-        let at = usize::try_from(cell * STRIDE).ok()?;
-        let (owner, number) = decode(bytes.get(at..at + CELL)?)?;
+        let at = usize::try_from(cell * CELL_OFFSET).ok()?;
+        let (owner, number) = decode(bytes.get(at..at + CELL_LEN)?)?;
         Some((number, owner, cell))
     });
     let cells: Vec<_> = cells.collect();
@@ -116,14 +116,14 @@ pub(super) fn read(path: &Path) -> io::Result<MarkFile> {
             owner: *owner,
             number: *number,
             cell: *cell,
-            alone: cells.len() < 2,
+            single_cell: cells.len() < 2,
         }))
 }
 
-fn encode(owner: u32, number: u64) -> [u8; CELL] {
-    let mut cell = [0; CELL];
+fn encode(owner: u32, number: u64) -> [u8; CELL_LEN] {
+    let mut cell = [0; CELL_LEN];
     cell[..6].copy_from_slice(MAGIC);
-    cell[6..8].copy_from_slice(&LAYOUT.to_le_bytes());
+    cell[6..8].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
     cell[8..12].copy_from_slice(&owner.to_le_bytes());
     cell[12..20].copy_from_slice(&number.to_le_bytes());
     let checksum = crc32c::crc32c(&cell[..20]);
@@ -136,7 +136,7 @@ fn decode(cell: &[u8]) -> Option<(u32, u64)> {
     if crc32c::crc32c(checked) != u32::from_le_bytes(*checksum) {
         return None;
     }
-    let rest = checked.strip_prefix(MAGIC)?.strip_prefix(&LAYOUT.to_le_bytes())?;
+    let rest = checked.strip_prefix(MAGIC)?.strip_prefix(&FORMAT_VERSION.to_le_bytes())?;
     let (owner, number) = rest.split_first_chunk::<4>()?;
     Some((u32::from_le_bytes(*owner), u64::from_le_bytes(number.try_into().ok()?)))
 }
@@ -147,12 +147,12 @@ impl SyncedMark {
         let new = path.with_extension("new");
         let file = File::create(&new)?;
         for cell in 0..CELLS {
-            file.write_all_at(&encode(owner, number), cell * STRIDE)?;
+            file.write_all_at(&encode(owner, number), cell * CELL_OFFSET)?;
         }
         file.sync_all()?;
         fs::rename(&new, path)?;
         File::open(path.parent().unwrap_or(path))?.sync_all()?;
-        Ok(SyncedMark::over(file, owner, number, 0))
+        Ok(SyncedMark::new(file, owner, number, 0))
     }
 
     /// Reopens the mark that [`read`] found, and raises it to `number`, the current end of the journal.
@@ -162,20 +162,20 @@ impl SyncedMark {
             "A6: the journal ends at change {number}, but was durable up to {found}"
         );
         let file = File::options().write(true).open(path)?;
-        let mut mark = SyncedMark::over(file, owner, found, (cell + 1) % CELLS);
+        let mut mark = SyncedMark::new(file, owner, found, (cell + 1) % CELLS);
         // The recovered changes are on the disk, too, acknowledged or not.
         mark.raise(number)?;
         Ok(mark)
     }
 
-    fn over(file: File, owner: u32, number: u64, next: u64) -> SyncedMark {
+    fn new(file: File, owner: u32, number: u64, next: u64) -> SyncedMark {
         SyncedMark {
             file,
             owner,
             next,
             number,
-            settled: Instant::now(),
-            settled_number: number,
+            last_sync: Instant::now(),
+            synced_number: number,
         }
     }
 
@@ -190,19 +190,19 @@ impl SyncedMark {
             return Ok(());
         }
         self.file
-            .write_all_at(&encode(self.owner, number), self.next * STRIDE)?;
+            .write_all_at(&encode(self.owner, number), self.next * CELL_OFFSET)?;
         self.next = (self.next + 1) % CELLS;
         self.number = number;
         Ok(())
     }
 
     /// Syncs the file if the sync interval has passed, or unconditionally if `last` is set.
-    pub(super) fn settle(&mut self, last: bool) -> io::Result<()> {
-        let due = last || self.settled.elapsed() >= SETTLE_EVERY;
-        if due && self.number > self.settled_number {
+    pub(super) fn sync_if_due(&mut self, last: bool) -> io::Result<()> {
+        let due = last || self.last_sync.elapsed() >= SYNC_INTERVAL;
+        if due && self.number > self.synced_number {
             self.file.sync_data()?;
-            self.settled = Instant::now();
-            self.settled_number = self.number;
+            self.last_sync = Instant::now();
+            self.synced_number = self.number;
         }
         Ok(())
     }
@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(number(dir.path()), Some(3));
         for raised in [4, 4, 9, 100, u64::MAX] {
             mark.raise(raised).expect("a writable file");
-            mark.settle(raised == 9).expect("a writable file");
+            mark.sync_if_due(raised == 9).expect("a writable file");
             assert_eq!(number(dir.path()), Some(raised));
             let MarkFile::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable folder") else {
                 panic!("it was there a moment ago")
@@ -240,13 +240,13 @@ mod tests {
     }
 
     #[test]
-    fn a_spoilt_cell_leaves_the_number_before_it_and_two_leave_none() {
+    fn one_damaged_cell_yields_the_previous_number_and_two_yield_none() {
         let dir = tempfile::tempdir().expect("a folder");
         let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 1).expect("a writable folder");
         mark.raise(2).expect("a writable file");
         mark.raise(3).expect("a writable file");
         let whole = fs::read(dir.path().join(FILE)).expect("the file");
-        let cells = [0..CELL, STRIDE as usize..STRIDE as usize + CELL];
+        let cells = [0..CELL_LEN, CELL_OFFSET as usize..CELL_OFFSET as usize + CELL_LEN];
         let mut seen = Vec::new();
         for at in cells.iter().cloned().flatten() {
             for bit in 0..8 {
@@ -254,7 +254,7 @@ mod tests {
                 flipped[at] ^= 1 << bit;
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
                 seen.push(number(dir.path()).expect("the other cell is intact"));
-                flipped[(at + STRIDE as usize) % (2 * STRIDE as usize)] ^= 1 << bit;
+                flipped[(at + CELL_OFFSET as usize) % (2 * CELL_OFFSET as usize)] ^= 1 << bit;
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
                 assert_eq!(
                     read(&dir.path().join(FILE)).expect("a readable folder"),
@@ -267,16 +267,16 @@ mod tests {
             (
                 seen.len(),
                 seen[0],
-                seen[8 * CELL - 1],
-                seen[8 * CELL],
-                seen[16 * CELL - 1]
+                seen[8 * CELL_LEN - 1],
+                seen[8 * CELL_LEN],
+                seen[16 * CELL_LEN - 1]
             ),
-            (16 * CELL, 2, 2, 3, 3),
+            (16 * CELL_LEN, 2, 2, 3, 3),
             "half of the cells are the later one"
         );
         for length in 0..whole.len() {
             fs::write(dir.path().join(FILE), &whole[..length]).expect("a writable file");
-            let expected = if length < CELL { None } else { Some(3) };
+            let expected = if length < CELL_LEN { None } else { Some(3) };
             assert!(
                 number(dir.path()).is_none_or(|found| Some(found) <= expected),
                 "{length} bytes"
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "A6")]
-    fn it_never_goes_back() {
+    fn the_mark_never_decreases() {
         let dir = tempfile::tempdir().expect("a folder");
         let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 5).expect("a writable folder");
         let _ = mark.raise(4);

@@ -16,11 +16,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::error::OpenError;
-use crate::records::{self, At, FIRST, FULL, LAST, LooseEnd, MIDDLE};
+use crate::records::{self, ParsedRecord, FIRST, FULL, LAST, TornTail, MIDDLE};
 
 /// A summary of all log files in a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Tail {
+pub(super) struct WalSummary {
     /// The number of files.
     pub(super) files: u64,
     /// The total size of the files, in bytes.
@@ -32,11 +32,11 @@ pub(super) struct Tail {
     /// The number of the last change in a complete batch; 0 if there is none.
     pub(super) last: u64,
     /// The incomplete tail of the newest file.
-    pub(super) loose: Option<LooseEnd>,
+    pub(super) torn_tail: Option<TornTail>,
 }
 
 /// Fails if `dir` has no log file, or if a log file is damaged anywhere except in an incomplete tail.
-pub(super) fn check(dir: &Path) -> Result<Tail, OpenError> {
+pub(super) fn check(dir: &Path) -> Result<WalSummary, OpenError> {
     let failed = |error: std::io::Error| OpenError::Engine {
         dir: dir.to_owned(),
         reason: error.to_string(),
@@ -46,7 +46,7 @@ pub(super) fn check(dir: &Path) -> Result<Tail, OpenError> {
         what,
     };
     let files = log_files(dir).map_err(failed)?;
-    let mut tail = Tail::default();
+    let mut tail = WalSummary::default();
     for path in &files {
         let bytes = fs::read(path).map_err(failed)?;
         let is_newest = Some(path) == files.last();
@@ -61,10 +61,10 @@ pub(super) fn check(dir: &Path) -> Result<Tail, OpenError> {
         tail.bytes += bytes.len() as u64;
         tail.batches += content.batches;
         // RocksDB skips preallocated zeros.
-        let written = records::written(&bytes).max(content.end);
+        let written = records::unpadded_len(&bytes).max(content.end);
         tail.torn += (written - content.end) as u64;
         tail.last = tail.last.max(content.last);
-        tail.loose = LooseEnd::behind(path, content.end, written);
+        tail.torn_tail = TornTail::after(path, content.end, written);
     }
     if tail.files == 0 {
         return Err(damaged(
@@ -90,7 +90,7 @@ pub(super) fn log_files(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
 
 /// A summary of one log file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct Content {
+struct LogFileSummary {
     /// The number of complete write batches.
     batches: u64,
     /// The sequence number of the last change in a complete batch.
@@ -102,18 +102,18 @@ struct Content {
 }
 
 /// The length of a batch header, which holds the first sequence number and the number of changes.
-const BATCH_HEADER: usize = 12;
+const BATCH_HEADER_LEN: usize = 12;
 
-impl Content {
+impl LogFileSummary {
     /// Processes a complete record.
-    fn take(&mut self, kind: u8, data: &[u8]) {
+    fn add_record(&mut self, kind: u8, data: &[u8]) {
         let mut header = match kind {
             FULL | FIRST => Vec::new(),
             MIDDLE | LAST => self.begun.take().unwrap_or_default(),
             // RocksDB's own metadata.
             _ => return,
         };
-        header.extend_from_slice(&data[..data.len().min(BATCH_HEADER - header.len())]);
+        header.extend_from_slice(&data[..data.len().min(BATCH_HEADER_LEN - header.len())]);
         if kind == FIRST || kind == MIDDLE {
             self.begun = Some(header);
             return;
@@ -130,22 +130,22 @@ impl Content {
 
 /// Returns a summary of the file, or the offset of any damage other than an incomplete tail. Only the last batch of the
 /// newest file may lack pages, because a new file is created after the previous one is synced.
-fn verify(bytes: &[u8], is_newest: bool) -> Result<Content, usize> {
-    let mut content = Content::default();
+fn verify(bytes: &[u8], is_newest: bool) -> Result<LogFileSummary, usize> {
+    let mut content = LogFileSummary::default();
     let mut at = 0;
     loop {
         match records::at(bytes, at) {
-            At::Record { kind, data, next } => {
-                content.take(kind, data);
+            ParsedRecord::Record { kind, data, next } => {
+                content.add_record(kind, data);
                 if content.begun.is_none() {
                     content.end = next;
                 }
                 at = next;
             }
-            At::Filler(next) => at = next,
-            At::End => return Ok(content),
-            At::Torn if is_newest => return Ok(content),
-            At::Torn | At::Bad => return Err(at),
+            ParsedRecord::Padding(next) => at = next,
+            ParsedRecord::End => return Ok(content),
+            ParsedRecord::Torn if is_newest => return Ok(content),
+            ParsedRecord::Torn | ParsedRecord::Bad => return Err(at),
         }
     }
 }
@@ -157,7 +157,7 @@ mod tests {
     /// Returns a log file with records of these lengths, and the offset of each record.
     fn log(lengths: &[usize]) -> (Vec<u8>, Vec<usize>) {
         let batches: Vec<_> = lengths.iter().map(|length| (FULL, *length)).collect();
-        records::file_of(&batches)
+        records::build_test_file(&batches)
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn every_flipped_bit_is_noticed_where_its_record_begins() {
         let batches = [100, 50, 0, 70].map(|length| (FULL, length));
-        records::every_flip_is_noticed(&batches, |bytes| verify(bytes, true).map(drop));
+        records::assert_every_flip_is_detected(&batches, |bytes| verify(bytes, true).map(drop));
     }
 
     #[test]
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn an_interrupted_batch_may_end_anywhere_before_zeros() {
         let pieces = [(FULL, 300), (FIRST, 32_454), (LAST, 900)];
-        let (whole, starts) = records::file_of(&pieces);
+        let (whole, starts) = records::build_test_file(&pieces);
         for end in (starts[1]..whole.len())
             .step_by(61)
             .chain(whole.len() - 20..whole.len())
@@ -203,9 +203,9 @@ mod tests {
     #[test]
     fn a_batch_that_lacks_pages_is_an_end_only_as_the_last_of_the_newest_file() {
         let pieces = [(FULL, 300), (FIRST, 32_454), (MIDDLE, 32_761), (LAST, 9000)];
-        let (whole, starts) = records::file_of(&pieces);
+        let (whole, starts) = records::build_test_file(&pieces);
         let followed = [&pieces[..], &[(FULL, 50)]].concat();
-        let (followed, _) = records::file_of(&followed);
+        let (followed, _) = records::build_test_file(&followed);
         let pages: Vec<usize> = (0..whole.len()).step_by(4096).collect();
         for missing in 1..1u32 << pages.len() {
             // Test each single page, each suffix of pages, and a sample of the other subsets.

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use paxos::{JournalEntry, Record, Slot, Write, WriteId};
 
-use super::Hooks;
-use super::alarm::Alarm;
-use super::engine::{Changes, Engine, EngineError, Marks};
+use super::JournalHooks;
+use super::alarm::FailureReporter;
+use super::engine::{WriteSet, StorageEngine, EngineError, JournalMetadata};
 use super::error::JournalError;
 use super::metrics::Metrics;
-use super::queue::{Queue, Work};
-use crate::step::{Step, reached};
+use super::queue::{WriteQueue, WorkBatch};
+use crate::step::{CrashPoint, reached};
 
 /// The number of trimmable slots that triggers a trim. Trims are batched, because deleting a range costs about the same
 /// for any length.
@@ -20,14 +20,14 @@ const TRIM_SLOTS: u64 = 10_000;
 /// The number of written bytes that triggers a trim, even of fewer slots.
 const TRIM_BYTES: usize = 4 << 20;
 /// Number of commits between two updates of the engine's size, which needs a lock.
-const SIZE_EVERY: u64 = 256;
+const SIZE_UPDATE_COMMITS: u64 = 256;
 
-struct Writer {
-    engine: Arc<dyn Engine>,
-    queue: Arc<Queue>,
+struct JournalWriter {
+    engine: Arc<dyn StorageEngine>,
+    queue: Arc<WriteQueue>,
     metrics: Metrics,
     sync_delay: Duration,
-    marks: Marks,
+    metadata: JournalMetadata,
     last_write: WriteId,
     last_slot: Slot,
     bytes_since_trim: usize,
@@ -35,27 +35,27 @@ struct Writer {
 }
 
 pub(super) fn spawn(
-    engine: Arc<dyn Engine>,
-    queue: Arc<Queue>,
-    marks: Marks,
+    engine: Arc<dyn StorageEngine>,
+    queue: Arc<WriteQueue>,
+    metadata: JournalMetadata,
     sync_delay: Duration,
-    hooks: Hooks,
+    hooks: JournalHooks,
     metrics: Metrics,
-) -> std::io::Result<(JoinHandle<()>, Arc<Alarm>)> {
-    let Hooks {
+) -> std::io::Result<(JoinHandle<()>, Arc<FailureReporter>)> {
+    let JournalHooks {
         release,
         persisted,
         failed,
     } = hooks;
-    let alarm = Arc::new(Alarm::new(Arc::clone(&queue), failed));
+    let alarm = Arc::new(FailureReporter::new(Arc::clone(&queue), failed));
     let raised = Arc::clone(&alarm);
-    let writer = Writer {
+    let writer = JournalWriter {
         engine,
         queue,
         metrics,
         sync_delay,
-        last_slot: marks.trimmed,
-        marks,
+        last_slot: metadata.trimmed,
+        metadata,
         last_write: WriteId::default(),
         bytes_since_trim: 0,
         commits: 0,
@@ -67,55 +67,55 @@ pub(super) fn spawn(
 }
 
 /// Reports a panic of the thread as a failure.
-struct Guard(Arc<Alarm>);
+struct PanicGuard(Arc<FailureReporter>);
 
-impl Drop for Guard {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.raise(JournalError::Panicked);
+            self.0.report(JournalError::Panicked);
         }
     }
 }
 
-impl Writer {
+impl JournalWriter {
     fn run(
         mut self,
         mut release: Box<dyn FnMut(Vec<paxos::Envelope>) + Send>,
         mut persisted: Box<dyn FnMut(WriteId) + Send>,
-        alarm: Arc<Alarm>,
+        alarm: Arc<FailureReporter>,
     ) {
-        let _guard = Guard(Arc::clone(&alarm));
-        let mut asked = Slot::ZERO;
+        let _guard = PanicGuard(Arc::clone(&alarm));
+        let mut requested_trim = Slot::ZERO;
         loop {
-            let Work {
+            let WorkBatch {
                 writes,
                 bytes,
                 trim,
-                at_once,
-                rested,
+                trim_now: at_once,
+                idle_waiter: rested,
                 last,
-            } = self.queue.take(asked);
-            asked = trim;
-            let (changes, messages, newest) = self.gather(writes, trim, at_once);
+            } = self.queue.take(requested_trim);
+            requested_trim = trim;
+            let (changes, messages, newest) = self.merge_writes(writes, trim, at_once);
             if let Err(error) = self.commit(&changes, bytes) {
-                return alarm.raise(JournalError::Write(error.to_string()));
+                return alarm.report(JournalError::Write(error.to_string()));
             }
             // A3: the messages are released only now, and before the write is reported.
-            let said = alarm.unless_raised(|| {
+            let said = alarm.unless_failed(|| {
                 if !messages.is_empty() {
                     release(messages);
-                    reached(Step::Released);
+                    reached(CrashPoint::Released);
                 }
                 if let Some(newest) = newest {
                     persisted(newest);
-                    reached(Step::Persisted);
+                    reached(CrashPoint::Persisted);
                 }
             });
             if !said {
                 return;
             }
-            if let Err(error) = self.tidy(&changes, last) {
-                return alarm.raise(JournalError::Write(error.to_string()));
+            if let Err(error) = self.run_maintenance(&changes, last) {
+                return alarm.report(JournalError::Write(error.to_string()));
             }
             self.metrics.queue_bytes.set(self.queue.bytes() as i64);
             if let Some(rested) = rested {
@@ -130,26 +130,26 @@ impl Writer {
     }
 
     /// Does the deferred work that no message waits for.
-    fn tidy(&self, changes: &Changes, last: bool) -> Result<(), EngineError> {
+    fn run_maintenance(&self, changes: &WriteSet, last: bool) -> Result<(), EngineError> {
         if changes.trimmed.is_some() {
-            reached(Step::Reclaim);
-            self.engine.reclaim(self.marks.trimmed)?;
-            reached(Step::Reclaimed);
+            reached(CrashPoint::Reclaim);
+            self.engine.reclaim(self.metadata.trimmed)?;
+            reached(CrashPoint::Reclaimed);
         }
-        self.engine.settle(last)
+        self.engine.run_maintenance(last)
     }
 
     /// Combines the records of many writes into one set of changes, and their messages into one list.
-    fn gather(
+    fn merge_writes(
         &mut self,
         writes: Vec<Write>,
         trim: Slot,
         at_once: bool,
-    ) -> (Changes, Vec<paxos::Envelope>, Option<WriteId>) {
+    ) -> (WriteSet, Vec<paxos::Envelope>, Option<WriteId>) {
         if !writes.is_empty() {
             self.metrics.batch_writes.observe(writes.len() as f64);
         }
-        let mut changes = Changes::default();
+        let mut changes = WriteSet::default();
         let mut messages = Vec::new();
         let mut newest = None;
         for write in writes {
@@ -162,80 +162,80 @@ impl Writer {
             self.last_write = write.id;
             newest = Some(write.id);
             for record in write.records {
-                self.gather_record(record, &mut changes);
+                self.merge_record(record, &mut changes);
             }
             messages.extend(write.then);
         }
         self.bytes_since_trim += changes.entry_bytes();
-        let slots = trim.0.saturating_sub(self.marks.trimmed.0);
+        let slots = trim.0.saturating_sub(self.metadata.trimmed.0);
         if slots >= TRIM_SLOTS || (slots > 0 && (at_once || self.bytes_since_trim >= TRIM_BYTES)) {
             // A7: only chosen slots are trimmed, so the recorded chosen prefix can be raised to the trimmed slot.
-            if trim > self.marks.chosen {
-                self.marks.chosen = trim;
+            if trim > self.metadata.chosen {
+                self.metadata.chosen = trim;
                 changes.chosen = Some(trim);
             }
-            self.marks.trimmed = trim;
+            self.metadata.trimmed = trim;
             changes.trimmed = Some(trim);
             self.bytes_since_trim = 0;
         }
         (changes, messages, newest)
     }
 
-    fn gather_record(&mut self, record: Record, changes: &mut Changes) {
+    fn merge_record(&mut self, record: Record, changes: &mut WriteSet) {
         match record {
             Record::Promised(ballot) => {
                 assert!(
-                    ballot >= self.marks.promised,
+                    ballot >= self.metadata.promised,
                     "A1: a promise of ballot {ballot} must not replace one of ballot {}",
-                    self.marks.promised
+                    self.metadata.promised
                 );
                 self.promise(ballot, changes);
             }
             Record::Voted { slot, ballot, value } => {
                 // A2: a vote raises the promise, and must still do so when the vote itself is trimmed.
-                if ballot > self.marks.promised {
+                if ballot > self.metadata.promised {
                     self.promise(ballot, changes);
                 }
-                self.enter(slot, JournalEntry::Voted(ballot, value), changes);
+                self.add_entry(slot, JournalEntry::Voted(ballot, value), changes);
             }
-            Record::Learned { slot, value } => self.enter(slot, JournalEntry::Learned(value), changes),
+            Record::Learned { slot, value } => self.add_entry(slot, JournalEntry::Learned(value), changes),
             Record::Chosen(slot) => {
-                if slot > self.marks.chosen {
-                    self.marks.chosen = slot;
+                if slot > self.metadata.chosen {
+                    self.metadata.chosen = slot;
                     changes.chosen = Some(slot);
                 }
             }
             Record::Configurations(configurations) => changes.configurations = Some(configurations),
-            Record::Heard(heard) => changes.heard = Some(heard),
+            Record::Heard(heard) => changes.peer_watermarks = Some(heard),
         }
     }
 
-    fn promise(&mut self, ballot: paxos::Ballot, changes: &mut Changes) {
-        self.marks.promised = ballot;
+    fn promise(&mut self, ballot: paxos::Ballot, changes: &mut WriteSet) {
+        self.metadata.promised = ballot;
         changes.promised = Some(ballot);
     }
 
-    fn enter(&mut self, slot: Slot, logged: JournalEntry, changes: &mut Changes) {
+    fn add_entry(&mut self, slot: Slot, logged: JournalEntry, changes: &mut WriteSet) {
         assert!(
-            slot > self.marks.trimmed,
+            slot > self.metadata.trimmed,
             "A7: slot {slot} must not be written, because everything up to {} is trimmed",
-            self.marks.trimmed
+            self.metadata.trimmed
         );
         self.last_slot = self.last_slot.max(slot);
         changes.entries.push((slot, logged));
     }
 
     /// Commits the changes of all drained writes with one sync. Does nothing if they have no records.
-    fn commit(&mut self, changes: &Changes, bytes: usize) -> Result<(), EngineError> {
-        if *changes == Changes::default() {
+    fn commit(&mut self, changes: &WriteSet, bytes: usize) -> Result<(), EngineError> {
+        if *changes == WriteSet::default() {
             return Ok(());
         }
         let begun = Instant::now();
-        reached(Step::Commit);
+        reached(CrashPoint::Commit);
         self.engine.commit(changes)?;
-        reached(Step::Synced);
+        reached(CrashPoint::Synced);
         if changes.trimmed.is_some() {
-            reached(Step::Trimmed);
+            reached(CrashPoint::Trimmed);
         }
         if !self.sync_delay.is_zero() {
             std::thread::sleep(self.sync_delay);
@@ -244,12 +244,12 @@ impl Writer {
         self.metrics.batch_bytes.observe(bytes as f64);
         self.metrics
             .log_entries
-            .set(self.last_slot.0.saturating_sub(self.marks.trimmed.0) as i64);
-        if self.commits.is_multiple_of(SIZE_EVERY) {
+            .set(self.last_slot.0.saturating_sub(self.metadata.trimmed.0) as i64);
+        if self.commits.is_multiple_of(SIZE_UPDATE_COMMITS) {
             self.metrics.log_bytes.set(self.engine.size() as i64);
         }
         self.commits += 1;
-        self.metrics.trimmed.set(self.marks.trimmed.0 as i64);
+        self.metrics.trimmed.set(self.metadata.trimmed.0 as i64);
         Ok(())
     }
 }
@@ -270,7 +270,7 @@ mod tests {
     #[derive(Default)]
     struct FullDisk {
         commits_left: Mutex<usize>,
-        committed: Mutex<Vec<Changes>>,
+        committed: Mutex<Vec<WriteSet>>,
     }
 
     fn io_error(message: &str) -> EngineError {
@@ -280,16 +280,16 @@ mod tests {
         }
     }
 
-    impl Engine for FullDisk {
-        fn marks(&self) -> Result<Marks, EngineError> {
-            Ok(Marks::default())
+    impl StorageEngine for FullDisk {
+        fn metadata(&self) -> Result<JournalMetadata, EngineError> {
+            Ok(JournalMetadata::default())
         }
 
         fn scan(&self, _: Slot, _: Slot, _: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), EngineError> {
             Ok(())
         }
 
-        fn commit(&self, changes: &Changes) -> Result<(), EngineError> {
+        fn commit(&self, changes: &WriteSet) -> Result<(), EngineError> {
             let mut left = self.commits_left.lock().expect("no other thread");
             *left = left.checked_sub(1).ok_or_else(|| io_error("no space left on device"))?;
             self.committed.lock().expect("no other thread").push(changes.clone());
@@ -300,7 +300,7 @@ mod tests {
             Ok(())
         }
 
-        fn settle(&self, _: bool) -> Result<(), EngineError> {
+        fn run_maintenance(&self, _: bool) -> Result<(), EngineError> {
             Ok(())
         }
 
@@ -308,7 +308,7 @@ mod tests {
             0
         }
 
-        fn sound(&self) -> Result<(), EngineError> {
+        fn check_health(&self) -> Result<(), EngineError> {
             Ok(())
         }
     }
@@ -344,26 +344,26 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_ends_the_journal_for_good() {
+    fn a_full_disk_fails_the_journal_permanently() {
         let engine = Arc::new(FullDisk {
             commits_left: Mutex::new(2),
             ..FullDisk::default()
         });
-        let queue = Arc::new(Queue::new(100, 1 << 20));
+        let queue = Arc::new(WriteQueue::new(100, 1 << 20));
         let (said, heard) = sync_channel(100);
         let failed = said.clone();
         let (sent, released) = sync_channel(100);
-        let hooks = Hooks {
+        let hooks = JournalHooks {
             release: Box::new(move |envelopes| sent.send(envelopes.len()).expect("the receiver is alive")),
             persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
         let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
-        let disk: Arc<dyn Engine> = engine.clone();
+        let disk: Arc<dyn StorageEngine> = engine.clone();
         let (thread, _) = spawn(
             disk,
             Arc::clone(&queue),
-            Marks::default(),
+            JournalMetadata::default(),
             Duration::ZERO,
             hooks,
             metrics,
@@ -396,16 +396,16 @@ mod tests {
         sound: std::sync::atomic::AtomicBool,
     }
 
-    impl Engine for StuckDisk {
-        fn marks(&self) -> Result<Marks, EngineError> {
-            Ok(Marks::default())
+    impl StorageEngine for StuckDisk {
+        fn metadata(&self) -> Result<JournalMetadata, EngineError> {
+            Ok(JournalMetadata::default())
         }
 
         fn scan(&self, _: Slot, _: Slot, _: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>) -> Result<(), EngineError> {
             Ok(())
         }
 
-        fn commit(&self, _: &Changes) -> Result<(), EngineError> {
+        fn commit(&self, _: &WriteSet) -> Result<(), EngineError> {
             self.sound.store(false, std::sync::atomic::Ordering::SeqCst);
             self.failed.wait();
             self.stuck.wait();
@@ -416,7 +416,7 @@ mod tests {
             Ok(())
         }
 
-        fn settle(&self, _: bool) -> Result<(), EngineError> {
+        fn run_maintenance(&self, _: bool) -> Result<(), EngineError> {
             Ok(())
         }
 
@@ -424,7 +424,7 @@ mod tests {
             0
         }
 
-        fn sound(&self) -> Result<(), EngineError> {
+        fn check_health(&self) -> Result<(), EngineError> {
             match self.sound.load(std::sync::atomic::Ordering::SeqCst) {
                 true => Ok(()),
                 false => Err(io_error("a file could not be written")),
@@ -433,32 +433,32 @@ mod tests {
     }
 
     #[test]
-    fn a_write_that_does_not_come_back_is_no_reason_to_be_silent() {
+    fn a_failure_is_reported_while_a_write_is_blocked() {
         let engine = Arc::new(StuckDisk {
             failed: std::sync::Barrier::new(2),
             stuck: std::sync::Barrier::new(2),
             sound: true.into(),
         });
-        let queue = Arc::new(Queue::new(100, 1 << 20));
+        let queue = Arc::new(WriteQueue::new(100, 1 << 20));
         let (said, heard) = sync_channel(100);
         let failed = said.clone();
-        let hooks = Hooks {
+        let hooks = JournalHooks {
             release: Box::new(|_| panic!("A3: the write is not durable")),
             persisted: Box::new(move |id| said.send(Ok(id)).expect("the receiver is alive")),
             failed: Box::new(move |error| failed.send(Err(error)).expect("the receiver is alive")),
         };
         let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
-        let disk: Arc<dyn Engine> = engine.clone();
+        let disk: Arc<dyn StorageEngine> = engine.clone();
         let (thread, alarm) = spawn(
             Arc::clone(&disk),
             Arc::clone(&queue),
-            Marks::default(),
+            JournalMetadata::default(),
             Duration::ZERO,
             hooks,
             metrics,
         )
         .expect("a thread");
-        let watch = super::super::alarm::Watch::start(disk, alarm).expect("a thread");
+        let watch = super::super::alarm::Watchdog::start(disk, alarm).expect("a thread");
         queue.push(vec![vote(1)]).expect("an empty queue");
         engine.failed.wait();
         let error = JournalError::Write("test disk: a file could not be written".to_owned());
@@ -477,19 +477,19 @@ mod tests {
             commits_left: Mutex::new(1),
             ..FullDisk::default()
         });
-        let queue = Arc::new(Queue::new(100, 1 << 20));
+        let queue = Arc::new(WriteQueue::new(100, 1 << 20));
         queue.push((1..=50).map(vote).collect()).expect("an empty queue");
         queue.push((51..=80).map(vote).collect()).expect("room for more");
         queue.close();
         let (said, heard) = sync_channel(100);
-        let hooks = Hooks {
+        let hooks = JournalHooks {
             release: Box::new(|_| {}),
             persisted: Box::new(move |id| said.send(id).expect("the receiver is alive")),
             failed: Box::new(|error| panic!("{error}")),
         };
         let metrics = Metrics::register(&Registry::new()).expect("an empty registry");
-        let disk: Arc<dyn Engine> = engine.clone();
-        spawn(disk, queue, Marks::default(), Duration::ZERO, hooks, metrics)
+        let disk: Arc<dyn StorageEngine> = engine.clone();
+        spawn(disk, queue, JournalMetadata::default(), Duration::ZERO, hooks, metrics)
             .expect("a thread")
             .0
             .join()

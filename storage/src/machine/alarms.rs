@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::command::{Command, Op, Txn};
 use super::error::KvError;
 use super::keys;
@@ -50,7 +50,7 @@ impl Alarms {
     }
 
     /// Returns the error with which the raised alarms reject this command, if they do.
-    pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
+    pub(super) fn rejection(&self, command: &Command) -> Option<KvError> {
         if self.0.is_empty() {
             return None;
         }
@@ -72,7 +72,7 @@ impl Alarms {
         };
         if writes && self.has(Alarm::Corrupt) {
             Some(KvError::Corrupt)
-        } else if self.has(Alarm::NoSpace) && command.adds() {
+        } else if self.has(Alarm::NoSpace) && command.adds_data() {
             Some(KvError::NoSpace)
         } else {
             None
@@ -84,10 +84,10 @@ impl Command {
     /// Returns whether a client's command could add a key or a lease. Such commands are rejected during a `NOSPACE`
     /// alarm.
     #[must_use]
-    pub fn adds(&self) -> bool {
+    pub fn adds_data(&self) -> bool {
         match self {
             Command::Put(_) | Command::LeaseGrant(_) => true,
-            Command::Copy(change) => change.step.adds(),
+            Command::Copy(change) => change.step.adds_data(),
             Command::Txn(txn) => adds(txn),
             _ => false,
         }
@@ -108,29 +108,29 @@ const FORMAT: u8 = 1;
 
 /// The alarms, and whether they have changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Raised {
+pub(super) struct AlarmState {
     pub(super) alarms: Arc<Alarms>,
-    unwritten: bool,
+    dirty: bool,
 }
 
-impl Raised {
+impl AlarmState {
     /// Loads the alarms from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Raised, TablesError> {
+    pub(super) fn load(tables: &impl Tables) -> Result<AlarmState, TablesError> {
         let Some(row) = tables.get(keys::ALARMS)? else {
-            return Ok(Raised::default());
+            return Ok(AlarmState::default());
         };
         let alarms = decode(&row).ok_or_else(|| TablesError::Damaged {
             what: "the row of alarms is invalid".to_owned(),
         })?;
-        Ok(Raised {
+        Ok(AlarmState {
             alarms: Arc::new(alarms),
-            unwritten: false,
+            dirty: false,
         })
     }
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if !std::mem::take(&mut self.unwritten) {
+        if !std::mem::take(&mut self.dirty) {
             return;
         }
         if self.alarms.0.is_empty() {
@@ -148,22 +148,22 @@ pub(super) fn decode(row: &[u8]) -> Option<Alarms> {
 
 /// Returns `false` if this is the row of alarms and it is invalid.
 #[cfg(feature = "rocks")]
-pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
+pub(super) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
     table_key != keys::ALARMS || decode(value).is_some()
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Applies a change of the alarms. The reply states whether anything changed.
     pub(super) fn change_alarm(&mut self, change: AlarmChange) -> Reply {
         let AlarmChange { raise, alarm, member } = change;
-        let alarms = &mut Arc::make_mut(&mut self.raised.alarms).0;
+        let alarms = &mut Arc::make_mut(&mut self.alarm_state.alarms).0;
         let changed = if raise {
             alarms.insert((alarm, member))
         } else {
             alarms.remove(&(alarm, member))
         };
-        self.raised.unwritten |= changed;
-        self.leases.ever |= raise;
+        self.alarm_state.dirty |= changed;
+        self.leases.was_ever_used |= raise;
         self.digest.number(u64::from(changed));
         Reply::Alarm { changed }
     }
@@ -185,8 +185,8 @@ mod tests {
     use crate::tables::MemoryTables;
 
     #[test]
-    fn an_alarm_stops_what_would_make_it_worse_until_it_is_lowered() {
-        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    fn an_alarm_rejects_harmful_commands_until_it_is_disarmed() {
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
         let put = Command::Put(Put {
             key: "k".into(),
             ..Put::default()

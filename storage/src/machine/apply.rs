@@ -7,55 +7,55 @@ use paxos::{CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use thiserror::Error;
 
-use super::absence::Absent;
-use super::alarms::Raised;
-use super::auth::Users;
-use super::census::Change;
+use super::absence::PermitState;
+use super::alarms::AlarmState;
+use super::auth::AuthStore;
+use super::census::KeyChange;
 use super::command::Command;
-use super::copying::Copying;
+use super::copying::CopyState;
 use super::digest::Digest;
-use super::encoding::Undecodable;
+use super::encoding::CommandDecodeError;
 use super::error::KvError;
-use super::governance::Governance;
-use super::heads::{Head, Heads};
+use super::governance::ConfigurationState;
+use super::heads::{KeyMetadata, KeyMetadataCache};
 use super::keys;
-use super::keyspaces::Known;
-use super::leases::Leases;
+use super::keyspaces::KeyspaceState;
+use super::leases::LeaseState;
 use super::mutant::{StorageMutant, mutated};
-use super::pending::{Large, Pending};
-use super::progress::{LEN, Progress, Shared};
+use super::pending::{LargeValue, PendingVersions};
+use super::progress::{PROGRESS_ROW_LEN, ApplyProgress, SharedState};
 use super::reader::{Flusher, Reader};
-use super::record::Record;
-use super::reply::{Applied, Revision};
-use super::sessions::{Sessions, Turn};
-use super::sweeper::Sweeper;
-use super::view::{Values, View};
-use super::write::Write;
-use crate::step::{Step, reached};
-use crate::tables::{Finder, Source, TableBatch, Tables, TablesError};
+use super::record::VersionRecord;
+use super::reply::{CommandResult, Revision};
+use super::sessions::{Sessions, DedupResult};
+use super::sweeper::GarbageCollector;
+use super::view::{ValueMode, ReadView};
+use super::write::CommandExecutor;
+use crate::step::{CrashPoint, reached};
+use crate::tables::{RowFinder, ValueSource, TableBatch, Tables, TablesError};
 
 /// The state machine: the only writer of its tables.
-pub struct Machine<T: Tables> {
-    pub(super) shared: Arc<Shared<T>>,
-    pub(super) heads: Heads,
-    pub(super) pending: Pending,
+pub struct StateMachine<T: Tables> {
+    pub(super) shared: Arc<SharedState<T>>,
+    pub(super) heads: KeyMetadataCache,
+    pub(super) pending: PendingVersions,
     /// The keys that the versions in `pending` create or delete.
-    changed: Vec<Change>,
+    changed: Vec<KeyChange>,
     pub(super) revision: i64,
     pub(super) compacted: i64,
     pub(super) applied: Slot,
     pub(super) digest: Digest,
-    pub(super) governance: Governance,
+    pub(super) configs: ConfigurationState,
     sessions: Sessions,
-    pub(super) users: Users,
-    pub(super) raised: Raised,
-    pub(super) known: Known,
-    pub(super) leases: Leases,
-    pub(super) copying: Copying,
-    pub(super) absent: Absent,
+    pub(super) users: AuthStore,
+    pub(super) alarm_state: AlarmState,
+    pub(super) keyspace_state: KeyspaceState,
+    pub(super) leases: LeaseState,
+    pub(super) copying: CopyState,
+    pub(super) permit_state: PermitState,
     /// The batch of the slot that is being applied.
     batch: Bytes,
-    broken: Option<ApplyError>,
+    error: Option<ApplyError>,
 }
 
 /// An entry cannot be applied. The node must stop, because its state would otherwise diverge from its peers'.
@@ -70,7 +70,7 @@ pub enum ApplyError {
         /// The slot of the entry.
         slot: Slot,
         /// The reason why the command cannot be decoded.
-        reason: Undecodable,
+        reason: CommandDecodeError,
     },
 }
 
@@ -80,55 +80,55 @@ pub const HEAD_CACHE_BYTES: usize = 32 << 20;
 /// The size at which pending changes are written to the tables. A batch always ends at an entry boundary.
 const BATCH_BYTES: usize = 4 << 20;
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Opens the state machine on these tables. `head_cache_bytes` is the size of the cache for the metadata of
     /// recently used keys.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the tables cannot be read, or are invalid.
-    pub fn open(tables: T, head_cache_bytes: usize) -> Result<Machine<T>, TablesError> {
-        let (shared, progress) = Shared::open(tables)?;
-        let users = Users::load(&shared.tables)?;
-        shared.show_users(users.auth());
-        let raised = Raised::load(&shared.tables)?;
-        shared.show_alarms(&raised.alarms);
-        let known = Known::load(&shared.tables)?;
-        shared.show_keyspaces(&known.keyspaces);
-        let copying = Copying::load(&shared.tables)?;
-        shared.show_copied(copying.copied.as_ref());
-        let absent = Absent::load(&shared.tables)?;
-        shared.show_leaves(&absent.leaves);
-        Ok(Machine {
-            absent,
+    pub fn open(tables: T, head_cache_bytes: usize) -> Result<StateMachine<T>, TablesError> {
+        let (shared, progress) = SharedState::open(tables)?;
+        let users = AuthStore::load(&shared.tables)?;
+        shared.publish_auth(users.auth());
+        let alarm_state = AlarmState::load(&shared.tables)?;
+        shared.publish_alarms(&alarm_state.alarms);
+        let keyspace_state = KeyspaceState::load(&shared.tables)?;
+        shared.publish_keyspaces(&keyspace_state.keyspaces);
+        let copying = CopyState::load(&shared.tables)?;
+        shared.publish_copy_progress(copying.progress.as_ref());
+        let permit_state = PermitState::load(&shared.tables)?;
+        shared.publish_permits(&permit_state.permits);
+        Ok(StateMachine {
+            permit_state,
             copying,
-            governance: Governance::load(&shared.tables)?,
+            configs: ConfigurationState::load(&shared.tables)?,
             sessions: Sessions::load(&shared.tables)?,
             users,
-            raised,
-            known,
-            leases: Leases::load(&shared.tables)?,
+            alarm_state,
+            keyspace_state,
+            leases: LeaseState::load(&shared.tables)?,
             shared,
-            heads: Heads::new(head_cache_bytes, progress.revision == Revision::FIRST),
-            pending: Pending::default(),
+            heads: KeyMetadataCache::new(head_cache_bytes, progress.revision == Revision::FIRST),
+            pending: PendingVersions::default(),
             changed: Vec::new(),
             revision: progress.revision.0,
             compacted: progress.compacted,
             applied: progress.applied,
             digest: Digest(progress.digest),
             batch: Bytes::new(),
-            broken: None,
+            error: None,
         })
     }
 
     /// Sets the first configuration of the log. Must be called before a configuration change is applied (R2).
-    pub fn found(&mut self, genesis: Configuration) {
-        self.governance.genesis = Some(genesis);
+    pub fn set_genesis(&mut self, genesis: Configuration) {
+        self.configs.genesis = Some(genesis);
     }
 
     /// Returns the configurations at the applied slot, or `None` if the first configuration was never changed.
     #[must_use]
     pub fn configurations(&self) -> Option<&Configurations> {
-        self.governance.configurations()
+        self.configs.configurations()
     }
 
     /// Returns the newest process number of `node` with an applied command, or 0 if there is none. The node's next
@@ -155,8 +155,8 @@ impl<T: Tables> Machine<T> {
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the progress of an earlier garbage collector cannot be read.
-    pub fn sweeper(&self) -> Result<Sweeper<T>, TablesError> {
-        Sweeper::open(Arc::clone(&self.shared))
+    pub fn garbage_collector(&self) -> Result<GarbageCollector<T>, TablesError> {
+        GarbageCollector::open(Arc::clone(&self.shared))
     }
 
     /// Returns the underlying tables.
@@ -167,8 +167,8 @@ impl<T: Tables> Machine<T> {
 
     /// Returns the progress of the state machine.
     #[must_use]
-    pub fn progress(&self) -> Progress {
-        Progress {
+    pub fn progress(&self) -> ApplyProgress {
+        ApplyProgress {
             applied: self.applied,
             revision: Revision(self.revision),
             digest: self.digest.0,
@@ -191,25 +191,25 @@ impl<T: Tables> Machine<T> {
         &mut self,
         entries: impl IntoIterator<Item = &'e Entry>,
         wanted: impl Fn(CommandId) -> bool,
-        mut answer: impl FnMut(CommandId, Applied),
+        mut answer: impl FnMut(CommandId, CommandResult),
     ) -> Result<(), ApplyError> {
-        if let Some(error) = &self.broken {
+        if let Some(error) = &self.error {
             return Err(error.clone());
         }
-        let done = self.apply_whole(entries, &wanted, &mut answer);
+        let done = self.apply_entries(entries, &wanted, &mut answer);
         if let Err(error) = &done {
-            self.broken = Some(error.clone());
+            self.error = Some(error.clone());
         }
         done
     }
 
-    fn apply_whole<'e>(
+    fn apply_entries<'e>(
         &mut self,
         entries: impl IntoIterator<Item = &'e Entry>,
         wanted: &impl Fn(CommandId) -> bool,
-        answer: &mut impl FnMut(CommandId, Applied),
+        answer: &mut impl FnMut(CommandId, CommandResult),
     ) -> Result<(), ApplyError> {
-        reached(Step::Apply);
+        reached(CrashPoint::Apply);
         let shared = Arc::clone(&self.shared);
         let mut finder = shared.tables.finder();
         let mut answers = Vec::new();
@@ -234,9 +234,9 @@ impl<T: Tables> Machine<T> {
     fn apply_entry(
         &mut self,
         entry: &Entry,
-        finder: &mut Finder<'_>,
+        finder: &mut RowFinder<'_>,
         wanted: &impl Fn(CommandId) -> bool,
-        answers: &mut Vec<(CommandId, Applied)>,
+        answers: &mut Vec<(CommandId, CommandResult)>,
     ) -> Result<(), ApplyError> {
         let slot = entry.slot;
         assert!(
@@ -246,7 +246,7 @@ impl<T: Tables> Machine<T> {
         );
         self.digest.number(slot.0);
         if let Value::Reconfigure(change) = &entry.value
-            && let Some(epoch) = self.governance.take(slot, change)
+            && let Some(epoch) = self.configs.apply_change(slot, change)
         {
             // Including the change in the digest exposes a node that reaches a different result.
             self.digest.number(epoch.0);
@@ -256,20 +256,20 @@ impl<T: Tables> Machine<T> {
             self.batch = batch.as_bytes().clone();
             for command in batch.iter() {
                 let wants = wanted(command.id);
-                let result = match (self.sessions.take(command.id), Command::decode(&command.payload)) {
+                let result = match (self.sessions.record(command.id), Command::decode(&command.payload)) {
                     // X1: no client sees this result, because the client got its response when the command first took
                     // effect.
-                    (Turn::Closed, _) => Err(KvError::TooLate),
-                    (Turn::First, Ok(command)) => Write::new(self, finder, wants).execute(command)?,
-                    (Turn::First, Err(Undecodable::Malformed)) => Err(KvError::Malformed),
-                    (Turn::First, Err(reason @ Undecodable::Newer(_))) => {
+                    (DedupResult::Closed, _) => Err(KvError::TooLate),
+                    (DedupResult::First, Ok(command)) => CommandExecutor::new(self, finder, wants).execute(command)?,
+                    (DedupResult::First, Err(CommandDecodeError::Malformed)) => Err(KvError::Malformed),
+                    (DedupResult::First, Err(reason @ CommandDecodeError::Newer(_))) => {
                         return Err(ApplyError::Newer { slot, reason });
                     }
                 };
                 if wants {
                     answers.push((
                         command.id,
-                        Applied {
+                        CommandResult {
                             revision: Revision(self.revision),
                             result,
                         },
@@ -289,7 +289,7 @@ impl<T: Tables> Machine<T> {
         let bytes = self.pending.bytes();
         for (key, revision) in self.pending.changes() {
             if !mutated(StorageMutant::ChangeUnforgotten) {
-                self.shared.newest.forget(key, revision);
+                self.shared.read_cache.invalidate(key, revision);
             }
         }
         let mut batch = self.shared.tables.batch(self.pending.row_bytes() + 64);
@@ -298,42 +298,42 @@ impl<T: Tables> Machine<T> {
         let opened = std::mem::take(&mut self.copying.opening);
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
-        self.governance.drain_into(&mut batch);
+        self.configs.drain_into(&mut batch);
         self.sessions.drain_into(&mut batch);
         self.leases.drain_into(&mut batch);
         self.users.drain_into(&mut batch);
-        self.raised.drain_into(&mut batch);
-        self.known.drain_into(&mut batch);
+        self.alarm_state.drain_into(&mut batch);
+        self.keyspace_state.drain_into(&mut batch);
         self.copying.drain_into(&mut batch);
-        self.absent.drain_into(&mut batch);
-        batch.put(keys::META, &self.encode(progress));
-        reached(Step::TableWrite);
+        self.permit_state.drain_into(&mut batch);
+        batch.put(keys::META, &self.encode_progress(progress));
+        reached(CrashPoint::TableWrite);
         self.shared.tables.write(batch)?;
-        reached(Step::TableWritten);
+        reached(CrashPoint::TableWritten);
         let before = self.shared.progress().revision;
-        self.shared.census.note(&mut self.changed);
+        self.shared.key_counts.record(&mut self.changed);
         if opened {
-            self.shared.census.lose(progress.revision.0);
+            self.shared.key_counts.reset(progress.revision.0);
         }
-        self.shared.show_users(self.users.auth());
-        self.shared.show_alarms(&self.raised.alarms);
-        self.shared.show_keyspaces(&self.known.keyspaces);
-        self.shared.show_leaves(&self.absent.leaves);
+        self.shared.publish_auth(self.users.auth());
+        self.shared.publish_alarms(&self.alarm_state.alarms);
+        self.shared.publish_keyspaces(&self.keyspace_state.keyspaces);
+        self.shared.publish_permits(&self.permit_state.permits);
         self.shared.publish(progress, bytes);
         // Publish this after the revision, so that a client that is admitted to the opened copy never sees an empty
         // store.
-        self.shared.show_copied(self.copying.copied.as_ref());
-        self.shared.feed.tell(before.0, progress.revision.0, changes);
+        self.shared.publish_copy_progress(self.copying.progress.as_ref());
+        self.shared.feed.push(before.0, progress.revision.0, changes);
         Ok(())
     }
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
-    fn encode(&self, progress: Progress) -> [u8; LEN] {
-        if self.copying.copied.is_some() || self.known.is_tuned() || self.absent.ever() {
+    fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
+        if self.copying.progress.is_some() || self.keyspace_state.has_extended_settings() || self.permit_state.was_ever_used() {
             progress.encode_with_copy()
-        } else if self.known.ever() {
+        } else if self.keyspace_state.was_ever_used() {
             progress.encode_with_keyspaces()
-        } else if self.leases.ever || self.users.ever() {
+        } else if self.leases.was_ever_used || self.users.was_ever_used() {
             progress.encode_with_leases()
         } else {
             progress.encode()
@@ -354,21 +354,21 @@ impl<T: Tables> Machine<T> {
     }
 
     /// Returns the view that commands have at revision `now`, which combines the tables and the pending versions.
-    pub(super) fn view(&self, now: i64) -> View<'_, T> {
-        View::new(&self.shared.tables, Some(&self.pending), now)
-            .with_census(&self.shared.census)
+    pub(super) fn view(&self, now: i64) -> ReadView<'_, T> {
+        ReadView::new(&self.shared.tables, Some(&self.pending), now)
+            .with_key_counts(&self.shared.key_counts)
             .with_changed(&self.changed)
     }
 
     /// Returns the metadata of a key's newest version, from the cache if possible.
-    pub(super) fn head(&self, key: &[u8], finder: &mut Finder<'_>) -> Result<Option<Head>, TablesError> {
+    pub(super) fn head(&self, key: &[u8], finder: &mut RowFinder<'_>) -> Result<Option<KeyMetadata>, TablesError> {
         if let Some(head) = self.heads.find(key) {
             return Ok(head);
         }
         let mut head = None;
         self.view(i64::MAX)
-            .look_up(key, i64::MAX, Values::Unneeded, finder, &mut |kv| {
-                head = Some(Head {
+            .look_up(key, i64::MAX, ValueMode::Unneeded, finder, &mut |kv| {
+                head = Some(KeyMetadata {
                     create_revision: kv.create_revision,
                     version: kv.version,
                     lease: kv.lease,
@@ -380,9 +380,9 @@ impl<T: Tables> Machine<T> {
     }
 
     /// Adds a version to the next batch, and to the digest.
-    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, mut record: Record<'_>) {
+    pub(super) fn add_version(&mut self, key: &Bytes, revision: i64, mut record: VersionRecord<'_>) {
         let (mut large, mut copied) = (None, 0);
-        if let Record::Put { value, .. } = &mut record {
+        if let VersionRecord::Put { value, .. } = &mut record {
             large = self.as_large_value(value);
             if large.is_some() {
                 *value = &[];
@@ -399,12 +399,12 @@ impl<T: Tables> Machine<T> {
     }
 
     /// Returns `value` with its position in the log, if it is large and part of the batch that is being applied.
-    fn as_large_value(&self, value: &[u8]) -> Option<Large> {
+    fn as_large_value(&self, value: &[u8]) -> Option<LargeValue> {
         let offset = value.as_ptr().addr().checked_sub(self.batch.as_ptr().addr())?;
         let is_large = value.len() >= self.shared.tables.large_bytes() && offset + value.len() <= self.batch.len();
-        is_large.then(|| Large {
+        is_large.then(|| LargeValue {
             value: self.batch.slice_ref(value),
-            source: Source {
+            source: ValueSource {
                 slot: self.applied.next(),
                 offset,
             },
@@ -413,29 +413,29 @@ impl<T: Tables> Machine<T> {
 
     /// Gives `key` a new version in `revision`. `before` is the lease that the key was attached to. All changes of keys
     /// go through this function.
-    pub(super) fn record_change(&mut self, key: &Bytes, revision: i64, record: Record<'_>, before: i64) {
+    pub(super) fn record_change(&mut self, key: &Bytes, revision: i64, record: VersionRecord<'_>, before: i64) {
         self.add_version(key, revision, record);
         let head = match record {
-            Record::Deleted => None,
-            Record::Put {
+            VersionRecord::Deleted => None,
+            VersionRecord::Put {
                 create_revision,
                 version,
                 lease,
                 ..
-            } => Some(Head {
+            } => Some(KeyMetadata {
                 create_revision,
                 version,
                 lease,
             }),
         };
         if head.is_none_or(|head| head.version == 1) {
-            self.changed.push(Change {
+            self.changed.push(KeyChange {
                 key: key[..].into(),
                 revision,
                 exists: head.is_some(),
             });
         }
-        self.leases.moves(key, before, head.map_or(0, |head| head.lease));
-        self.heads.note(key, head);
+        self.leases.move_key(key, before, head.map_or(0, |head| head.lease));
+        self.heads.insert(key, head);
     }
 }

@@ -26,33 +26,33 @@ use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 
 use tracing::error;
 
-use super::span::Span;
+use super::span::KeySpan;
 
 /// The number of keys in a new segment.
-pub(super) const STRETCH: u32 = if cfg!(test) { 3 } else { 128 };
+pub(super) const SEGMENT_KEYS: u32 = if cfg!(test) { 3 } else { 128 };
 
 /// A segment with more keys than this is split.
-const LONGEST: u32 = 2 * STRETCH;
+const MAX_SEGMENT_KEYS: u32 = 2 * SEGMENT_KEYS;
 
 /// The placeholder count of a segment that has not been counted.
-const UNKNOWN: u32 = u32::MAX;
+const UNKNOWN_COUNT: u32 = u32::MAX;
 
 /// Maximum number of recent changes, and maximum size of their keys.
-const RECENT: usize = if cfg!(test) { 24 } else { 16 << 10 };
-const RECENT_BYTES: usize = 4 << 20;
+const MAX_RECENT_CHANGES: usize = if cfg!(test) { 24 } else { 16 << 10 };
+const MAX_RECENT_BYTES: usize = 4 << 20;
 
 /// The maximum number of queued changes. Beyond it, the applier waits for the lock of the segment table.
-const NEWS: usize = if cfg!(test) { 8 } else { 256 << 10 };
+const MAX_QUEUED_CHANGES: usize = if cfg!(test) { 8 } else { 256 << 10 };
 
 /// A created or deleted key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Change {
+pub(super) struct KeyChange {
     pub(super) key: Box<[u8]>,
     pub(super) revision: i64,
     pub(super) exists: bool,
 }
 
-impl Change {
+impl KeyChange {
     pub(super) fn difference(&self) -> i64 {
         if self.exists { 1 } else { -1 }
     }
@@ -60,14 +60,14 @@ impl Change {
 
 /// The number of keys in the range `from..to`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Tally {
+pub(super) struct RangeCount {
     pub(super) from: Box<[u8]>,
     /// The exclusive end of the range, or `None` if it is unbounded.
     pub(super) to: Option<Box<[u8]>>,
     pub(super) keys: i64,
 }
 
-impl Tally {
+impl RangeCount {
     pub(super) fn covers(&self, key: &[u8]) -> bool {
         *self.from <= *key && self.to.as_ref().is_none_or(|to| *key < **to)
     }
@@ -75,127 +75,127 @@ impl Tally {
 
 /// The result of counting a range: the first key and the number of keys of each new segment.
 #[derive(Default, Debug)]
-pub(super) struct Survey {
+pub(super) struct CountResult {
     /// The revision at which the keys were counted.
     pub(super) revision: i64,
-    pub(super) stretches: Vec<(Box<[u8]>, u32)>,
+    pub(super) segments: Vec<(Box<[u8]>, u32)>,
     /// The key at which counting stopped, if it did not reach the end of the range.
     pub(super) rest: Option<Box<[u8]>>,
 }
 
 /// A range to count: its first key, and its exclusive end if it has one.
-pub(super) type Errand = (Box<[u8]>, Option<Box<[u8]>>);
+pub(super) type CountTask = (Box<[u8]>, Option<Box<[u8]>>);
 
 /// The key count index, shared by all threads.
-pub(super) struct Census {
-    ledger: Mutex<Ledger>,
+pub(super) struct KeyCountIndex {
+    table: Mutex<SegmentTable>,
     /// The changes that are not in the segment table yet. This lock is held only briefly, to add or take changes.
-    news: Mutex<Vec<Change>>,
+    queued: Mutex<Vec<KeyChange>>,
 }
 
-struct Ledger {
+struct SegmentTable {
     /// The first key of each segment, in ascending order. The first one is empty.
-    fences: Vec<Box<[u8]>>,
+    starts: Vec<Box<[u8]>>,
     /// The number of keys in each segment.
     keys: Vec<u32>,
     /// Whether some segment may need to be counted, split or merged.
-    pressing: bool,
+    needs_work: bool,
     /// Recent changes, oldest first.
-    recent: VecDeque<Change>,
+    recent: VecDeque<KeyChange>,
     recent_bytes: usize,
     /// All changes after this revision are in `recent`.
     since: i64,
 }
 
-impl Census {
+impl KeyCountIndex {
     /// Creates the index for a store at `revision`. Unless the store is `empty`, its keys are not counted yet.
-    pub(super) fn new(revision: i64, empty: bool) -> Census {
-        Census {
-            news: Mutex::default(),
-            ledger: Mutex::new(Ledger::new(revision, empty)),
+    pub(super) fn new(revision: i64, empty: bool) -> KeyCountIndex {
+        KeyCountIndex {
+            queued: Mutex::default(),
+            table: Mutex::new(SegmentTable::new(revision, empty)),
         }
     }
 
     /// Resets the index, because the store has received keys at `revision` that were not recorded.
-    pub(super) fn lose(&self, revision: i64) {
-        *self.ledger() = Ledger::new(revision, false);
+    pub(super) fn reset(&self, revision: i64) {
+        *self.table() = SegmentTable::new(revision, false);
     }
 
-    fn news(&self) -> MutexGuard<'_, Vec<Change>> {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queued(&self) -> MutexGuard<'_, Vec<KeyChange>> {
+        self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the segment table, and applies the queued changes.
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
-        self.entered(self.ledger.lock().unwrap_or_else(PoisonError::into_inner))
+    fn table(&self) -> MutexGuard<'_, SegmentTable> {
+        self.apply_queued(self.table.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Locks the segment table and applies the queued changes, unless another thread holds the lock.
-    fn free_ledger(&self) -> Option<MutexGuard<'_, Ledger>> {
-        match self.ledger.try_lock() {
-            Ok(ledger) => Some(self.entered(ledger)),
-            Err(TryLockError::Poisoned(ledger)) => Some(self.entered(ledger.into_inner())),
+    fn try_table(&self) -> Option<MutexGuard<'_, SegmentTable>> {
+        match self.table.try_lock() {
+            Ok(table) => Some(self.apply_queued(table)),
+            Err(TryLockError::Poisoned(table)) => Some(self.apply_queued(table.into_inner())),
             Err(TryLockError::WouldBlock) => None,
         }
     }
 
-    fn entered<'l>(&self, mut ledger: MutexGuard<'l, Ledger>) -> MutexGuard<'l, Ledger> {
-        let news = std::mem::take(&mut *self.news());
-        news.into_iter().for_each(|change| ledger.note(change));
-        ledger
+    fn apply_queued<'l>(&self, mut table: MutexGuard<'l, SegmentTable>) -> MutexGuard<'l, SegmentTable> {
+        let queued = std::mem::take(&mut *self.queued());
+        queued.into_iter().for_each(|change| table.record(change));
+        table
     }
 
     /// Records changes in order, before any reader sees them in the tables.
-    pub(super) fn note(&self, changes: &mut Vec<Change>) {
+    pub(super) fn record(&self, changes: &mut Vec<KeyChange>) {
         if changes.is_empty() {
             return;
         }
         let waiting = {
-            let mut news = self.news();
-            news.append(changes);
-            news.len()
+            let mut queued = self.queued();
+            queued.append(changes);
+            queued.len()
         };
-        if self.free_ledger().is_none() && waiting > NEWS {
-            drop(self.ledger());
+        if self.try_table().is_none() && waiting > MAX_QUEUED_CHANGES {
+            drop(self.table());
         }
     }
 
     /// Counts the keys in the segments that lie completely within `span`, at a published revision. If `hurry` is set,
     /// returns `None` instead of waiting for the lock.
-    pub(super) fn count_range(&self, span: Span<'_>, revision: i64, hurry: bool) -> Option<Tally> {
-        let ledger = if hurry { self.free_ledger()? } else { self.ledger() };
-        ledger.count_range(span, revision)
+    pub(super) fn count_range(&self, span: KeySpan<'_>, revision: i64, hurry: bool) -> Option<RangeCount> {
+        let table = if hurry { self.try_table()? } else { self.table() };
+        table.count_range(span, revision)
     }
 
     /// Returns whether every segment is counted.
-    pub(super) fn is_whole(&self) -> bool {
-        !self.ledger().keys.contains(&UNKNOWN)
+    pub(super) fn is_complete(&self) -> bool {
+        !self.table().keys.contains(&UNKNOWN_COUNT)
     }
 
     /// Returns the next range to count.
-    pub(super) fn next_task(&self) -> Option<Errand> {
-        let mut ledger = self.ledger();
-        if !ledger.pressing {
+    pub(super) fn next_task(&self) -> Option<CountTask> {
+        let mut table = self.table();
+        if !table.needs_work {
             return None;
         }
-        ledger.merge();
-        let at = ledger.keys.iter().position(|keys| *keys > LONGEST);
-        ledger.pressing = at.is_some();
-        at.map(|at| (ledger.fences[at].clone(), ledger.fences.get(at + 1).cloned()))
+        table.merge();
+        let at = table.keys.iter().position(|keys| *keys > MAX_SEGMENT_KEYS);
+        table.needs_work = at.is_some();
+        at.map(|at| (table.starts[at].clone(), table.starts.get(at + 1).cloned()))
     }
 
     /// Stores the result of counting a range. Returns `false` if too many keys changed in the meantime.
-    pub(super) fn take(&self, task: &Errand, survey: Survey) -> bool {
-        self.ledger().take(task, survey)
+    pub(super) fn store_result(&self, task: &CountTask, result: CountResult) -> bool {
+        self.table().store_result(task, result)
     }
 }
 
-impl Ledger {
-    fn new(revision: i64, empty: bool) -> Ledger {
-        Ledger {
-            fences: vec![Box::default()],
-            keys: vec![if empty { 0 } else { UNKNOWN }],
-            pressing: !empty,
+impl SegmentTable {
+    fn new(revision: i64, empty: bool) -> SegmentTable {
+        SegmentTable {
+            starts: vec![Box::default()],
+            keys: vec![if empty { 0 } else { UNKNOWN_COUNT }],
+            needs_work: !empty,
             recent: VecDeque::new(),
             recent_bytes: 0,
             since: revision,
@@ -203,25 +203,25 @@ impl Ledger {
     }
 
     /// Returns the index of the segment that contains `key`.
-    fn stretch(&self, key: &[u8]) -> usize {
-        self.fences.partition_point(|fence| **fence <= *key) - 1
+    fn segment_of(&self, key: &[u8]) -> usize {
+        self.starts.partition_point(|fence| **fence <= *key) - 1
     }
 
-    fn note(&mut self, change: Change) {
-        let at = self.stretch(&change.key);
+    fn record(&mut self, change: KeyChange) {
+        let at = self.segment_of(&change.key);
         self.count(at, &change);
         self.recent_bytes += change.key.len();
         self.recent.push_back(change);
-        while self.recent.len() > RECENT || self.recent_bytes > RECENT_BYTES {
+        while self.recent.len() > MAX_RECENT_CHANGES || self.recent_bytes > MAX_RECENT_BYTES {
             let Some(oldest) = self.recent.pop_front() else { break };
             self.recent_bytes -= oldest.key.len();
             self.since = oldest.revision;
         }
     }
 
-    fn count(&mut self, at: usize, change: &Change) {
+    fn count(&mut self, at: usize, change: &KeyChange) {
         let keys = &mut self.keys[at];
-        if *keys == UNKNOWN {
+        if *keys == UNKNOWN_COUNT {
             return;
         }
         let now = i64::from(*keys) + change.difference();
@@ -232,101 +232,101 @@ impl Ledger {
                 revision = change.revision,
                 "key count index is inconsistent, recounting the segment"
             );
-            UNKNOWN
+            UNKNOWN_COUNT
         });
         // An empty segment also needs attention, because it may be merged.
-        self.pressing |= *keys > LONGEST || *keys == 0;
+        self.needs_work |= *keys > MAX_SEGMENT_KEYS || *keys == 0;
     }
 
-    fn count_range(&self, span: Span<'_>, revision: i64) -> Option<Tally> {
+    fn count_range(&self, span: KeySpan<'_>, revision: i64) -> Option<RangeCount> {
         if revision < self.since {
             return None;
         }
         let (from, end) = match span {
-            Span::One(_) => return None,
-            Span::Between(from, end) => (from, Some(end)),
-            Span::From(from) => (from, None),
+            KeySpan::One(_) => return None,
+            KeySpan::Between(from, end) => (from, Some(end)),
+            KeySpan::From(from) => (from, None),
         };
         // Find the first segment that is completely within the span, and the first later one that is not. Keys are
         // never empty, so a span that starts at a zero byte includes the first segment.
         let from = if from == [0] { &[] } else { from };
-        let first = self.fences.partition_point(|fence| **fence < *from);
-        let behind = end.map_or(self.fences.len(), |end| self.stretch(end));
+        let first = self.starts.partition_point(|fence| **fence < *from);
+        let behind = end.map_or(self.starts.len(), |end| self.segment_of(end));
         if first >= behind {
             return None;
         }
         let mut keys = 0;
         for counted in &self.keys[first..behind] {
-            if *counted == UNKNOWN {
+            if *counted == UNKNOWN_COUNT {
                 return None;
             }
             keys += i64::from(*counted);
         }
-        let mut tally = Tally {
-            from: self.fences[first].clone(),
-            to: self.fences.get(behind).cloned(),
+        let mut tally = RangeCount {
+            from: self.starts[first].clone(),
+            to: self.starts.get(behind).cloned(),
             keys,
         };
         // Undo the changes after `revision`. A reader's revision is never newer than the index.
         let later = self.recent.iter().rev().take_while(|change| change.revision > revision);
         tally.keys -= later
             .filter(|change| tally.covers(&change.key))
-            .map(Change::difference)
+            .map(KeyChange::difference)
             .sum::<i64>();
         Some(tally)
     }
 
-    fn take(&mut self, (from, to): &Errand, survey: Survey) -> bool {
-        let at = self.stretch(from);
+    fn store_result(&mut self, (from, to): &CountTask, result: CountResult) -> bool {
+        let at = self.segment_of(from);
         // There is only one key counter, so the segment should still have the same bounds.
-        let same = self.fences[at] == *from && self.fences.get(at + 1) == to.as_ref();
-        if !same || survey.revision < self.since {
+        let same = self.starts[at] == *from && self.starts.get(at + 1) == to.as_ref();
+        if !same || result.revision < self.since {
             return false;
         }
         let before = self.keys[at];
-        let (mut fences, mut keys): (Vec<_>, Vec<_>) = survey.stretches.into_iter().unzip();
-        let counted = fences.len();
-        let stopped = survey.rest.is_some();
-        if let Some(rest) = survey.rest {
-            fences.push(rest);
-            keys.push(UNKNOWN);
+        let (mut starts, mut keys): (Vec<_>, Vec<_>) = result.segments.into_iter().unzip();
+        let counted = starts.len();
+        let stopped = result.rest.is_some();
+        if let Some(rest) = result.rest {
+            starts.push(rest);
+            keys.push(UNKNOWN_COUNT);
         }
-        self.fences.splice(at..=at, fences);
+        self.starts.splice(at..=at, starts);
         self.keys.splice(at..=at, keys);
         // Apply the changes that happened while the range was being counted.
         let later = self
             .recent
             .iter()
             .rev()
-            .take_while(|change| change.revision > survey.revision);
-        let missed: Vec<Change> = later.cloned().collect();
+            .take_while(|change| change.revision > result.revision);
+        let missed: Vec<KeyChange> = later.cloned().collect();
         for change in missed.iter().rev() {
-            let stretch = self.stretch(&change.key);
-            if (at..at + counted).contains(&stretch) {
-                self.count(stretch, change);
+            let segment_of = self.segment_of(&change.key);
+            if (at..at + counted).contains(&segment_of) {
+                self.count(segment_of, change);
             }
         }
-        if stopped && before != UNKNOWN {
+        if stopped && before != UNKNOWN_COUNT {
             let found: u32 = self.keys[at..at + counted].iter().sum();
             self.keys[at + counted] = before.saturating_sub(found);
         }
-        self.pressing = true;
+        self.needs_work = true;
         true
     }
 
     /// Merges adjacent short segments, once there are many of them.
     fn merge(&mut self) {
-        let known = self.keys.iter().filter(|keys| **keys != UNKNOWN);
+        let known = self.keys.iter().filter(|keys| **keys != UNKNOWN_COUNT);
         let total: usize = known.map(|keys| *keys as usize).sum();
-        if self.fences.len() <= 16 + 4 * total / STRETCH as usize {
+        if self.starts.len() <= 16 + 4 * total / SEGMENT_KEYS as usize {
             return;
         }
-        let (fences, keys) = (std::mem::take(&mut self.fences), std::mem::take(&mut self.keys));
-        for (fence, keys) in fences.into_iter().zip(keys) {
+        let (starts, keys) = (std::mem::take(&mut self.starts), std::mem::take(&mut self.keys));
+        for (fence, keys) in starts.into_iter().zip(keys) {
             match self.keys.last_mut() {
-                Some(last) if *last != UNKNOWN && keys != UNKNOWN && *last + keys <= STRETCH => *last += keys,
+                Some(last) if *last != UNKNOWN_COUNT && keys != UNKNOWN_COUNT && *last + keys <= SEGMENT_KEYS => *last += keys,
                 _ => {
-                    self.fences.push(fence);
+                    self.starts.push(fence);
                     self.keys.push(keys);
                 }
             }
@@ -339,22 +339,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_applier_and_short_reads_do_not_wait_for_the_ledger() {
-        let census = Census::new(1, true);
-        let counting = census.ledger();
+    fn the_applier_and_short_reads_do_not_wait_for_the_lock() {
+        let index = KeyCountIndex::new(1, true);
+        let counting = index.table();
         for revision in 2..10 {
             let key = [revision as u8].into();
-            census.note(&mut vec![Change {
+            index.record(&mut vec![KeyChange {
                 key,
                 revision,
                 exists: true,
             }]);
         }
-        assert_eq!(census.count_range(Span::From(b"\0"), 9, true), None);
+        assert_eq!(index.count_range(KeySpan::From(b"\0"), 9, true), None);
         drop(counting);
         let keys = |revision| {
-            census
-                .count_range(Span::From(b"\0"), revision, true)
+            index
+                .count_range(KeySpan::From(b"\0"), revision, true)
                 .map(|tally| tally.keys)
         };
         assert_eq!((keys(9), keys(5)), (Some(8), Some(4)));

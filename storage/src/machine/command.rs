@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::absence::LeaveChange;
+use super::absence::PermitChange;
 use super::alarms::AlarmChange;
 use super::auth::AuthChange;
 use super::copying::CopyChange;
@@ -34,7 +34,7 @@ pub enum Command {
     /// Changes users and roles.
     Auth(AuthChange),
     /// A command of an authenticated client, with the auth revision under which it was authorised.
-    Guarded(Guarded),
+    Guarded(GuardedCommand),
     /// Raises or disarms an alarm.
     Alarm(AlarmChange),
     /// Changes the list of keyspaces. Since format 4.
@@ -42,7 +42,7 @@ pub enum Command {
     /// A step in copying another store into this one. Since format 5.
     Copy(CopyChange),
     /// Changes the list of maintenance permits. Since format 5.
-    Leave(LeaveChange),
+    Leave(PermitChange),
 }
 
 /// Sets one key; creates it or replaces its value, and detaches it from an earlier lease.
@@ -133,7 +133,7 @@ pub struct LeaseTerm {
 
 /// A command together with the auth revision under which it was authorised.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Guarded {
+pub struct GuardedCommand {
     /// The auth revision at the time of the check. The command has no effect under any other revision.
     pub auth: u64,
     /// The encoded command, which must not be guarded itself.
@@ -289,28 +289,28 @@ impl Command {
             | Command::LeaseRevoke(_)
             | Command::LeaseTerm(_)
             | Command::Leave(_)
-            | Command::Alarm(_) => OVERHEAD,
-            Command::LeaseExpire(expire) => OVERHEAD * (1 + expire.leases.len()),
-            Command::Auth(change) => OVERHEAD + change.size(),
-            Command::Keyspace(change) => OVERHEAD + change.size(),
-            Command::Copy(change) => OVERHEAD + change.step.size(),
-            Command::Guarded(guarded) => OVERHEAD + guarded.payload.len(),
+            | Command::Alarm(_) => OP_OVERHEAD,
+            Command::LeaseExpire(expire) => OP_OVERHEAD * (1 + expire.leases.len()),
+            Command::Auth(change) => OP_OVERHEAD + change.size(),
+            Command::Keyspace(change) => OP_OVERHEAD + change.size(),
+            Command::Copy(change) => OP_OVERHEAD + change.step.size(),
+            Command::Guarded(guarded) => OP_OVERHEAD + guarded.payload.len(),
         }
     }
 }
 
 /// Approximate overhead of an operation or comparison.
-const OVERHEAD: usize = 16;
+const OP_OVERHEAD: usize = 16;
 
 impl Put {
     fn size(&self) -> usize {
-        OVERHEAD + self.key.len() + self.value.len()
+        OP_OVERHEAD + self.key.len() + self.value.len()
     }
 }
 
 impl DeleteRange {
     fn size(&self) -> usize {
-        OVERHEAD + self.key.len() + self.range_end.len()
+        OP_OVERHEAD + self.key.len() + self.range_end.len()
     }
 }
 
@@ -332,14 +332,14 @@ impl Txn {
             } else {
                 0
             };
-            OVERHEAD + compare.key.len() + compare.range_end.len() + operand
+            OP_OVERHEAD + compare.key.len() + compare.range_end.len() + operand
         });
         let ops = self.success.iter().chain(&self.failure).map(|op| match op {
-            Op::Range(range) => OVERHEAD + range.key.len() + range.range_end.len(),
+            Op::Range(range) => OP_OVERHEAD + range.key.len() + range.range_end.len(),
             Op::Put(put) => put.size(),
             Op::DeleteRange(delete) => delete.size(),
             Op::Txn(txn) => txn.size(),
         });
-        OVERHEAD + compares.sum::<usize>() + ops.sum::<usize>()
+        OP_OVERHEAD + compares.sum::<usize>() + ops.sum::<usize>()
     }
 }

@@ -7,17 +7,17 @@ use std::borrow::Cow;
 
 use paxos::Slot;
 
-use super::auth::{self, Auth, Role, User};
+use super::auth::{self, AuthState, Role, User};
 use super::copying::is_finished_copy;
 use super::leases::{self, Lease};
-use super::progress::Progress;
-use super::record::Record;
+use super::progress::ApplyProgress;
+use super::record::VersionRecord;
 use super::{alarms, keys};
 use crate::tables::TablesError;
 
 /// One row of a state.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Content<'c> {
+pub enum StateRow<'c> {
     /// A version of a key.
     Version {
         /// The key.
@@ -25,7 +25,7 @@ pub enum Content<'c> {
         /// The revision.
         revision: i64,
         /// The key's data, or `None` if this version is a deletion.
-        put: Option<Version<'c>>,
+        put: Option<KeyVersion<'c>>,
     },
     /// A lease.
     Lease {
@@ -58,7 +58,7 @@ pub enum Content<'c> {
 
 /// The data of a version that is not a deletion.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Version<'c> {
+pub struct KeyVersion<'c> {
     /// The revision in which the key was created.
     pub create_revision: i64,
     /// The number of puts since the key was created, starting at 1.
@@ -69,12 +69,12 @@ pub struct Version<'c> {
     pub value: &'c [u8],
 }
 
-impl<'c> Content<'c> {
+impl<'c> StateRow<'c> {
     /// Decodes a row. Returns `None` if the row has a meaning only in this cluster, or can be derived from other rows.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished copy.
-    pub fn read(table_key: &'c [u8], value: &'c [u8]) -> Result<Option<Content<'c>>, TablesError> {
+    pub fn read(table_key: &'c [u8], value: &'c [u8]) -> Result<Option<StateRow<'c>>, TablesError> {
         let damaged = || TablesError::Damaged {
             what: format!("the row \"{}\" is invalid", table_key.escape_ascii()),
         };
@@ -82,11 +82,11 @@ impl<'c> Content<'c> {
             version(table_key, value)
         } else if table_key.starts_with(keys::LEASES) {
             let lease = keys::lease_id(table_key).and_then(|id| leases::decode(id, value));
-            lease.map(|Lease { id, ttl, .. }| Content::Lease { id, ttl })
+            lease.map(|Lease { id, ttl, .. }| StateRow::Lease { id, ttl })
         } else if table_key.starts_with(keys::AUTH) {
             users(table_key, value)
         } else if table_key == keys::ALARMS {
-            alarms::decode(value).map(|alarms| Content::Alarms(alarms.0.len()))
+            alarms::decode(value).map(|alarms| StateRow::Alarms(alarms.0.len()))
         } else {
             return is_finished_copy(table_key, value).map(|_| None);
         };
@@ -99,10 +99,10 @@ impl<'c> Content<'c> {
     #[must_use]
     pub fn row(&self, born: Slot) -> Option<(Vec<u8>, Vec<u8>)> {
         Some(match self {
-            Content::Version { key, revision, put } => {
+            StateRow::Version { key, revision, put } => {
                 let (mut table_key, mut value) = (Vec::with_capacity(key.len() + 12), Vec::new());
                 keys::version_key(&mut table_key, key, *revision);
-                let record = put.map_or(Record::Deleted, |put| Record::Put {
+                let record = put.map_or(VersionRecord::Deleted, |put| VersionRecord::Put {
                     create_revision: put.create_revision,
                     version: put.version,
                     lease: put.lease,
@@ -111,24 +111,24 @@ impl<'c> Content<'c> {
                 record.encode(&mut value);
                 (table_key, value)
             }
-            Content::Lease { id, ttl } => {
+            StateRow::Lease { id, ttl } => {
                 let (id, ttl) = (*id, *ttl);
                 (
                     keys::lease(id).to_vec(),
                     leases::encode(&Lease { id, ttl, born }).to_vec(),
                 )
             }
-            Content::Attached { lease, key } => (keys::attached(*lease, key), Vec::new()),
-            Content::Users { enabled, revision } => auth::row(keys::AUTH.to_vec(), |auth| {
-                *auth = Auth::from_a_file(*enabled, *revision);
+            StateRow::Attached { lease, key } => (keys::attached(*lease, key), Vec::new()),
+            StateRow::Users { enabled, revision } => auth::row(keys::AUTH.to_vec(), |auth| {
+                *auth = AuthState::without_secret(*enabled, *revision);
             }),
-            Content::User(name, user) => auth::row(auth::user_key(name), |auth| {
+            StateRow::User(name, user) => auth::row(auth::user_key(name), |auth| {
                 auth.users.insert(name.clone(), user.clone());
             }),
-            Content::Role(name, role) => auth::row(auth::role_key(name), |auth| {
+            StateRow::Role(name, role) => auth::row(auth::role_key(name), |auth| {
                 auth.roles.insert(name.clone(), role.clone());
             }),
-            Content::Alarms(_) => return None,
+            StateRow::Alarms(_) => return None,
         })
     }
 }
@@ -136,7 +136,7 @@ impl<'c> Content<'c> {
 /// Encodes the row with the progress of a state. Set `plain` if the state has neither leases nor users, so that older
 /// builds can read it.
 #[must_use]
-pub fn progress_row(progress: Progress, plain: bool) -> (Vec<u8>, Vec<u8>) {
+pub fn progress_row(progress: ApplyProgress, plain: bool) -> (Vec<u8>, Vec<u8>) {
     let row = if plain {
         progress.encode()
     } else {
@@ -145,17 +145,17 @@ pub fn progress_row(progress: Progress, plain: bool) -> (Vec<u8>, Vec<u8>) {
     (keys::META.to_vec(), row.to_vec())
 }
 
-fn version<'c>(table_key: &[u8], value: &'c [u8]) -> Option<Content<'c>> {
+fn version<'c>(table_key: &[u8], value: &'c [u8]) -> Option<StateRow<'c>> {
     let mut key = Vec::new();
     let revision = keys::parse(table_key, &mut key)?;
-    let put = match Record::decode(value)? {
-        Record::Deleted => None,
-        Record::Put {
+    let put = match VersionRecord::decode(value)? {
+        VersionRecord::Deleted => None,
+        VersionRecord::Put {
             create_revision,
             version,
             lease,
             value,
-        } => Some(Version {
+        } => Some(KeyVersion {
             create_revision,
             version,
             lease,
@@ -163,16 +163,16 @@ fn version<'c>(table_key: &[u8], value: &'c [u8]) -> Option<Content<'c>> {
         }),
     };
     let key = key.into();
-    Some(Content::Version { key, revision, put })
+    Some(StateRow::Version { key, revision, put })
 }
 
-fn users<'c>(table_key: &[u8], value: &[u8]) -> Option<Content<'c>> {
-    let mut auth = Auth::default();
-    auth::read(&mut auth, table_key, value)?;
-    let Auth { enabled, revision, .. } = auth;
-    let user = auth.users.pop_first().map(|(name, user)| Content::User(name, user));
-    let role = auth.roles.pop_first().map(|(name, role)| Content::Role(name, role));
-    Some(user.or(role).unwrap_or(Content::Users { enabled, revision }))
+fn users<'c>(table_key: &[u8], value: &[u8]) -> Option<StateRow<'c>> {
+    let mut auth = AuthState::default();
+    auth::decode_row(&mut auth, table_key, value)?;
+    let AuthState { enabled, revision, .. } = auth;
+    let user = auth.users.pop_first().map(|(name, user)| StateRow::User(name, user));
+    let role = auth.roles.pop_first().map(|(name, role)| StateRow::Role(name, role));
+    Some(user.or(role).unwrap_or(StateRow::Users { enabled, revision }))
 }
 
 #[cfg(test)]
@@ -181,12 +181,12 @@ mod tests {
 
     use bytes::Bytes;
 
-    use super::super::auth::{Access, Keys};
+    use super::super::auth::{Access, KeyRange};
     use super::*;
 
     #[test]
-    fn a_row_says_what_was_written() {
-        let put = Version {
+    fn rows_round_trip() {
+        let put = KeyVersion {
             create_revision: 3,
             version: 2,
             lease: -7,
@@ -197,7 +197,7 @@ mod tests {
             since: 0,
             roles: BTreeSet::from(["clerk".to_owned()]),
         };
-        let keys = Keys {
+        let keys = KeyRange {
             key: Bytes::from_static(b"a"),
             range_end: Bytes::from_static(b"\0"),
         };
@@ -206,26 +206,26 @@ mod tests {
         };
         let (enabled, revision) = (true, 9);
         let contents = [
-            Content::Version {
+            StateRow::Version {
                 key: b"a\0b"[..].into(),
                 revision: 5,
                 put: Some(put),
             },
-            Content::Version {
+            StateRow::Version {
                 key: b"a"[..].into(),
                 revision: 6,
                 put: None,
             },
-            Content::Lease { id: -7, ttl: 60 },
-            Content::Users { enabled, revision },
-            Content::User("ann".to_owned(), user),
-            Content::Role("clerk".to_owned(), role),
+            StateRow::Lease { id: -7, ttl: 60 },
+            StateRow::Users { enabled, revision },
+            StateRow::User("ann".to_owned(), user),
+            StateRow::Role("clerk".to_owned(), role),
         ];
         for content in contents {
             let (key, value) = content.row(Slot(1)).expect("it has a row");
-            assert_eq!(Content::read(&key, &value), Ok(Some(content)));
+            assert_eq!(StateRow::read(&key, &value), Ok(Some(content)));
         }
-        assert_eq!(Content::read(b"s12345678", b"a session"), Ok(None));
-        assert!(Content::read(b"kx", b"").is_err());
+        assert_eq!(StateRow::read(b"s12345678", b"a session"), Ok(None));
+        assert!(StateRow::read(b"kx", b"").is_err());
     }
 }

@@ -33,21 +33,21 @@ impl Digest {
     /// Adds the bytes of `head` followed by those of `rest`, with their length.
     pub(crate) fn joined(&mut self, head: &[u8], rest: &[u8]) {
         let mut hash = self.0 ^ (head.len() + rest.len()) as u64;
-        let (chunks, over) = head.as_chunks::<CHUNK>();
+        let (chunks, over) = head.as_chunks::<CHUNK_LEN>();
         hash = chunks.iter().fold(hash, mix);
-        let mut seam = [0; CHUNK];
+        let mut seam = [0; CHUNK_LEN];
         let mut rest = rest;
         if !over.is_empty() {
-            let (filling, behind) = rest.split_at(rest.len().min(CHUNK - over.len()));
+            let (filling, behind) = rest.split_at(rest.len().min(CHUNK_LEN - over.len()));
             seam[..over.len()].copy_from_slice(over);
             seam[over.len()..over.len() + filling.len()].copy_from_slice(filling);
-            if over.len() + filling.len() < CHUNK {
+            if over.len() + filling.len() < CHUNK_LEN {
                 self.0 = mix(hash, &seam);
                 return;
             }
-            (hash, seam, rest) = (mix(hash, &seam), [0; CHUNK], behind);
+            (hash, seam, rest) = (mix(hash, &seam), [0; CHUNK_LEN], behind);
         }
-        let (chunks, over) = rest.as_chunks::<CHUNK>();
+        let (chunks, over) = rest.as_chunks::<CHUNK_LEN>();
         hash = chunks.iter().fold(hash, mix);
         seam[..over.len()].copy_from_slice(over);
         self.0 = mix(hash, &seam);
@@ -55,9 +55,9 @@ impl Digest {
 }
 
 /// The number of bytes that are hashed at once. The last chunk is shorter, possibly empty, and padded with zeros.
-const CHUNK: usize = 16;
+const CHUNK_LEN: usize = 16;
 
-fn mix(hash: u64, chunk: &[u8; CHUNK]) -> u64 {
+fn mix(hash: u64, chunk: &[u8; CHUNK_LEN]) -> u64 {
     let words = u128::from_le_bytes(*chunk);
     fold(words as u64 ^ A, (words >> 64) as u64 ^ hash ^ B)
 }

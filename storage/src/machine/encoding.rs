@@ -40,9 +40,9 @@ impl Command {
     /// Decodes the output of [`Command::encode`]. The values of puts share the memory of `payload`.
     ///
     /// # Errors
-    /// Returns [`Undecodable::Newer`] if a newer build wrote it, [`Undecodable::Malformed`] if it is invalid.
-    pub fn decode(payload: &Bytes) -> Result<Command, Undecodable> {
-        match Put::slice(payload) {
+    /// Returns [`CommandDecodeError::Newer`] if a newer build wrote it, [`CommandDecodeError::Malformed`] if it is invalid.
+    pub fn decode(payload: &Bytes) -> Result<Command, CommandDecodeError> {
+        match Put::decode_fast(payload) {
             Some(put) => Ok(Command::Put(put)),
             None => {
                 PAYLOAD.set(payload.clone());
@@ -71,14 +71,14 @@ impl Command {
         }
     }
 
-    fn decode_any(payload: &[u8]) -> Result<Command, Undecodable> {
+    fn decode_any(payload: &[u8]) -> Result<Command, CommandDecodeError> {
         match payload {
             [format @ FORMAT_1..=FORMAT, rest @ ..] => match postcard::take_from_bytes::<Command>(rest) {
                 Ok((command, [])) if command.format() == *format => Ok(command),
-                _ => Err(Undecodable::Malformed),
+                _ => Err(CommandDecodeError::Malformed),
             },
-            [0, ..] | [] => Err(Undecodable::Malformed),
-            [newer, ..] => Err(Undecodable::Newer(*newer)),
+            [0, ..] | [] => Err(CommandDecodeError::Malformed),
+            [newer, ..] => Err(CommandDecodeError::Newer(*newer)),
         }
     }
 
@@ -105,7 +105,7 @@ impl Command {
 impl Put {
     /// Decodes a common put, small and without a lease, faster than the general decoder.
     /// `None` for anything else, malformed or not.
-    fn slice(payload: &Bytes) -> Option<Put> {
+    fn decode_fast(payload: &Bytes) -> Option<Put> {
         let mut at = 2;
         let mut bytes = || {
             let mut len = 0;
@@ -145,7 +145,7 @@ impl Put {
 
 /// A payload cannot be decoded as a command of this build.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Undecodable {
+pub enum CommandDecodeError {
     /// A newer build wrote the payload. The node must stop, because skipping the command would make its state diverge
     /// from its peers'.
     #[error("the command is in format {0}, and this build reads formats up to {FORMAT}: a newer build proposed it")]
@@ -175,14 +175,14 @@ pub(super) fn shared<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Bytes
 
 /// Decodes a nested transaction, but refuses nesting that would exhaust the stack.
 pub(super) fn nested<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Txn, D::Error> {
-    struct Leave;
-    impl Drop for Leave {
+    struct DepthGuard;
+    impl Drop for DepthGuard {
         fn drop(&mut self) {
             DEPTH.set(DEPTH.get() - 1);
         }
     }
     DEPTH.set(DEPTH.get() + 1);
-    let _leave = Leave;
+    let _guard = DepthGuard;
     if DEPTH.get() > MAX_DEPTH {
         return Err(serde::de::Error::custom("transactions are nested too deeply"));
     }
@@ -195,11 +195,11 @@ mod tests {
 
     use super::*;
     use crate::machine::{
-        Compact, Compare, CompareResult, CompareTarget, DeleteRange, Guarded, LeaseExpire, LeaseGrant, LeaseRevoke,
+        Compact, Compare, CompareResult, CompareTarget, DeleteRange, GuardedCommand, LeaseExpire, LeaseGrant, LeaseRevoke,
         LeaseTerm, Op, Range,
     };
 
-    fn decode(payload: &[u8]) -> Result<Command, Undecodable> {
+    fn decode(payload: &[u8]) -> Result<Command, CommandDecodeError> {
         Command::decode(&Bytes::copy_from_slice(payload))
     }
 
@@ -216,7 +216,7 @@ mod tests {
             let (prev_kv, ignore_value, ignore_lease) = flags;
             let put = Put { key: key.into(), value: value.into(), lease, prev_kv, ignore_value, ignore_lease };
             let mut payload = Command::Put(put).encode().to_vec();
-            prop_assert_eq!(Put::slice(&payload.clone().into()).is_some(), lease == 0);
+            prop_assert_eq!(Put::decode_fast(&payload.clone().into()).is_some(), lease == 0);
             if let Some((at, byte)) = damage {
                 let at = at.index(payload.len());
                 payload[at] = byte;
@@ -280,33 +280,33 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_command_is_told_from_what_a_newer_build_wrote() {
-        assert_eq!(decode(b""), Err(Undecodable::Malformed));
-        assert_eq!(decode(&[0, 0, 0]), Err(Undecodable::Malformed));
-        assert_eq!(decode(&[FORMAT_1, 99]), Err(Undecodable::Malformed));
-        assert_eq!(decode(&[FORMAT + 1, 0]), Err(Undecodable::Newer(FORMAT + 1)));
+    fn malformed_commands_are_distinguished_from_newer_formats() {
+        assert_eq!(decode(b""), Err(CommandDecodeError::Malformed));
+        assert_eq!(decode(&[0, 0, 0]), Err(CommandDecodeError::Malformed));
+        assert_eq!(decode(&[FORMAT_1, 99]), Err(CommandDecodeError::Malformed));
+        assert_eq!(decode(&[FORMAT + 1, 0]), Err(CommandDecodeError::Newer(FORMAT + 1)));
         // A build of format 1 stops at a compaction, so a compaction must not be written as format 1.
         let mut compact = Command::Compact(Compact { revision: 5 }).encode().to_vec();
         assert_eq!(compact, [2, 3, 10]);
         compact[0] = 1;
-        assert_eq!(decode(&compact), Err(Undecodable::Malformed));
-        assert_eq!(decode(&[2, 0, 0, 0, 0, 0, 0, 0]), Err(Undecodable::Malformed));
+        assert_eq!(decode(&compact), Err(CommandDecodeError::Malformed));
+        assert_eq!(decode(&[2, 0, 0, 0, 0, 0, 0, 0]), Err(CommandDecodeError::Malformed));
         // The same for a build of format 2 and leases.
         assert_eq!(Command::LeaseRevoke(LeaseRevoke { id: 7 }).encode()[..], [3, 5, 14]);
-        let guarded = |payload| Command::Guarded(Guarded { auth: 1, payload }).encode();
+        let guarded = |payload| Command::Guarded(GuardedCommand { auth: 1, payload }).encode();
         assert_eq!(guarded(Command::Put(Put::default()).encode())[0], 3);
         let newer = guarded(vec![FORMAT + 1, 0].into());
-        assert_eq!(Command::decode(&newer), Err(Undecodable::Newer(FORMAT + 1)));
+        assert_eq!(Command::decode(&newer), Err(CommandDecodeError::Newer(FORMAT + 1)));
         let mut long = Command::Put(Put::default()).encode().to_vec();
         long.push(0);
-        assert_eq!(decode(&long), Err(Undecodable::Malformed), "bytes are left over");
+        assert_eq!(decode(&long), Err(CommandDecodeError::Malformed), "bytes are left over");
     }
 
     #[test]
-    fn deep_nesting_is_refused_before_the_stack_ends() {
+    fn deep_nesting_is_rejected_before_the_stack_overflows() {
         assert_eq!(
             Command::decode(&nest(MAX_DEPTH + 1).encode()),
-            Err(Undecodable::Malformed)
+            Err(CommandDecodeError::Malformed)
         );
         assert!(
             Command::decode(&nest(MAX_DEPTH).encode()).is_ok(),
@@ -317,12 +317,12 @@ mod tests {
         for _ in 0..500_000 {
             hostile.extend([0, 1, 3]);
         }
-        assert_eq!(decode(&hostile), Err(Undecodable::Malformed));
+        assert_eq!(decode(&hostile), Err(CommandDecodeError::Malformed));
     }
 
     #[test]
     fn a_limit_counts_writes_of_keys_with_and_without_authentication() {
-        use crate::machine::{Compact, DeleteRange, Guarded, LeaseGrant, LeaseRevoke, LeaseTerm, Op};
+        use crate::machine::{Compact, DeleteRange, GuardedCommand, LeaseGrant, LeaseRevoke, LeaseTerm, Op};
         let put = Put {
             key: "k".into(),
             value: vec![7; 300].into(),
@@ -345,7 +345,7 @@ mod tests {
         ] {
             let payload = command.encode();
             assert_eq!(Command::is_limited_write(&payload), counts, "{command:?}");
-            let guarded = Command::Guarded(Guarded { auth: 1000, payload }).encode();
+            let guarded = Command::Guarded(GuardedCommand { auth: 1000, payload }).encode();
             assert_eq!(Command::is_limited_write(&guarded), counts, "guarded {command:?}");
         }
     }

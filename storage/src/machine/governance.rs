@@ -7,25 +7,25 @@ use paxos::{ConfigChange, Configurations, Slot};
 use quorum::{Configuration, Epoch};
 
 use super::keys;
-use crate::tables::{Frozen, Step, TableBatch, Tables, TablesError};
+use crate::tables::{TablesSnapshot, ScanStep, TableBatch, Tables, TablesError};
 
 /// The configurations, and whether they have changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Governance {
+pub(super) struct ConfigurationState {
     /// The first configuration of the cluster, if it was set.
     pub(super) genesis: Option<Configuration>,
     /// The configurations, or `None` if the first one was never changed.
     configurations: Option<Configurations>,
-    unwritten: bool,
+    dirty: bool,
 }
 
-impl Governance {
+impl ConfigurationState {
     /// Loads the configurations from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Governance, TablesError> {
+    pub(super) fn load(tables: &impl Tables) -> Result<ConfigurationState, TablesError> {
         let bytes = tables.get(keys::CONFIGURATIONS)?;
-        Ok(Governance {
+        Ok(ConfigurationState {
             configurations: bytes.map(|bytes| decode(&bytes)).transpose()?,
-            ..Governance::default()
+            ..ConfigurationState::default()
         })
     }
 
@@ -40,7 +40,7 @@ impl Governance {
     }
 
     /// Applies a configuration change that was chosen in `slot`. Returns the new epoch if the change takes effect.
-    pub(super) fn take(&mut self, slot: Slot, change: &ConfigChange) -> Option<Epoch> {
+    pub(super) fn apply_change(&mut self, slot: Slot, change: &ConfigChange) -> Option<Epoch> {
         let mut configurations = self.configurations.clone().unwrap_or_else(|| {
             let genesis = self.genesis.clone();
             Configurations::new(genesis.unwrap_or_else(|| {
@@ -50,33 +50,33 @@ impl Governance {
         // The error is dropped, because the core reports it to the node that proposed the change.
         configurations.apply_change(slot, change).ok()?;
         self.configurations = Some(configurations);
-        self.unwritten = true;
+        self.dirty = true;
         Some(change.configuration.epoch())
     }
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if let (true, Some(configurations)) = (self.unwritten, &self.configurations) {
+        if let (true, Some(configurations)) = (self.dirty, &self.configurations) {
             batch.put(keys::CONFIGURATIONS, &configurations.encode());
-            self.unwritten = false;
+            self.dirty = false;
         }
     }
 }
 
 /// Reads the configurations from a snapshot of the tables. Returns `None` if the first one was never changed.
-pub(crate) fn frozen(tables: &impl Frozen) -> Result<Option<Configurations>, TablesError> {
+pub(crate) fn read_from_snapshot(tables: &impl TablesSnapshot) -> Result<Option<Configurations>, TablesError> {
     let mut found = Ok(None);
     let behind = [keys::CONFIGURATIONS, &[0]].concat();
     tables.scan(keys::CONFIGURATIONS, Some(&behind), &mut |_, bytes| {
         found = decode(bytes).map(Some);
-        Step::Stop
+        ScanStep::Stop
     })?;
     found
 }
 
 /// Returns whether a row contains the configurations, which have no meaning in another cluster.
 #[must_use]
-pub fn is_governance(table_key: &[u8]) -> bool {
+pub fn is_configurations_row(table_key: &[u8]) -> bool {
     table_key == keys::CONFIGURATIONS
 }
 

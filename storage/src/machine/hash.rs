@@ -5,22 +5,22 @@
 //! entries. The running [`ApplyProgress::digest`](super::ApplyProgress) covers the applied *commands*, while this hash
 //! covers the stored *data*, so it also detects later corruption of the tables.
 
-use super::Leftovers;
+use super::CompactionFilter;
 use super::digest::Digest;
 use super::error::KvError;
 use super::keys;
-use super::progress::Progress;
+use super::progress::ApplyProgress;
 use super::reader::ReadError;
 use super::reply::Revision;
-use super::view::Wanted;
-use crate::tables::{Frozen, Step, Tables, TablesError};
+use super::view::StillWanted;
+use crate::tables::{TablesSnapshot, ScanStep, Tables, TablesError};
 
 /// Number of rows between two checks for cancellation.
-const ROWS: u64 = 4096;
+const CANCEL_CHECK_ROWS: u64 = 4096;
 
 /// A hash over the versions that the store keeps.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Hash {
+pub struct StoreHash {
     /// The hash.
     pub hash: u32,
     /// The last revision that the hash covers.
@@ -33,10 +33,10 @@ pub struct Hash {
 }
 
 /// Hashes all versions up to `revision`, or up to the current revision if `revision` is 0 or less.
-pub(super) fn hash<T: Tables>(tables: &T, revision: i64, wanted: Wanted<'_>) -> Result<Hash, ReadError> {
+pub(super) fn hash<T: Tables>(tables: &T, revision: i64, wanted: StillWanted<'_>) -> Result<StoreHash, ReadError> {
     // Read from a snapshot, because a concurrent compaction could remove versions.
     let frozen = tables.freeze();
-    let progress = Progress::frozen(&frozen)?;
+    let progress = ApplyProgress::from_snapshot(&frozen)?;
     let (now, compacted) = (progress.revision, progress.compacted);
     let upto = match revision {
         ..=0 => now.0,
@@ -45,26 +45,26 @@ pub(super) fn hash<T: Tables>(tables: &T, revision: i64, wanted: Wanted<'_>) -> 
         past => past,
     };
     let mut digest = Digest::START;
-    let mut leftovers = Leftovers::new(compacted);
+    let mut leftovers = CompactionFilter::new(compacted);
     let mut rows: u64 = 0;
-    let mut unwanted = false;
+    let mut cancelled = false;
     frozen.scan(keys::BEGIN, Some(keys::END), &mut |table_key, value| {
         rows += 1;
-        unwanted = rows.is_multiple_of(ROWS) && !wanted();
-        if unwanted {
-            return Step::Stop;
+        cancelled = rows.is_multiple_of(CANCEL_CHECK_ROWS) && !wanted();
+        if cancelled {
+            return ScanStep::Stop;
         }
         let dropped = leftovers.drops(table_key, value);
         if !dropped && keys::split(table_key).is_some_and(|(_, revision)| revision <= upto) {
             digest.bytes(table_key);
             digest.bytes(value);
         }
-        Step::Next
+        ScanStep::Next
     })?;
-    if unwanted {
+    if cancelled {
         return Err(TablesError::Unwanted.into());
     }
-    Ok(Hash {
+    Ok(StoreHash {
         hash: (digest.0 ^ digest.0 >> 32) as u32,
         revision: Revision(upto),
         compacted,

@@ -5,40 +5,40 @@ use quick_cache::{DefaultHashBuilder, Lifecycle, Weighter};
 
 /// The metadata of a key's newest version.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) struct Head {
+pub(super) struct KeyMetadata {
     pub(super) create_revision: i64,
     pub(super) version: i64,
     pub(super) lease: i64,
 }
 
 /// A size-limited cache of key metadata. It stores `None` for keys that do not exist.
-pub(super) struct Heads {
-    cache: Cache<Box<[u8]>, Option<Head>, Bytes, DefaultHashBuilder, Losses>,
+pub(super) struct KeyMetadataCache {
+    cache: Cache<Box<[u8]>, Option<KeyMetadata>, ByteWeighter, DefaultHashBuilder, EvictionTracker>,
     /// Whether the cache has every existing key. If so, a key that is not cached does not exist, and need not be looked
     /// up in the tables.
-    whole: bool,
+    is_complete: bool,
 }
 
 /// Longer keys are not cached, because they are rare and would evict many others.
-const LONGEST_KEY: usize = 1024;
+const MAX_KEY_LEN: usize = 1024;
 
 #[derive(Clone)]
-struct Bytes;
+struct ByteWeighter;
 
 /// Detects whether the cache has evicted an entry.
 #[derive(Clone)]
-struct Losses;
+struct EvictionTracker;
 
-impl Lifecycle<Box<[u8]>, Option<Head>> for Losses {
+impl Lifecycle<Box<[u8]>, Option<KeyMetadata>> for EvictionTracker {
     type RequestState = bool;
 
-    fn on_evict(&self, lost: &mut bool, _: Box<[u8]>, _: Option<Head>) {
+    fn on_evict(&self, lost: &mut bool, _: Box<[u8]>, _: Option<KeyMetadata>) {
         *lost = true;
     }
 }
 
-impl Weighter<Box<[u8]>, Option<Head>> for Bytes {
-    fn weight(&self, key: &Box<[u8]>, _: &Option<Head>) -> u64 {
+impl Weighter<Box<[u8]>, Option<KeyMetadata>> for ByteWeighter {
+    fn weight(&self, key: &Box<[u8]>, _: &Option<KeyMetadata>) -> u64 {
         weight(key.len())
     }
 }
@@ -48,31 +48,31 @@ fn weight(key: usize) -> u64 {
     key as u64 + 112
 }
 
-impl Heads {
+impl KeyMetadataCache {
     /// Creates a cache of about `bytes`. `new` is whether the store is known to have no keys.
-    pub(super) fn new(bytes: usize, new: bool) -> Heads {
-        Heads {
-            cache: Cache::with(bytes as u64, Bytes, DefaultHashBuilder::default(), Losses),
-            whole: new,
+    pub(super) fn new(bytes: usize, new: bool) -> KeyMetadataCache {
+        KeyMetadataCache {
+            cache: Cache::with(bytes as u64, ByteWeighter, DefaultHashBuilder::default(), EvictionTracker),
+            is_complete: new,
         }
     }
 
     /// Returns the cached metadata of a key: `Some(None)` if the key is known not to exist, and `None` if that is
     /// unknown.
-    pub(super) fn find(&self, key: &[u8]) -> Option<Option<Head>> {
-        self.cache.get(key).copied().or(self.whole.then_some(None))
+    pub(super) fn find(&self, key: &[u8]) -> Option<Option<KeyMetadata>> {
+        self.cache.get(key).copied().or(self.is_complete.then_some(None))
     }
 
     /// Clears the cache, because the store has received keys that were not recorded here.
-    pub(super) fn lose(&mut self) {
+    pub(super) fn invalidate(&mut self) {
         self.cache.clear();
-        self.whole = false;
+        self.is_complete = false;
     }
 
     /// Records the metadata of a key.
-    pub(super) fn note(&mut self, key: &[u8], head: Option<Head>) {
-        if key.len() > LONGEST_KEY {
-            self.whole = false;
+    pub(super) fn insert(&mut self, key: &[u8], head: Option<KeyMetadata>) {
+        if key.len() > MAX_KEY_LEN {
+            self.is_complete = false;
             return;
         }
         if let Some(mut known) = self.cache.get_mut(key) {
@@ -81,7 +81,7 @@ impl Heads {
         }
         let mut lost = false;
         self.cache.insert_with_lifecycle(key.into(), head, &mut lost);
-        self.whole &= !lost;
+        self.is_complete &= !lost;
     }
 }
 
@@ -89,7 +89,7 @@ impl Heads {
 mod tests {
     use super::*;
 
-    const HEAD: Option<Head> = Some(Head {
+    const HEAD: Option<KeyMetadata> = Some(KeyMetadata {
         create_revision: 2,
         version: 1,
         lease: 0,
@@ -97,24 +97,24 @@ mod tests {
 
     #[test]
     fn what_a_new_store_never_had_is_known_not_to_exist() {
-        let mut heads = Heads::new(1 << 20, true);
+        let mut heads = KeyMetadataCache::new(1 << 20, true);
         assert_eq!(heads.find(b"a"), Some(None));
-        heads.note(b"a", HEAD);
+        heads.insert(b"a", HEAD);
         assert_eq!((heads.find(b"a"), heads.find(b"b")), (Some(HEAD), Some(None)));
-        assert_eq!(Heads::new(1 << 20, false).find(b"a"), None, "an old store may hold it");
+        assert_eq!(KeyMetadataCache::new(1 << 20, false).find(b"a"), None, "an old store may hold it");
     }
 
     #[test]
-    fn what_was_let_go_or_never_taken_is_not_taken_for_missing() {
-        let mut heads = Heads::new(10 * weight(2) as usize, true);
+    fn evicted_or_uncached_keys_are_not_reported_as_missing() {
+        let mut heads = KeyMetadataCache::new(10 * weight(2) as usize, true);
         let keys = (0..100u8).map(|key| [b'k', key]);
         for key in keys.clone() {
-            heads.note(&key, HEAD);
+            heads.insert(&key, HEAD);
         }
         assert!(keys.clone().any(|key| heads.find(&key).is_none()));
         assert!(keys.clone().all(|key| heads.find(&key) != Some(None)));
-        let mut heads = Heads::new(1 << 20, true);
-        heads.note(&[b'k'; LONGEST_KEY + 1], HEAD);
-        assert_eq!(heads.find(&[b'k'; LONGEST_KEY + 1]), None);
+        let mut heads = KeyMetadataCache::new(1 << 20, true);
+        heads.insert(&[b'k'; MAX_KEY_LEN + 1], HEAD);
+        assert_eq!(heads.find(&[b'k'; MAX_KEY_LEN + 1]), None);
     }
 }

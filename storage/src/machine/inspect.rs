@@ -6,17 +6,17 @@ use super::copying;
 use super::keys;
 use super::keyspaces;
 use super::leases;
-use super::progress::Progress;
+use super::progress::ApplyProgress;
 use super::reader::Reader;
-use super::record::Record;
+use super::record::VersionRecord;
 use super::sessions::{self, is_session};
-use crate::tables::{Frozen, Step, Tables, TablesError};
+use crate::tables::{TablesSnapshot, ScanStep, Tables, TablesError};
 
 /// The result of inspecting a state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct StateFindings {
+pub struct StateReport {
     /// The progress of the state machine.
-    pub progress: Option<Progress>,
+    pub progress: Option<ApplyProgress>,
     /// The number of key versions.
     pub versions: u64,
     /// The number of other rows, which hold the state machine's own data.
@@ -30,17 +30,17 @@ pub struct StateFindings {
 }
 
 /// The maximum number of invalid rows to list. Further ones are only counted.
-const LISTED: u64 = 10;
+const MAX_LISTED_ERRORS: u64 = 10;
 
-impl StateFindings {
+impl StateReport {
     /// Inspects all rows of `tables`, and calls `read` with the size of each.
-    pub(crate) fn gather(tables: &impl Tables, read: &mut dyn FnMut(u64)) -> StateFindings {
-        let mut findings = StateFindings::default();
+    pub(crate) fn inspect(tables: &impl Tables, read: &mut dyn FnMut(u64)) -> StateReport {
+        let mut findings = StateReport::default();
         let failed = |error: TablesError| match error {
             TablesError::Damaged { what } => what,
             error => error.to_string(),
         };
-        let revision = match Progress::load(tables) {
+        let revision = match ApplyProgress::load(tables) {
             Ok(progress) => {
                 findings.progress = Some(progress);
                 let copy = tables.get(keys::COPY).ok().flatten();
@@ -64,16 +64,16 @@ impl StateFindings {
                 Ok(false) => findings.own_rows += 1,
                 Err(what) => {
                     bad += 1;
-                    if bad <= LISTED {
+                    if bad <= MAX_LISTED_ERRORS {
                         faults.push(format!("the row \"{}\" {what}", table_key.escape_ascii()));
                     }
                 }
             }
-            Step::Next
+            ScanStep::Next
         });
         findings.faults.append(&mut faults);
-        if bad > LISTED {
-            findings.faults.push(format!("{} more rows are damaged", bad - LISTED));
+        if bad > MAX_LISTED_ERRORS {
+            findings.faults.push(format!("{} more rows are damaged", bad - MAX_LISTED_ERRORS));
         }
         if let Err(error) = scanned {
             findings.faults.push(failed(error));
@@ -84,7 +84,7 @@ impl StateFindings {
 
 /// The result of one scrub step.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Stretch {
+pub struct ScrubResult {
     /// The table key at which the next step starts, or `None` if all rows were read.
     pub next: Option<Vec<u8>>,
     /// The number of bytes read.
@@ -99,57 +99,57 @@ impl<T: Tables> Reader<T> {
     ///
     /// # Errors
     /// Returns a [`TablesError`] if rows cannot be read, or are damaged.
-    pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<Stretch, TablesError> {
-        let mut stretch = Stretch::default();
+    pub fn scrub(&self, from: &[u8], max_bytes: u64) -> Result<ScrubResult, TablesError> {
+        let mut result = ScrubResult::default();
         let mut key = Vec::new();
         let frozen = self.tables().freeze();
         let mut copy = None;
         frozen.scan(keys::COPY, Some(&[keys::COPY, &[0]].concat()), &mut |_, row| {
             copy = Some(row.to_vec());
-            Step::Stop
+            ScanStep::Stop
         })?;
-        let newest = newest(Progress::frozen(&frozen)?, copy.as_deref());
+        let newest = newest(ApplyProgress::from_snapshot(&frozen)?, copy.as_deref());
         frozen.scan(from, None, &mut |table_key, value| {
-            if stretch.bytes >= max_bytes {
-                stretch.next = Some(table_key.to_vec());
-                return Step::Stop;
+            if result.bytes >= max_bytes {
+                result.next = Some(table_key.to_vec());
+                return ScanStep::Stop;
             }
-            stretch.bytes += (table_key.len() + value.len()) as u64;
+            result.bytes += (table_key.len() + value.len()) as u64;
             if let Err(what) = row(table_key, value, newest, &mut key) {
                 let what = format!("the row \"{}\" {what}", table_key.escape_ascii());
-                stretch.fault.get_or_insert(what);
+                result.fault.get_or_insert(what);
             }
-            Step::Next
+            ScanStep::Next
         })?;
-        Ok(stretch)
+        Ok(result)
     }
 }
 
 /// Returns the highest revision that a version may have. `copy` is the progress row of a copy, whose versions are ahead
 /// of the store's revision until it opens.
-fn newest(progress: Progress, copy: Option<&[u8]>) -> i64 {
+fn newest(progress: ApplyProgress, copy: Option<&[u8]>) -> i64 {
     let copied = copy.and_then(|row| copying::decode(row).ok());
     copied.map_or(0, |copied| copied.newest()).max(progress.revision.0)
 }
 
 /// Checks a row, and returns whether it is a version of a key.
 fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result<bool, String> {
-    if is_session(table_key) && !sessions::is_sound(value) {
+    if is_session(table_key) && !sessions::is_valid_row(value) {
         return Err("does not hold a session".to_owned());
     }
-    if !leases::is_sound(table_key, value) {
+    if !leases::is_valid_row(table_key, value) {
         return Err("does not hold valid lease data".to_owned());
     }
-    if !auth::is_sound(table_key, value) {
+    if !auth::is_valid_row(table_key, value) {
         return Err("does not hold a user or role".to_owned());
     }
-    if !alarms::is_sound(table_key, value) {
+    if !alarms::is_valid_row(table_key, value) {
         return Err("does not hold alarms".to_owned());
     }
-    if !keyspaces::is_sound(table_key, value) {
+    if !keyspaces::is_valid_row(table_key, value) {
         return Err("does not hold keyspaces".to_owned());
     }
-    if table_key == keys::LEAVES && super::absence::decode(value).is_none() {
+    if table_key == keys::PERMITS && super::absence::decode(value).is_none() {
         return Err("does not hold maintenance permits".to_owned());
     }
     if table_key == keys::COPY && copying::decode(value).is_err() {
@@ -159,12 +159,12 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
         return Ok(false);
     }
     let revision = keys::parse(table_key, key).ok_or("is not the key of a version")?;
-    let record = Record::decode(value).ok_or("does not hold a version")?;
+    let record = VersionRecord::decode(value).ok_or("does not hold a version")?;
     if revision < 1 || revision > newest {
         return Err(format!("has revision {revision}, but the newest is {newest}"));
     }
     match record {
-        Record::Put {
+        VersionRecord::Put {
             create_revision,
             version,
             ..
@@ -184,36 +184,36 @@ mod tests {
     use crate::tables::{MemoryTables, TableBatch};
 
     #[test]
-    fn stretches_cover_all_rows_once() {
+    fn scrub_steps_cover_all_rows_once() {
         let tables = MemoryTables::new();
         let mut batch = tables.batch(0);
-        let progress = Progress {
+        let progress = ApplyProgress {
             revision: Revision(100),
-            ..Progress::START
+            ..ApplyProgress::START
         };
         batch.put(keys::META, &progress.encode());
         for revision in 1..=102 {
             let (mut table_key, mut value) = (Vec::new(), Vec::new());
             keys::version_key(&mut table_key, b"key", revision);
-            Record::Deleted.encode(&mut value);
+            VersionRecord::Deleted.encode(&mut value);
             batch.put(&table_key, &value);
         }
         tables.write(batch).expect("memory");
-        let all = StateFindings::gather(&tables, &mut |_| {});
-        let machine = super::super::Machine::open(tables, 0).expect("valid tables");
-        let (mut from, mut bytes, mut faults, mut stretches) = (Vec::new(), 0, Vec::new(), 0);
+        let all = StateReport::inspect(&tables, &mut |_| {});
+        let machine = super::super::StateMachine::open(tables, 0).expect("valid tables");
+        let (mut from, mut bytes, mut faults, mut steps) = (Vec::new(), 0, Vec::new(), 0);
         loop {
-            let stretch = machine.reader().examine(&from, 100).expect("memory");
-            bytes += stretch.bytes;
-            faults.extend(stretch.fault);
-            stretches += 1;
-            match stretch.next {
+            let result = machine.reader().scrub(&from, 100).expect("memory");
+            bytes += result.bytes;
+            faults.extend(result.fault);
+            steps += 1;
+            match result.next {
                 Some(next) => from = next,
                 None => break,
             }
         }
         assert_eq!(bytes, all.bytes);
-        assert!(stretches > 10, "{stretches}");
+        assert!(steps > 10, "{steps}");
         assert!(
             faults[0].contains("has revision 102, but the newest is 100"),
             "{faults:?}"
@@ -221,19 +221,19 @@ mod tests {
     }
 
     #[test]
-    fn every_row_that_cannot_be_is_named() {
+    fn every_invalid_row_is_reported() {
         let tables = MemoryTables::new();
         let mut batch = tables.batch(0);
-        let progress = Progress {
+        let progress = ApplyProgress {
             applied: Slot(9),
             revision: Revision(5),
-            ..Progress::START
+            ..ApplyProgress::START
         };
         batch.put(keys::META, &progress.encode());
         let mut put = |key: &str, revision: i64, create_revision: i64, version: i64| {
             let (mut table_key, mut value) = (Vec::new(), Vec::new());
             keys::version_key(&mut table_key, key.as_bytes(), revision);
-            Record::Put {
+            VersionRecord::Put {
                 create_revision,
                 version,
                 lease: 0,
@@ -250,7 +250,7 @@ mod tests {
         batch.put(b"i", b"an owner");
         tables.write(batch).expect("memory");
         let mut heard = 0;
-        let findings = StateFindings::gather(&tables, &mut |bytes| heard += bytes);
+        let findings = StateReport::inspect(&tables, &mut |bytes| heard += bytes);
         assert_eq!((findings.versions, findings.own_rows, findings.bytes), (1, 2, heard));
         assert_eq!(findings.progress, Some(progress));
         for part in ["from the future", "unborn", "no version", "kshort"] {

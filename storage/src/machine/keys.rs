@@ -5,7 +5,7 @@
 //! a key from new to old. The first table key at or after (key, revision) is the version that a reader at that revision
 //! sees.
 
-use crate::tables::SUFFIX;
+use crate::tables::SUFFIX_LEN;
 
 /// The progress of the state machine.
 pub(crate) const META: &[u8] = b"m";
@@ -35,9 +35,9 @@ pub(super) const KEYSPACES: &[u8] = b"n";
 /// The progress of a copy. The row is absent if this store is not a copy.
 pub(super) const COPY: &[u8] = b"o";
 /// The maintenance permits. The row is absent until the first permit is granted.
-pub(super) const LEAVES: &[u8] = b"p";
+pub(super) const PERMITS: &[u8] = b"p";
 /// The progress of this node's garbage collector. This row is local to the node.
-pub(super) const SWEPT: &[u8] = b"i/swept";
+pub(super) const GC_PROGRESS: &[u8] = b"i/swept";
 
 const VERSIONS: u8 = b'k';
 /// The first key after all versions.
@@ -84,7 +84,7 @@ pub(super) fn attached(id: i64, key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns a table key after every key of a lease, and before those of the next.
-pub(super) fn behind_attached(id: i64) -> Vec<u8> {
+pub(super) fn after_attached(id: i64) -> Vec<u8> {
     match id.cast_unsigned().checked_add(1) {
         Some(next) => attached(next.cast_signed(), b""),
         None => ATTACHED_END.to_vec(),
@@ -129,21 +129,21 @@ pub(super) fn floor(key: &[u8]) -> Vec<u8> {
 
 /// Returns a table key in the group of `table_key`, for the version seen at `revision`.
 pub(super) fn at_revision(table_key: &[u8], revision: i64) -> Vec<u8> {
-    let mut at = table_key[..table_key.len() - SUFFIX].to_vec();
+    let mut at = table_key[..table_key.len() - SUFFIX_LEN].to_vec();
     push_revision(&mut at, revision);
     at
 }
 
 /// Returns a table key after every version in the group of `table_key`, and before the next group.
-pub(super) fn behind_group(table_key: &[u8]) -> Vec<u8> {
-    let mut behind = table_key[..table_key.len() - SUFFIX].to_vec();
-    behind.extend_from_slice(&[0xff; SUFFIX + 1]);
+pub(super) fn after_group(table_key: &[u8]) -> Vec<u8> {
+    let mut behind = table_key[..table_key.len() - SUFFIX_LEN].to_vec();
+    behind.extend_from_slice(&[0xff; SUFFIX_LEN + 1]);
     behind
 }
 
 /// Returns the group and the revision of a version's table key; `None` for other rows.
 pub(super) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
-    let (group, suffix) = table_key.split_at_checked(table_key.len().checked_sub(SUFFIX)?)?;
+    let (group, suffix) = table_key.split_at_checked(table_key.len().checked_sub(SUFFIX_LEN)?)?;
     if group.first() != Some(&VERSIONS) {
         return None;
     }
@@ -198,23 +198,23 @@ mod tests {
             prop_assert_eq!(table_key(&a, m).cmp(&table_key(&b, n)), a.cmp(&b).then(n.cmp(&m)));
             prop_assert!(floor(&a) <= table_key(&a, i64::MAX));
             prop_assert!(at_revision(&table_key(&a, m), n) == table_key(&a, n));
-            prop_assert!(behind_group(&table_key(&a, m)) > table_key(&a, 1));
+            prop_assert!(after_group(&table_key(&a, m)) > table_key(&a, 1));
             if a < b {
                 prop_assert!(floor(&b) > table_key(&a, 1));
-                prop_assert!(behind_group(&table_key(&a, m)) < table_key(&b, i64::MAX));
+                prop_assert!(after_group(&table_key(&a, m)) < table_key(&b, i64::MAX));
             }
             prop_assert!(table_key(&a, m).as_slice() < END);
         }
 
         #[test]
-        fn a_table_key_comes_apart_again(key in keys(), revision in 1..i64::MAX) {
+        fn table_keys_round_trip(key in keys(), revision in 1..i64::MAX) {
             let mut parsed = Vec::new();
             prop_assert_eq!(parse(&table_key(&key, revision), &mut parsed), Some(revision));
             prop_assert_eq!(parsed, key);
         }
 
         #[test]
-        fn rubbish_is_not_a_table_key_and_no_panic(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
+        fn parsing_arbitrary_bytes_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..20)) {
             let mut key = Vec::new();
             if let Some(revision) = parse(&bytes, &mut key) {
                 prop_assert_eq!(table_key(&key, revision), bytes);

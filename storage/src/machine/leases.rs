@@ -14,15 +14,15 @@ use bytes::Bytes;
 use paxos::{Ballot, Slot};
 use quorum::NodeId;
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::command::{LeaseExpire, LeaseGrant, LeaseTerm};
 use super::error::KvError;
 use super::keys;
 use super::progress;
 use super::reader::Reader;
-use super::record::Record;
+use super::record::VersionRecord;
 use super::reply::Reply;
-use crate::tables::{Step, TableBatch, Tables, TablesError};
+use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// An existing lease.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -37,7 +37,7 @@ pub struct Lease {
 
 /// A change of the leases, which is reported to the lessor.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum LeaseNews {
+pub enum LeaseEvent {
     /// A lease was granted.
     Granted(Lease),
     /// The lease with this id has ended.
@@ -48,25 +48,25 @@ pub enum LeaseNews {
 
 /// All leases, and their changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Leases {
+pub(super) struct LeaseState {
     all: BTreeMap<i64, Lease>,
     /// The ballot of the newest leader that measures the time of leases.
     term: Ballot,
     /// Whether there ever was a lease, alarm or keyspace. If so, the state keeps the format with leases.
-    pub(super) ever: bool,
-    unwritten: BTreeSet<i64>,
-    term_unwritten: bool,
+    pub(super) was_ever_used: bool,
+    dirty: BTreeSet<i64>,
+    term_dirty: bool,
     /// The keys that were attached (`true`) or detached (`false`) since the last batch.
     moved: BTreeMap<(i64, Bytes), bool>,
-    news: Vec<LeaseNews>,
+    events: Vec<LeaseEvent>,
 }
 
-impl Leases {
+impl LeaseState {
     /// Loads the leases from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Leases, TablesError> {
-        let mut leases = Leases {
-            ever: progress::knows_leases(tables)?,
-            ..Leases::default()
+    pub(super) fn load(tables: &impl Tables) -> Result<LeaseState, TablesError> {
+        let mut leases = LeaseState {
+            was_ever_used: progress::has_lease_format(tables)?,
+            ..LeaseState::default()
         };
         let damaged = |key: &[u8]| TablesError::Damaged {
             what: format!("the row \"{}\" is not a valid lease", key.escape_ascii()),
@@ -81,11 +81,11 @@ impl Leases {
             &mut |key, bytes| match keys::lease_id(key).and_then(|id| decode(id, bytes)) {
                 Some(lease) => {
                     leases.all.insert(lease.id, lease);
-                    Step::Next
+                    ScanStep::Next
                 }
                 None => {
                     fault = Some(damaged(key));
-                    Step::Stop
+                    ScanStep::Stop
                 }
             },
         )?;
@@ -102,23 +102,23 @@ impl Leases {
 
     /// Reports every lease as newly granted, so that it starts with its full time to live.
     pub(super) fn announce_all(&mut self) {
-        self.news.extend(self.all.values().copied().map(LeaseNews::Granted));
+        self.events.extend(self.all.values().copied().map(LeaseEvent::Granted));
     }
 
     /// Removes the leases that were copied from another store. Their keys stay attached.
     pub(super) fn drop_all(&mut self) {
-        self.unwritten.extend(std::mem::take(&mut self.all).into_keys());
+        self.dirty.extend(std::mem::take(&mut self.all).into_keys());
     }
 
     /// Returns whether a key is attached to a lease that does not exist.
     pub(super) fn has_orphans(&self, tables: &impl Tables) -> Result<bool, TablesError> {
         let mut ids: BTreeSet<i64> = self.moved.keys().map(|(id, _)| *id).collect();
-        tables.scan(keys::ATTACHED, Some(&keys::behind_attached(-1)), &mut |table_key, _| {
+        tables.scan(keys::ATTACHED, Some(&keys::after_attached(-1)), &mut |table_key, _| {
             let id = table_key[keys::ATTACHED.len()..]
                 .first_chunk()
                 .map(|id| i64::from_be_bytes(*id));
             ids.extend(id);
-            id.map_or(Step::Next, |id| Step::Seek(keys::behind_attached(id)))
+            id.map_or(ScanStep::Next, |id| ScanStep::Seek(keys::after_attached(id)))
         })?;
         for id in ids {
             if !self.exists(id) && !self.keys_of(id, tables)?.is_empty() {
@@ -129,7 +129,7 @@ impl Leases {
     }
 
     /// Records that a key moves from the lease `before` to the lease `after`. The id 0 means no lease.
-    pub(super) fn moves(&mut self, key: &Bytes, before: i64, after: i64) {
+    pub(super) fn move_key(&mut self, key: &Bytes, before: i64, after: i64) {
         if before == after {
             return;
         }
@@ -143,7 +143,7 @@ impl Leases {
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        for id in std::mem::take(&mut self.unwritten) {
+        for id in std::mem::take(&mut self.dirty) {
             match self.all.get(&id) {
                 Some(lease) => batch.put(&keys::lease(id), &encode(lease)),
                 None => batch.delete(&keys::lease(id)),
@@ -157,7 +157,7 @@ impl Leases {
                 batch.delete(&table_key);
             }
         }
-        if std::mem::take(&mut self.term_unwritten) {
+        if std::mem::take(&mut self.term_dirty) {
             batch.put(keys::LEASE_TERM, &encode_term(self.term));
         }
     }
@@ -180,16 +180,16 @@ impl Leases {
 /// Returns the attached keys of a lease in the tables.
 fn attached(tables: &impl Tables, id: i64) -> Result<BTreeSet<Bytes>, TablesError> {
     let from = keys::attached(id, b"");
-    let to = keys::behind_attached(id);
+    let to = keys::after_attached(id);
     let mut found = BTreeSet::new();
     tables.scan(&from, Some(&to), &mut |table_key, _| {
         found.insert(Bytes::copy_from_slice(&table_key[from.len()..]));
-        Step::Next
+        ScanStep::Next
     })?;
     Ok(found)
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Returns all leases at the applied slot. Returns none in a copy that is not open, because their time does not run
     /// yet.
     pub fn leases(&self) -> impl Iterator<Item = Lease> {
@@ -198,8 +198,8 @@ impl<T: Tables> Machine<T> {
     }
 
     /// Returns the lease events since the last call.
-    pub fn lease_news(&mut self) -> Vec<LeaseNews> {
-        std::mem::take(&mut self.leases.news)
+    pub fn take_lease_events(&mut self) -> Vec<LeaseEvent> {
+        std::mem::take(&mut self.leases.events)
     }
 
     pub(super) fn grant(&mut self, grant: LeaseGrant) -> Result<Reply, KvError> {
@@ -214,12 +214,12 @@ impl<T: Tables> Machine<T> {
             return Err(KvError::LeaseExists);
         }
         let lease = self.add_lease(id, ttl);
-        self.leases.news.push(LeaseNews::Granted(lease));
+        self.leases.events.push(LeaseEvent::Granted(lease));
         Ok(Reply::LeaseGrant { id, ttl })
     }
 
     /// Adds leases that are copied from another store. Their time does not run yet.
-    pub(super) fn adopt_leases(&mut self, leases: &[(i64, i64)]) -> Result<(), KvError> {
+    pub(super) fn import_leases(&mut self, leases: &[(i64, i64)]) -> Result<(), KvError> {
         if leases.iter().any(|(id, _)| *id == 0) {
             return Err(KvError::Malformed);
         }
@@ -237,9 +237,9 @@ impl<T: Tables> Machine<T> {
             ttl,
             born: self.applied.next(),
         };
-        self.leases.ever = true;
+        self.leases.was_ever_used = true;
         self.leases.all.insert(id, lease);
-        self.leases.unwritten.insert(id);
+        self.leases.dirty.insert(id);
         self.digest.number(id.cast_unsigned());
         self.digest.number(ttl.cast_unsigned());
         lease
@@ -254,14 +254,14 @@ impl<T: Tables> Machine<T> {
         let keys = self.leases.keys_of(id, &shared.tables)?;
         let revision = self.revision + 1;
         for key in &keys {
-            self.record_change(key, revision, Record::Deleted, id);
+            self.record_change(key, revision, VersionRecord::Deleted, id);
         }
         if !keys.is_empty() {
             self.revision = revision;
         }
         self.leases.all.remove(&id);
-        self.leases.unwritten.insert(id);
-        self.leases.news.push(LeaseNews::Ended(id));
+        self.leases.dirty.insert(id);
+        self.leases.events.push(LeaseEvent::Ended(id));
         self.digest.number(id.cast_unsigned());
         Ok(true)
     }
@@ -286,8 +286,8 @@ impl<T: Tables> Machine<T> {
         let term = ballot(term);
         if term > self.leases.term {
             self.leases.term = term;
-            self.leases.term_unwritten = true;
-            self.leases.news.push(LeaseNews::Term(term));
+            self.leases.term_dirty = true;
+            self.leases.events.push(LeaseEvent::Term(term));
             self.digest.number(term.round);
             self.digest.number(term.leader.0);
         }
@@ -351,7 +351,7 @@ pub fn is_lease_term(table_key: &[u8]) -> bool {
 
 /// Returns `false` if this is a lease row and it is invalid.
 #[cfg(feature = "rocks")]
-pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
+pub(super) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
     match table_key {
         keys::LEASE_TERM => decode_term(value).is_some(),
         key if key.starts_with(keys::LEASES) => keys::lease_id(key).is_some_and(|id| decode(id, value).is_some()),
@@ -378,7 +378,7 @@ mod tests {
         })
     }
 
-    fn format(machine: &Machine<MemoryTables>) -> u8 {
+    fn format(machine: &StateMachine<MemoryTables>) -> u8 {
         machine
             .tables()
             .get(keys::META)
@@ -398,7 +398,7 @@ mod tests {
         };
         let seal = |sealed| Command::Keyspace(KeyspaceChange::Seal { sealed });
         for [begin, end] in [[alarm(true), alarm(false)], [seal(true), seal(false)]] {
-            let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+            let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
             apply(&mut machine, &begin);
             let mut restarted = reopened(&machine);
             apply(&mut machine, &end);
@@ -408,8 +408,8 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_takes_its_keys_along_in_one_revision() {
-        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    fn ending_a_lease_deletes_its_keys_in_one_revision() {
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
         apply(&mut machine, &put("a", 0));
         assert_eq!(format(&machine), 4, "builds without leases can read this format");
         let grant = Command::LeaseGrant(LeaseGrant { id: -1, ttl: 5 });
@@ -455,7 +455,7 @@ mod tests {
         let applied = apply(&mut machine, &expire(4, 2));
         assert_eq!(applied.result, Ok(Reply::LeaseExpire { ended: 1 }));
         assert_eq!(applied.revision, Revision(before.0 + 1));
-        assert_eq!(machine.lease_news(), [LeaseNews::Ended(-1)]);
+        assert_eq!(machine.take_lease_events(), [LeaseEvent::Ended(-1)]);
         assert!(machine.reader().lease_keys(-1).expect("memory").is_empty());
         assert_eq!(apply(&mut machine, &put("a", -1)).result, Err(KvError::LeaseNotFound));
         assert_eq!(format(&reopened(&machine)), 5);

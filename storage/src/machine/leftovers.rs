@@ -9,13 +9,13 @@
 //! kinds agree. On a node that installed a peer's snapshot, watches can begin only one revision later.
 
 use super::keys;
-use super::record::Record;
+use super::record::VersionRecord;
 
 /// Classifies rows as kept or dropped by compaction. Rows must be passed in table key order.
 ///
 /// Snapshots, hashes and comparisons of states skip dropped versions, because nodes collect garbage at different times.
 #[derive(Clone, Debug)]
-pub struct Leftovers {
+pub struct CompactionFilter {
     compacted: i64,
     /// The group of the last version at or before `compacted`.
     group: Option<Vec<u8>>,
@@ -23,25 +23,25 @@ pub struct Leftovers {
 
 /// Counts the keys that exist at the newest revision. Rows must be passed in table key order.
 #[derive(Clone, Debug)]
-pub struct KeyCount {
+pub struct LiveKeyCount {
     /// A filter that compacts at the newest revision, and so keeps one version of each existing key.
-    leftovers: Leftovers,
+    filter: CompactionFilter,
     keys: u64,
 }
 
-impl Default for KeyCount {
-    fn default() -> KeyCount {
-        KeyCount {
-            leftovers: Leftovers::new(i64::MAX),
+impl Default for LiveKeyCount {
+    fn default() -> LiveKeyCount {
+        LiveKeyCount {
+            filter: CompactionFilter::new(i64::MAX),
             keys: 0,
         }
     }
 }
 
-impl KeyCount {
+impl LiveKeyCount {
     /// Adds the next row.
     pub fn row(&mut self, table_key: &[u8], value: &[u8]) {
-        let exists = keys::split(table_key).is_some() && !self.leftovers.drops(table_key, value);
+        let exists = keys::split(table_key).is_some() && !self.filter.drops(table_key, value);
         self.keys += u64::from(exists);
     }
 
@@ -54,7 +54,7 @@ impl KeyCount {
 
 /// The effect of compaction on a row.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum Fate {
+pub(super) enum RowStatus {
     /// The row is kept, or is not a version.
     Kept,
     /// A newer version hides the row from every reader.
@@ -63,37 +63,37 @@ pub(super) enum Fate {
     Tombstone,
 }
 
-impl Leftovers {
+impl CompactionFilter {
     /// Creates a filter for a store that is compacted at `compacted` (see [`ApplyProgress`](super::ApplyProgress)),
     /// starting at its first row.
     #[must_use]
-    pub fn new(compacted: i64) -> Leftovers {
-        Leftovers { compacted, group: None }
+    pub fn new(compacted: i64) -> CompactionFilter {
+        CompactionFilter { compacted, group: None }
     }
 
     /// Returns whether compaction drops this row. Rows come in the order of their table keys, newer versions of a key
     /// first.
     pub fn drops(&mut self, table_key: &[u8], value: &[u8]) -> bool {
-        self.fate(table_key, value) != Fate::Kept
+        self.classify(table_key, value) != RowStatus::Kept
     }
 
-    pub(super) fn fate(&mut self, table_key: &[u8], value: &[u8]) -> Fate {
+    pub(super) fn classify(&mut self, table_key: &[u8], value: &[u8]) -> RowStatus {
         let Some((group, revision)) = keys::split(table_key) else {
-            return Fate::Kept;
+            return RowStatus::Kept;
         };
         if revision > self.compacted {
-            return Fate::Kept;
+            return RowStatus::Kept;
         }
         if self.group.as_deref() == Some(group) {
-            return Fate::Hidden;
+            return RowStatus::Hidden;
         }
         let seen = self.group.get_or_insert_default();
         seen.clear();
         seen.extend_from_slice(group);
-        if Record::is_deletion(value) {
-            Fate::Tombstone
+        if VersionRecord::is_deletion(value) {
+            RowStatus::Tombstone
         } else {
-            Fate::Kept
+            RowStatus::Kept
         }
     }
 }
@@ -102,23 +102,23 @@ impl Leftovers {
 mod tests {
     use super::*;
 
-    fn fates(compacted: i64, rows: &[(&str, i64, Record<'_>)]) -> Vec<Fate> {
-        let mut leftovers = Leftovers::new(compacted);
+    fn classify_all(compacted: i64, rows: &[(&str, i64, VersionRecord<'_>)]) -> Vec<RowStatus> {
+        let mut leftovers = CompactionFilter::new(compacted);
         let mut table_key = Vec::new();
         rows.iter()
             .map(|(key, revision, record)| {
                 keys::version_key(&mut table_key, key.as_bytes(), *revision);
                 let mut value = Vec::new();
                 record.encode(&mut value);
-                leftovers.fate(&table_key, &value)
+                leftovers.classify(&table_key, &value)
             })
             .collect()
     }
 
     #[test]
-    fn what_a_reader_at_the_revision_sees_is_kept_and_what_lies_behind_is_not() {
-        use Fate::{Hidden, Kept, Tombstone};
-        let put = Record::Put {
+    fn visible_versions_are_kept_and_hidden_ones_are_dropped() {
+        use RowStatus::{Hidden, Kept, Tombstone};
+        let put = VersionRecord::Put {
             create_revision: 1,
             version: 1,
             lease: 0,
@@ -127,23 +127,23 @@ mod tests {
         let rows = [
             ("a", 9, put),
             ("a", 5, put),
-            ("a", 4, Record::Deleted),
+            ("a", 4, VersionRecord::Deleted),
             ("a", 3, put),
-            ("b", 5, Record::Deleted),
+            ("b", 5, VersionRecord::Deleted),
             ("b", 2, put),
-            ("c", 6, Record::Deleted),
+            ("c", 6, VersionRecord::Deleted),
             ("c", 4, put),
             ("d", 7, put),
-            ("e", 2, Record::Deleted),
+            ("e", 2, VersionRecord::Deleted),
         ];
         assert_eq!(
-            fates(5, &rows),
+            classify_all(5, &rows),
             [
                 Kept, Kept, Hidden, Hidden, Tombstone, Hidden, Kept, Kept, Kept, Tombstone
             ]
         );
-        assert_eq!(fates(-1, &rows), [Kept; 10]);
-        let mut leftovers = Leftovers::new(5);
+        assert_eq!(classify_all(-1, &rows), [Kept; 10]);
+        let mut leftovers = CompactionFilter::new(5);
         assert!(!leftovers.drops(keys::META, b""), "rows other than versions are kept");
     }
 }

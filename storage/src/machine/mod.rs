@@ -30,7 +30,7 @@
 //!
 //! A [`watch::WatchHub`] delivers changes to watching clients.
 //!
-//! [`Content`] is the form of rows for conversions from and to other stores.
+//! [`StateRow`] is the form of rows for conversions from and to other stores.
 //!
 //! Keys may be attached to a lease (`leases`), and are deleted when it ends. Only commands end leases and raise alarms
 //! (`alarms`): this module uses no clocks and no gRPC.
@@ -82,39 +82,39 @@ mod view;
 pub mod watch;
 mod write;
 
-pub use absence::{Hearing, Indispensable, Leave, LeaveChange, LeaveKind, Leaves};
+pub use absence::{LogAvailability, PermitRejection, MaintenancePermit, PermitChange, PermitKind, MaintenancePermits};
 pub use alarms::{Alarm, AlarmChange, Alarms};
-pub use apply::{ApplyError, HEAD_CACHE_BYTES, Machine};
+pub use apply::{ApplyError, HEAD_CACHE_BYTES, StateMachine};
 pub use command::{
-    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, Guarded, LeaseExpire, LeaseGrant,
+    Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, GuardedCommand, LeaseExpire, LeaseGrant,
     LeaseRevoke, LeaseTerm, Op, Put, Range, SortOrder, SortTarget, Txn,
 };
-pub use contents::{Content, Version, progress_row};
+pub use contents::{StateRow, KeyVersion, progress_row};
 pub use copying::{
-    Copied, CopiedPut, CopiedVersion, CopyChange, CopyStep, Extent, Fingerprint, Inventory, Mirror, MirrorChange,
-    MirrorPage, MirrorStep, Objection, Origin, Outcome, Round, Sighting, Switch,
+    CopyProgress, CopiedPut, CopiedVersion, CopyChange, CopyStep, MirrorRange, Fingerprint, CopyTotals, Mirror, MirrorChange,
+    MirrorPage, MirrorStep, MirrorRejection, MirrorOrigin, SwitchOutcome, SyncRound, SourceObservation, SwitchStep,
 };
-pub use encoding::{FORMAT, MAX_DEPTH, Undecodable};
+pub use encoding::{FORMAT, MAX_DEPTH, CommandDecodeError};
 pub use error::KvError;
-pub use founding::Founding;
-pub use governance::is_governance;
-pub use hash::Hash;
+pub use founding::BootstrapOptions;
+pub use governance::is_configurations_row;
+pub use hash::StoreHash;
 #[cfg(feature = "rocks")]
-pub use inspect::{StateFindings, Stretch};
-pub use keyspaces::{FoundKeyspace, Keyspace, KeyspaceChange, Keyspaces, Place, Reads};
-pub use leases::{Lease, LeaseNews, is_lease_term};
-pub use leftovers::{KeyCount, Leftovers};
-pub use progress::Progress;
-pub use range::{Page, Summary};
+pub use inspect::{StateReport, ScrubResult};
+pub use keyspaces::{KeyspaceDiskState, Keyspace, KeyspaceChange, Keyspaces, Participation, ReadMode};
+pub use leases::{Lease, LeaseEvent, is_lease_term};
+pub use leftovers::{LiveKeyCount, CompactionFilter};
+pub use progress::ApplyProgress;
+pub use range::{Page, RangeSummary};
 pub use reader::{Flusher, ReadError, Reader};
 pub use reply::{
-    Applied, DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply,
+    CommandResult, DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply,
 };
 pub use sessions::is_session;
-pub use surveyor::Surveyor;
-pub use sweeper::{Stride, Sweeper, Swept};
-pub use validate::{Limits, validate, validate_range, validate_txn};
-pub use view::{Found, Wanted};
+pub use surveyor::KeyCounter;
+pub use sweeper::{GcLimits, GarbageCollector, GcStepResult};
+pub use validate::{RequestLimits, validate, validate_range, validate_txn};
+pub use view::{KeyValueRef, StillWanted};
 
 //ALIAS pub use crate::deprecated::machine::*;
 

@@ -33,7 +33,7 @@ paxos::mutants! {
     /// A member of a keyspace starts on any disk of its node.
     DiskForgotten = "disk-forgotten", "S1";
     /// A member whose directory is lost starts again with an empty one.
-    FolderForgotten = "folder-forgotten", "S2";
+    DirectoryForgotten = "folder-forgotten", "S2";
     /// A node starts in a keyspace before it knows whether its disk is up to date.
     DiskUnproven = "disk-unproven", "S3";
     /// A keyspace follows an older configuration of the cluster than before.
@@ -102,17 +102,17 @@ paxos::mutants! {
 
 /// A mutant, a test that it must fail, and a part of the message of the assertion that must catch it.
 #[cfg(test)]
-pub(crate) type Kill<M> = (M, fn(), &'static str);
+pub(crate) type KillCase<M> = (M, fn(), &'static str);
 
 /// Checks that each case holds, and that its mutant makes it fail in the expected way.
 #[cfg(test)]
-pub(in crate::machine) fn assert_killed(cases: &[Kill<StorageMutant>]) {
+pub(in crate::machine) fn assert_killed(cases: &[KillCase<StorageMutant>]) {
     assert_killed_with(cases, set, hits);
 }
 
 /// Like [`assert_killed`], for any list of mutants, given the functions that activate a mutant and count its hits.
 #[cfg(test)]
-pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(cases: &[Kill<M>], set: fn(Option<M>), hits: fn() -> u64) {
+pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(cases: &[KillCase<M>], set: fn(Option<M>), hits: fn() -> u64) {
     let mut errors = Vec::new();
     for &(mutant, case, expected) in cases {
         assert!(!expected.is_empty(), "{mutant:?} has no expected failure");

@@ -13,77 +13,77 @@ use quick_cache::unsync::Cache;
 use quick_cache::{DefaultHashBuilder, Weighter};
 
 /// Size of the cache.
-const BYTES: u64 = 32 << 20;
+const CAPACITY_BYTES: u64 = 32 << 20;
 
 /// The number of shards with separate locks; a power of two.
-const PARTS: usize = 16;
+const SHARDS: usize = 16;
 
 /// Larger versions are not cached, because they take less time to find than to send, and would evict many others.
-const LARGEST: usize = 16 << 10;
+const MAX_ENTRY_BYTES: usize = 16 << 10;
 
 /// The revision of a version, and its record.
-type Version = (i64, Arc<[u8]>);
+type CachedVersion = (i64, Arc<[u8]>);
 
-pub(super) struct Newest {
-    parts: [Mutex<Part>; PARTS],
+pub(super) struct ReadCache {
+    shards: [Mutex<CacheShard>; SHARDS],
     hasher: DefaultHashBuilder,
 }
 
-struct Part {
-    kept: Cache<Box<[u8]>, Version, Bytes>,
+struct CacheShard {
+    kept: Cache<Box<[u8]>, CachedVersion, ByteWeighter>,
     /// The last revision that changed a key of this shard, even if readers do not see it yet.
     changed: i64,
 }
 
 #[derive(Clone)]
-struct Bytes;
+struct ByteWeighter;
 
-impl Weighter<Box<[u8]>, Version> for Bytes {
-    fn weight(&self, key: &Box<[u8]>, (_, record): &Version) -> u64 {
+impl Weighter<Box<[u8]>, CachedVersion> for ByteWeighter {
+    fn weight(&self, key: &Box<[u8]>, (_, record): &CachedVersion) -> u64 {
         (key.len() + record.len()) as u64 + 128
     }
 }
 
-impl Newest {
+impl ReadCache {
     /// Returns an empty cache for a store at `revision`.
-    pub(super) fn new(revision: i64) -> Newest {
-        let part = || Part {
-            kept: Cache::with_weighter(BYTES / PARTS as u64, Bytes),
+    pub(super) fn new(revision: i64) -> ReadCache {
+        let shard = || CacheShard {
+            kept: Cache::with_weighter(CAPACITY_BYTES / SHARDS as u64, ByteWeighter),
             changed: revision,
         };
-        Newest {
-            parts: std::array::from_fn(|_| Mutex::new(part())),
+        ReadCache {
+            shards: std::array::from_fn(|_| Mutex::new(shard())),
             hasher: DefaultHashBuilder::default(),
         }
     }
 
-    fn part(&self, key: &[u8]) -> MutexGuard<'_, Part> {
-        let part = self.hasher.hash_one(key) as usize % PARTS;
-        self.parts[part].lock().unwrap_or_else(PoisonError::into_inner)
+    fn shard(&self, key: &[u8]) -> MutexGuard<'_, CacheShard> {
+        let shard = self.hasher.hash_one(key) as usize % SHARDS;
+        self.shards[shard].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the cached version of a key that is visible at `revision`, which must be published.
-    pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<Version> {
-        let found = self.part(key).kept.get(key).cloned();
-        found.filter(|(made, _)| *made <= revision)
+    pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<CachedVersion> {
+        let found = self.shard(key).kept.get(key).cloned();
+        found.filter(|(mod_revision, _)| *mod_revision <= revision)
     }
 
     /// Caches the version that was the newest in the tables at `revision`, unless the key may have changed since.
-    pub(super) fn keep(&self, key: &[u8], made: i64, record: &[u8], revision: i64) {
-        if key.len() + record.len() > LARGEST {
+    pub(super) fn insert(&self, key: &[u8], mod_revision: i64, record: &[u8], revision: i64) {
+        if key.len() + record.len() > MAX_ENTRY_BYTES {
             return;
         }
-        let mut part = self.part(key);
-        if part.changed <= revision {
-            part.kept.insert(key.into(), (made, record.into()));
+        let mut shard = self.shard(key);
+        if shard.changed <= revision {
+            shard.kept.insert(key.into(), (mod_revision, record.into()));
         }
     }
 
     /// Removes a key that changes in `revision`. Must be called before any reader sees that revision.
-    pub(super) fn forget(&self, key: &[u8], revision: i64) {
-        let mut part = self.part(key);
-        part.changed = part.changed.max(revision);
-        part.kept.remove(key);
+    pub(super) fn invalidate(&self, key: &[u8], revision: i64) {
+        let mut shard = self.shard(key);
+        shard.changed = shard.changed.max(revision);
+        shard.kept.remove(key);
     }
 }
 
@@ -91,47 +91,47 @@ impl Newest {
 mod tests {
     use super::*;
 
-    fn found(newest: &Newest, revision: i64) -> Option<i64> {
-        newest.find(b"a", revision).map(|(made, _)| made)
+    fn found(cache: &ReadCache, revision: i64) -> Option<i64> {
+        cache.find(b"a", revision).map(|(mod_revision, _)| mod_revision)
     }
 
     #[test]
     fn a_key_is_known_from_its_newest_version_on() {
-        let newest = Newest::new(7);
-        newest.keep(b"a", 5, b"record", 7);
+        let cache = ReadCache::new(7);
+        cache.insert(b"a", 5, b"record", 7);
         assert_eq!(
-            (found(&newest, 4), found(&newest, 5), found(&newest, 9)),
+            (found(&cache, 4), found(&cache, 5), found(&cache, 9)),
             (None, Some(5), Some(5))
         );
-        newest.forget(b"a", 10);
-        assert_eq!(found(&newest, 9), None);
+        cache.invalidate(b"a", 10);
+        assert_eq!(found(&cache, 9), None);
     }
 
     #[test]
     fn what_was_read_before_a_change_is_not_kept_after_it() {
-        let newest = Newest::new(7);
+        let cache = ReadCache::new(7);
         // A client reads at revision 7; meanwhile revision 8 is applied, but not visible yet.
-        newest.forget(b"a", 8);
-        newest.keep(b"a", 5, b"record", 7);
-        assert_eq!(found(&newest, 7), None);
-        newest.keep(b"a", 8, b"record", 8);
-        assert_eq!(found(&newest, 8), Some(8));
+        cache.invalidate(b"a", 8);
+        cache.insert(b"a", 5, b"record", 7);
+        assert_eq!(found(&cache, 7), None);
+        cache.insert(b"a", 8, b"record", 8);
+        assert_eq!(found(&cache, 8), Some(8));
     }
 
     #[test]
     fn memory_is_bounded() {
-        let newest = Newest::new(1);
-        newest.keep(b"a", 1, &[0; LARGEST], 1);
-        assert_eq!(found(&newest, 1), None, "too large");
+        let cache = ReadCache::new(1);
+        cache.insert(b"a", 1, &[0; MAX_ENTRY_BYTES], 1);
+        assert_eq!(found(&cache, 1), None, "too large");
         for key in 0..20_000u32 {
-            newest.keep(&key.to_le_bytes(), 1, &[0; 4 << 10], 1);
+            cache.insert(&key.to_le_bytes(), 1, &[0; 4 << 10], 1);
         }
-        let weight: u64 = newest
-            .parts
+        let weight: u64 = cache
+            .shards
             .iter()
-            .map(|part| part.lock().expect("one thread").kept.weight())
+            .map(|shard| shard.lock().expect("one thread").kept.weight())
             .sum();
-        assert!(weight <= BYTES, "{weight} bytes are kept");
-        assert!(weight > BYTES / 2, "only {weight} bytes are kept");
+        assert!(weight <= CAPACITY_BYTES, "{weight} bytes are kept");
+        assert!(weight > CAPACITY_BYTES / 2, "only {weight} bytes are kept");
     }
 }

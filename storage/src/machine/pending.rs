@@ -6,15 +6,15 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::keys;
-use super::record::Record;
-use super::span::Span;
-use super::watch::feed::Change;
-use crate::tables::{Source, TableBatch};
+use super::record::VersionRecord;
+use super::span::KeySpan;
+use super::watch::feed::FeedChange;
+use crate::tables::{ValueSource, TableBatch};
 
 /// The versions of one batch. Commands of the batch see them in addition to the tables.
 #[derive(Default)]
-pub(super) struct Pending {
-    keys: BTreeMap<Bytes, Vec<Version>>,
+pub(super) struct PendingVersions {
+    keys: BTreeMap<Bytes, Vec<PendingVersion>>,
     bytes: usize,
     /// The part of `bytes` that are large values.
     large_bytes: usize,
@@ -23,28 +23,28 @@ pub(super) struct Pending {
 }
 
 /// A pending version of a key. Each key's list is ordered from old to new.
-struct Version {
+struct PendingVersion {
     revision: i64,
     order: usize,
     /// The encoded record, without its value if that is large.
     record: Vec<u8>,
-    large: Option<Large>,
+    large: Option<LargeValue>,
 }
 
 /// A large value, which shares the memory of its slot's batch.
-pub(super) struct Large {
+pub(super) struct LargeValue {
     pub(super) value: Bytes,
-    pub(super) source: Source,
+    pub(super) source: ValueSource,
 }
 
-impl Pending {
+impl PendingVersions {
     /// Adds a version, which replaces an earlier one of the same key and revision.
-    pub(super) fn add(&mut self, key: &Bytes, revision: i64, record: Vec<u8>, large: Option<Large>) {
+    pub(super) fn add(&mut self, key: &Bytes, revision: i64, record: Vec<u8>, large: Option<LargeValue>) {
         let value = large.as_ref().map_or(0, |large| large.value.len());
         self.bytes += key.len() + record.len() + value + 32;
         self.large_bytes += value;
         self.order += 1;
-        let version = Version {
+        let version = PendingVersion {
             revision,
             order: self.order,
             record,
@@ -77,12 +77,12 @@ impl Pending {
 
     /// Returns the changed keys, each with the revision of its last change.
     pub(super) fn changes(&self) -> impl Iterator<Item = (&Bytes, i64)> {
-        let newest = |(key, versions): (_, &Vec<Version>)| Some((key, versions.last()?.revision));
+        let newest = |(key, versions): (_, &Vec<PendingVersion>)| Some((key, versions.last()?.revision));
         self.keys.iter().filter_map(newest)
     }
 
     /// Moves all versions into a table batch, and also appends them to `changes` if that is given.
-    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch, mut changes: Option<&mut Vec<Change>>) {
+    pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch, mut changes: Option<&mut Vec<FeedChange>>) {
         let mut table_key = Vec::with_capacity(64);
         for (key, versions) in std::mem::take(&mut self.keys) {
             for version in versions {
@@ -97,7 +97,7 @@ impl Pending {
                         Some(large) => [&version.record[..], &large.value].concat(),
                         None => version.record,
                     };
-                    changes.push(Change {
+                    changes.push(FeedChange {
                         key: key.clone(),
                         revision: version.revision,
                         order: version.order,
@@ -110,38 +110,38 @@ impl Pending {
     }
 
     /// Returns the version of one key that is seen at `revision`.
-    pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<(i64, Record<'_>)> {
+    pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<(i64, VersionRecord<'_>)> {
         if self.keys.is_empty() {
             return None;
         }
-        seen(self.keys.get(key)?, revision)
+        visible_at(self.keys.get(key)?, revision)
     }
 
     /// Returns the versions of the keys in `span` that are seen at `revision`, in key order.
     pub(super) fn iter<'p>(
         &'p self,
-        span: Span<'p>,
+        span: KeySpan<'p>,
         revision: i64,
-    ) -> impl Iterator<Item = (&'p [u8], i64, Record<'p>)> {
+    ) -> impl Iterator<Item = (&'p [u8], i64, VersionRecord<'p>)> {
         let (from, to) = match span {
-            Span::One(key) => (Bound::Included(key), Bound::Included(key)),
+            KeySpan::One(key) => (Bound::Included(key), Bound::Included(key)),
             // `BTreeMap::range` panics if the end is before the start, so such a span is turned into an empty range.
-            Span::Between(from, end) => (Bound::Included(from), Bound::Excluded(end.max(from))),
-            Span::From(from) => (Bound::Included(from), Bound::Unbounded),
+            KeySpan::Between(from, end) => (Bound::Included(from), Bound::Excluded(end.max(from))),
+            KeySpan::From(from) => (Bound::Included(from), Bound::Unbounded),
         };
         self.keys
             .range::<[u8], _>((from, to))
             .filter_map(move |(key, versions)| {
-                let (revision, record) = seen(versions, revision)?;
+                let (revision, record) = visible_at(versions, revision)?;
                 Some((&key[..], revision, record))
             })
     }
 }
 
-fn seen(versions: &[Version], revision: i64) -> Option<(i64, Record<'_>)> {
+fn visible_at(versions: &[PendingVersion], revision: i64) -> Option<(i64, VersionRecord<'_>)> {
     let version = versions.iter().rev().find(|version| version.revision <= revision)?;
-    let mut record = Record::decode(&version.record).expect("the record was encoded here");
-    if let (Record::Put { value, .. }, Some(large)) = (&mut record, &version.large) {
+    let mut record = VersionRecord::decode(&version.record).expect("the record was encoded here");
+    if let (VersionRecord::Put { value, .. }, Some(large)) = (&mut record, &version.large) {
         *value = &large.value;
     }
     Some((version.revision, record))

@@ -5,25 +5,25 @@ use std::sync::{Arc, RwLock};
 
 use paxos::Slot;
 
-use super::absence::Leaves;
+use super::absence::MaintenancePermits;
 use super::alarms::Alarms;
-use super::auth::Auth;
-use super::census::Census;
-use super::copying::Copied;
+use super::auth::AuthState;
+use super::census::KeyCountIndex;
+use super::copying::CopyProgress;
 use super::digest::Digest;
 use super::keys;
 use super::keyspaces::Keyspaces;
-use super::newest::Newest;
-use super::published::Published;
+use super::newest::ReadCache;
+use super::published::PublishedProgress;
 use super::reply::Revision;
-use super::watch::feed::Feed;
+use super::watch::feed::ChangeFeed;
 use super::watch::mutant::{StorageMutant, mutated};
 use crate::step::{self, reached};
-use crate::tables::{Caching, Frozen, Step, Tables, TablesError};
+use crate::tables::{CachePolicy, TablesSnapshot, ScanStep, Tables, TablesError};
 
 /// The progress of the state machine; part of every table batch, so that it is durable together with the changes (C2).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Progress {
+pub struct ApplyProgress {
     /// The last applied slot.
     pub applied: Slot,
     /// The store's revision.
@@ -36,49 +36,49 @@ pub struct Progress {
 
 /// The format of a state that never had a lease, user or alarm. Format 1 has no compacted revision, format 2 no
 /// configurations and format 3 no sessions. All of them are read, and upgraded with the next batch.
-const FORMAT: u8 = 4;
+const FORMAT_BASIC: u8 = 4;
 /// The format from the first lease, user or alarm on. Builds without leases reject it.
 const FORMAT_LEASES: u8 = 5;
 /// The format from the first keyspace on. Builds without keyspaces reject it.
 const FORMAT_KEYSPACES: u8 = 6;
 /// The format of a store that is a copy or has local reads. Builds without copies reject it.
 const FORMAT_COPIES: u8 = 7;
-const LEN_1: usize = 1 + 8 + 8 + 8;
-pub(super) const LEN: usize = LEN_1 + 8;
+const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
+pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
 /// The compacted revision of a new store, as in etcd: a store may be compacted at 0 once.
-const NEVER: i64 = -1;
+const NEVER_COMPACTED: i64 = -1;
 
-impl Progress {
+impl ApplyProgress {
     /// The progress before any slot is applied.
-    pub(crate) const START: Progress = Progress {
+    pub(crate) const START: ApplyProgress = ApplyProgress {
         applied: Slot::ZERO,
         revision: Revision::FIRST,
         digest: Digest::START.0,
-        compacted: NEVER,
+        compacted: NEVER_COMPACTED,
     };
 
-    pub(super) fn encode(self) -> [u8; LEN] {
-        self.encode_as(FORMAT)
+    pub(super) fn encode(self) -> [u8; PROGRESS_ROW_LEN] {
+        self.encode_as(FORMAT_BASIC)
     }
 
     /// Like [`encode`](ApplyProgress::encode), for a state that has or had leases.
-    pub(super) fn encode_with_leases(self) -> [u8; LEN] {
+    pub(super) fn encode_with_leases(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_LEASES)
     }
 
     /// Like [`encode`](ApplyProgress::encode), for a state that has or had keyspace data.
-    pub(super) fn encode_with_keyspaces(self) -> [u8; LEN] {
+    pub(super) fn encode_with_keyspaces(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_KEYSPACES)
     }
 
     /// Like [`encode`](ApplyProgress::encode), for a state that is a copy, finished or not, or has local reads.
-    pub(super) fn encode_with_copy(self) -> [u8; LEN] {
+    pub(super) fn encode_with_copy(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_COPIES)
     }
 
-    fn encode_as(self, format: u8) -> [u8; LEN] {
-        let mut bytes = [format; LEN];
+    fn encode_as(self, format: u8) -> [u8; PROGRESS_ROW_LEN] {
+        let mut bytes = [format; PROGRESS_ROW_LEN];
         bytes[1..9].copy_from_slice(&self.applied.0.to_le_bytes());
         bytes[9..17].copy_from_slice(&self.revision.0.to_le_bytes());
         bytes[17..25].copy_from_slice(&self.digest.to_le_bytes());
@@ -89,14 +89,14 @@ impl Progress {
     /// Returns the progress with the revision raised by `by`, and compacted at the new revision. Nothing changes if
     /// `by` is 0. Returns `None` on overflow.
     #[must_use]
-    pub fn raised(self, by: i64) -> Option<Progress> {
+    pub fn raised(self, by: i64) -> Option<ApplyProgress> {
         if by == 0 {
             return Some(self);
         }
         let revision = self.revision.0.checked_add(by)?;
         let mut digest = Digest(self.digest);
         digest.number(by.unsigned_abs());
-        Some(Progress {
+        Some(ApplyProgress {
             revision: Revision(revision),
             digest: digest.0,
             compacted: revision,
@@ -105,8 +105,8 @@ impl Progress {
     }
 
     /// Returns the row at [`keys::META`] with the revision raised by `by`, and compacted at the new revision.
-    pub(super) fn advanced(row: &[u8], by: i64) -> Result<Vec<u8>, TablesError> {
-        let progress = Progress::decode(row)?;
+    pub(super) fn raise_row(row: &[u8], by: i64) -> Result<Vec<u8>, TablesError> {
+        let progress = ApplyProgress::decode(row)?;
         let Some(progress) = progress.raised(by) else {
             return Err(TablesError::Damaged {
                 what: format!("the revision overflows when {by} is added to {}", progress.revision.0),
@@ -116,39 +116,39 @@ impl Progress {
         let format = if row.first() >= Some(&FORMAT_LEASES) {
             FORMAT_LEASES
         } else {
-            FORMAT
+            FORMAT_BASIC
         };
         Ok(progress.encode_as(format).to_vec())
     }
 
     /// Reads the progress from the tables. Empty tables are at the start.
-    pub(crate) fn load(tables: &impl Tables) -> Result<Progress, TablesError> {
+    pub(crate) fn load(tables: &impl Tables) -> Result<ApplyProgress, TablesError> {
         match tables.get(keys::META)? {
-            Some(bytes) => Progress::decode(&bytes),
-            None => Ok(Progress::START),
+            Some(bytes) => ApplyProgress::decode(&bytes),
+            None => Ok(ApplyProgress::START),
         }
     }
 
     /// Reads the progress from a snapshot of the tables.
-    pub(crate) fn frozen(tables: &impl Frozen) -> Result<Progress, TablesError> {
-        let mut progress = Ok(Progress::START);
+    pub(crate) fn from_snapshot(tables: &impl TablesSnapshot) -> Result<ApplyProgress, TablesError> {
+        let mut progress = Ok(ApplyProgress::START);
         let behind = [keys::META, &[0]].concat();
         tables.scan(keys::META, Some(&behind), &mut |_, bytes| {
-            progress = Progress::decode(bytes);
-            Step::Stop
+            progress = ApplyProgress::decode(bytes);
+            ScanStep::Stop
         })?;
         progress
     }
 
     /// Decodes the row at [`keys::META`].
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Progress, TablesError> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<ApplyProgress, TablesError> {
         let number = |at: usize| u64::from_le_bytes(std::array::from_fn(|index| bytes[at + index]));
         let compacted = match (bytes.first(), bytes.len()) {
-            (Some(1), LEN_1) => NEVER,
-            (Some(2..=FORMAT_COPIES), LEN) => number(25).cast_signed(),
-            _ => return Err(fault(bytes)),
+            (Some(1), ROW_LEN_FORMAT_1) => NEVER_COMPACTED,
+            (Some(2..=FORMAT_COPIES), PROGRESS_ROW_LEN) => number(25).cast_signed(),
+            _ => return Err(decode_error(bytes)),
         };
-        Ok(Progress {
+        Ok(ApplyProgress {
             applied: Slot(number(1)),
             revision: Revision(number(9).cast_signed()),
             digest: number(17),
@@ -158,12 +158,12 @@ impl Progress {
 }
 
 /// Returns whether the tables have the format with leases.
-pub(super) fn knows_leases(tables: &impl Tables) -> Result<bool, TablesError> {
+pub(super) fn has_lease_format(tables: &impl Tables) -> Result<bool, TablesError> {
     let bytes = tables.get(keys::META)?;
     Ok(bytes.is_some_and(|bytes| bytes.first() >= Some(&FORMAT_LEASES)))
 }
 
-fn fault(bytes: &[u8]) -> TablesError {
+fn decode_error(bytes: &[u8]) -> TablesError {
     match bytes.first() {
         Some(format) if *format > FORMAT_COPIES => TablesError::Newer {
             found: *format,
@@ -176,75 +176,75 @@ fn fault(bytes: &[u8]) -> TablesError {
 }
 
 /// The tables and their progress, shared by all threads.
-pub(super) struct Shared<T> {
+pub(super) struct SharedState<T> {
     pub(super) tables: T,
     /// Set after the changes are in the tables: a reader that reads this first and then the tables sees at least this progress.
-    published: Published,
+    published: PublishedProgress,
     /// The key count index, which receives changes before they are published.
-    pub(super) census: Census,
+    pub(super) key_counts: KeyCountIndex,
     /// The cache of recently read versions.
-    pub(super) newest: Newest,
-    auth: RwLock<Arc<Auth>>,
+    pub(super) read_cache: ReadCache,
+    auth: RwLock<Arc<AuthState>>,
     alarms: RwLock<Arc<Alarms>>,
     keyspaces: RwLock<Arc<Keyspaces>>,
-    copied: RwLock<Option<Arc<Copied>>>,
-    leaves: RwLock<Arc<Leaves>>,
+    copy_progress: RwLock<Option<Arc<CopyProgress>>>,
+    permits: RwLock<Arc<MaintenancePermits>>,
     flushed: RwLock<Slot>,
     /// Approximate size of writes to the tables since the last flush.
     unflushed: AtomicU64,
     /// The compacted revision up to which old versions are removed from the tables.
-    swept: AtomicI64,
+    collected: AtomicI64,
     /// The compacted revision whose own deletions may be missing, because a build without watches removed them, or the
     /// state came from a peer.
-    bared: AtomicI64,
+    deletions_missing_at: AtomicI64,
     /// Applied changes, for the watches.
-    pub(super) feed: Feed,
+    pub(super) feed: ChangeFeed,
 }
 
-impl<T: Tables> Shared<T> {
-    pub(super) fn open(tables: T) -> Result<(Arc<Shared<T>>, Progress), TablesError> {
-        let progress = Progress::load(&tables)?;
+impl<T: Tables> SharedState<T> {
+    pub(super) fn open(tables: T) -> Result<(Arc<SharedState<T>>, ApplyProgress), TablesError> {
+        let progress = ApplyProgress::load(&tables)?;
         let mut empty = true;
-        tables.skim(keys::BEGIN, Some(keys::END), Caching::Once, &mut |_, _| {
+        tables.skim(keys::BEGIN, Some(keys::END), CachePolicy::Once, &mut |_, _| {
             empty = false;
-            Step::Stop
+            ScanStep::Stop
         })?;
-        let shared = Shared {
+        let shared = SharedState {
             tables,
-            census: Census::new(progress.revision.0, empty),
-            newest: Newest::new(progress.revision.0),
-            published: Published::new(progress),
+            key_counts: KeyCountIndex::new(progress.revision.0, empty),
+            read_cache: ReadCache::new(progress.revision.0),
+            published: PublishedProgress::new(progress),
             auth: RwLock::default(),
             alarms: RwLock::default(),
             keyspaces: RwLock::default(),
-            copied: RwLock::default(),
-            leaves: RwLock::default(),
+            copy_progress: RwLock::default(),
+            permits: RwLock::default(),
             flushed: RwLock::new(progress.applied),
             unflushed: AtomicU64::new(0),
-            swept: AtomicI64::new(NEVER),
-            bared: AtomicI64::new(progress.compacted),
-            feed: Feed::new(),
+            collected: AtomicI64::new(NEVER_COMPACTED),
+            deletions_missing_at: AtomicI64::new(progress.compacted),
+            feed: ChangeFeed::new(),
         };
         Ok((Arc::new(shared), progress))
     }
 
-    pub(super) fn progress(&self) -> Progress {
+    pub(super) fn progress(&self) -> ApplyProgress {
         self.published.get()
     }
 
     /// Publishes a batch of about `bytes`.
-    pub(super) fn publish(&self, progress: Progress, bytes: usize) {
+    pub(super) fn publish(&self, progress: ApplyProgress, bytes: usize) {
         self.unflushed.fetch_add(bytes as u64, Ordering::Relaxed);
-        self.published.show(progress);
+        self.published.publish(progress);
     }
 
     /// Returns the users and roles.
-    pub(super) fn auth(&self) -> Arc<Auth> {
+    pub(super) fn auth(&self) -> Arc<AuthState> {
         Arc::clone(&self.auth.read().expect("no thread panics while it holds the lock"))
     }
 
     /// Publishes users and roles, before the changes made under them.
-    pub(super) fn show_users(&self, auth: &Arc<Auth>) {
+    pub(super) fn publish_auth(&self, auth: &Arc<AuthState>) {
         if !Arc::ptr_eq(&self.auth(), auth) {
             *self.auth.write().expect("no thread panics while it holds the lock") = Arc::clone(auth);
         }
@@ -256,7 +256,7 @@ impl<T: Tables> Shared<T> {
     }
 
     /// Publishes alarms, before the changes made under them.
-    pub(super) fn show_alarms(&self, alarms: &Arc<Alarms>) {
+    pub(super) fn publish_alarms(&self, alarms: &Arc<Alarms>) {
         if !Arc::ptr_eq(&self.alarms(), alarms) {
             *self.alarms.write().expect("no thread panics while it holds the lock") = Arc::clone(alarms);
         }
@@ -268,7 +268,7 @@ impl<T: Tables> Shared<T> {
     }
 
     /// Publishes the list of keyspaces.
-    pub(super) fn show_keyspaces(&self, keyspaces: &Arc<Keyspaces>) {
+    pub(super) fn publish_keyspaces(&self, keyspaces: &Arc<Keyspaces>) {
         if !Arc::ptr_eq(&self.keyspaces(), keyspaces) {
             *self
                 .keyspaces
@@ -278,50 +278,50 @@ impl<T: Tables> Shared<T> {
     }
 
     /// Returns the progress of the copy, if this store is one.
-    pub(super) fn copied(&self) -> Option<Arc<Copied>> {
-        let copied = self.copied.read().expect("no thread panics while it holds the lock");
-        copied.clone()
+    pub(super) fn copy_progress(&self) -> Option<Arc<CopyProgress>> {
+        let copy_progress = self.copy_progress.read().expect("no thread panics while it holds the lock");
+        copy_progress.clone()
     }
 
     /// Publishes the progress of the copy.
-    pub(super) fn show_copied(&self, copied: Option<&Arc<Copied>>) {
-        if self.copied().as_ref() != copied {
-            *self.copied.write().expect("no thread panics while it holds the lock") = copied.cloned();
+    pub(super) fn publish_copy_progress(&self, copy_progress: Option<&Arc<CopyProgress>>) {
+        if self.copy_progress().as_ref() != copy_progress {
+            *self.copy_progress.write().expect("no thread panics while it holds the lock") = copy_progress.cloned();
         }
     }
 
     /// Returns the maintenance permits.
-    pub(super) fn leaves(&self) -> Arc<Leaves> {
-        Arc::clone(&self.leaves.read().expect("no thread panics while it holds the lock"))
+    pub(super) fn permits(&self) -> Arc<MaintenancePermits> {
+        Arc::clone(&self.permits.read().expect("no thread panics while it holds the lock"))
     }
 
     /// Publishes the maintenance permits.
-    pub(super) fn show_leaves(&self, leaves: &Arc<Leaves>) {
-        if !Arc::ptr_eq(&self.leaves(), leaves) {
-            *self.leaves.write().expect("no thread panics while it holds the lock") = Arc::clone(leaves);
+    pub(super) fn publish_permits(&self, permits: &Arc<MaintenancePermits>) {
+        if !Arc::ptr_eq(&self.permits(), permits) {
+            *self.permits.write().expect("no thread panics while it holds the lock") = Arc::clone(permits);
         }
     }
 
-    pub(super) fn note_swept(&self, revision: i64) {
-        self.swept.store(revision, Ordering::Release);
+    pub(super) fn set_collected(&self, revision: i64) {
+        self.collected.store(revision, Ordering::Release);
     }
 
-    pub(super) fn note_bared(&self, revision: i64) {
-        self.bared.store(revision, Ordering::Release);
+    pub(super) fn set_deletions_missing_at(&self, revision: i64) {
+        self.deletions_missing_at.store(revision, Ordering::Release);
     }
 
     /// Returns the oldest revision whose changes are complete.
-    pub(super) fn floor(&self) -> i64 {
+    pub(super) fn oldest_watchable_revision(&self) -> i64 {
         let compacted = self.progress().compacted;
         // A backup lacks the deletions of its compacted revision, like a peer's snapshot.
-        let restored = self.copied().is_some_and(|copied| copied.compacted == compacted);
+        let restored = self.copy_progress().is_some_and(|copy_progress| copy_progress.compacted == compacted);
         let bare =
-            (restored || compacted == self.bared.load(Ordering::Acquire)) && !mutated(StorageMutant::PeerTrusted);
+            (restored || compacted == self.deletions_missing_at.load(Ordering::Acquire)) && !mutated(StorageMutant::PeerTrusted);
         compacted + i64::from(bare)
     }
 
-    pub(super) fn swept(&self) -> i64 {
-        self.swept.load(Ordering::Acquire)
+    pub(super) fn collected(&self) -> i64 {
+        self.collected.load(Ordering::Acquire)
     }
 
     pub(super) fn flushed(&self) -> Slot {
@@ -336,9 +336,9 @@ impl<T: Tables> Shared<T> {
         let bytes = self.unflushed();
         let applied = self.progress().applied;
         if applied > self.flushed() {
-            reached(step::Step::Flush);
+            reached(step::CrashPoint::Flush);
             self.tables.flush()?;
-            reached(step::Step::Flushed);
+            reached(step::CrashPoint::Flushed);
         }
         let mut flushed = self.flushed.write().expect("no thread panics while it holds the lock");
         *flushed = applied.max(*flushed);
@@ -352,29 +352,29 @@ mod tests {
     use super::*;
     use crate::tables::{MemoryTables, TableBatch};
 
-    fn load(bytes: &[u8]) -> Result<Progress, TablesError> {
+    fn load(bytes: &[u8]) -> Result<ApplyProgress, TablesError> {
         let tables = MemoryTables::new();
         let mut batch = tables.batch(0);
         batch.put(keys::META, bytes);
         tables.write(batch).expect("memory does not fail");
-        Progress::load(&tables)
+        ApplyProgress::load(&tables)
     }
 
     #[test]
-    fn what_older_builds_wrote_is_read_and_what_newer_ones_wrote_is_refused_with_a_sentence() {
-        let progress = Progress {
+    fn older_formats_are_read_and_newer_ones_are_rejected() {
+        let progress = ApplyProgress {
             applied: Slot(7),
             revision: Revision(5),
             digest: 3,
             compacted: 4,
         };
         assert_eq!(load(&progress.encode()), Ok(progress));
-        let mut old = progress.encode()[..LEN_1].to_vec();
+        let mut old = progress.encode()[..ROW_LEN_FORMAT_1].to_vec();
         old[0] = 1;
         assert_eq!(
             load(&old),
-            Ok(Progress {
-                compacted: NEVER,
+            Ok(ApplyProgress {
+                compacted: NEVER_COMPACTED,
                 ..progress
             })
         );
@@ -391,7 +391,7 @@ mod tests {
             error.contains("format 8, and this build reads formats up to 7"),
             "{error}"
         );
-        assert!(load(&progress.encode()[..LEN_1]).is_err(), "too short for its format");
+        assert!(load(&progress.encode()[..ROW_LEN_FORMAT_1]).is_err(), "too short for its format");
         assert!(load(b"").is_err());
     }
 }

@@ -7,45 +7,45 @@ use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use paxos::Slot;
 
-use super::progress::Progress;
+use super::progress::ApplyProgress;
 use super::reply::Revision;
 
 /// The progress, written by one thread and read by any.
-pub(super) struct Published {
+pub(super) struct PublishedProgress {
     /// The number of publications. The latest one is in the first buffer if this is even.
-    times: AtomicU64,
-    places: [[AtomicU64; 4]; 2],
+    sequence: AtomicU64,
+    buffers: [[AtomicU64; 4]; 2],
 }
 
-impl Published {
-    pub(super) fn new(progress: Progress) -> Published {
-        Published {
-            times: AtomicU64::new(0),
-            places: [numbers(progress), [0; 4]].map(|numbers| numbers.map(AtomicU64::new)),
+impl PublishedProgress {
+    pub(super) fn new(progress: ApplyProgress) -> PublishedProgress {
+        PublishedProgress {
+            sequence: AtomicU64::new(0),
+            buffers: [numbers(progress), [0; 4]].map(|numbers| numbers.map(AtomicU64::new)),
         }
     }
 
     /// Publishes the progress. Only one thread may call this.
-    pub(super) fn show(&self, progress: Progress) {
-        let times = self.times.load(Ordering::Relaxed) + 1;
+    pub(super) fn publish(&self, progress: ApplyProgress) {
+        let sequence = self.sequence.load(Ordering::Relaxed) + 1;
         // The fence ensures that a reader that sees a value from a later publication also sees that `sequence` has
         // changed since it chose its buffer.
         fence(Ordering::Release);
-        for (place, number) in self.places[times as usize % 2].iter().zip(numbers(progress)) {
+        for (place, number) in self.buffers[sequence as usize % 2].iter().zip(numbers(progress)) {
             place.store(number, Ordering::Relaxed);
         }
-        self.times.store(times, Ordering::Release);
+        self.sequence.store(sequence, Ordering::Release);
     }
 
     /// Returns the last published progress.
-    pub(super) fn get(&self) -> Progress {
+    pub(super) fn get(&self) -> ApplyProgress {
         loop {
-            let times = self.times.load(Ordering::Acquire);
-            let place = &self.places[times as usize % 2];
+            let sequence = self.sequence.load(Ordering::Acquire);
+            let place = &self.buffers[sequence as usize % 2];
             let [applied, revision, digest, compacted] = place.each_ref().map(|number| number.load(Ordering::Relaxed));
             fence(Ordering::Acquire);
-            if self.times.load(Ordering::Relaxed) == times {
-                return Progress {
+            if self.sequence.load(Ordering::Relaxed) == sequence {
+                return ApplyProgress {
                     applied: Slot(applied),
                     revision: Revision(revision.cast_signed()),
                     digest,
@@ -56,7 +56,7 @@ impl Published {
     }
 }
 
-fn numbers(progress: Progress) -> [u64; 4] {
+fn numbers(progress: ApplyProgress) -> [u64; 4] {
     [
         progress.applied.0,
         progress.revision.0.cast_unsigned(),
@@ -69,8 +69,8 @@ fn numbers(progress: Progress) -> [u64; 4] {
 mod tests {
     use super::*;
 
-    fn at(number: u64) -> Progress {
-        Progress {
+    fn at(number: u64) -> ApplyProgress {
+        ApplyProgress {
             applied: Slot(number),
             revision: Revision(number.cast_signed()),
             digest: number,
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn readers_see_one_progress_at_a_time_and_never_an_earlier_one() {
-        let published = Published::new(at(0));
+        let published = PublishedProgress::new(at(0));
         std::thread::scope(|scope| {
             for _ in 0..2 {
                 scope.spawn(|| {
@@ -93,7 +93,7 @@ mod tests {
                     }
                 });
             }
-            (1..=100_000).for_each(|number| published.show(at(number)));
+            (1..=100_000).for_each(|number| published.publish(at(number)));
         });
     }
 }

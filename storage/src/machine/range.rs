@@ -7,13 +7,13 @@ use std::ops::ControlFlow;
 use super::command::{Range, SortOrder, SortTarget};
 use super::error::KvError;
 use super::reply::{KeyValue, RangeReply};
-use super::span::Span;
-use super::view::{Found, Values, View};
+use super::span::KeySpan;
+use super::view::{KeyValueRef, ValueMode, ReadView};
 use crate::tables::{Tables, TablesError};
 
 impl Range {
     /// Returns the revision to read at, given the newest revision `now` and the oldest readable one, `compacted`.
-    pub(super) fn at(&self, now: i64, compacted: i64) -> Result<i64, KvError> {
+    pub(super) fn read_revision(&self, now: i64, compacted: i64) -> Result<i64, KvError> {
         match self.revision {
             ..=0 => Ok(now),
             revision if revision > now => Err(KvError::FutureRevision),
@@ -23,49 +23,49 @@ impl Range {
     }
 
     /// Reads at `revision`.
-    pub(super) fn read<T: Tables>(&self, view: &View<'_, T>, revision: i64) -> Result<RangeReply, TablesError> {
+    pub(super) fn read<T: Tables>(&self, view: &ReadView<'_, T>, revision: i64) -> Result<RangeReply, TablesError> {
         let mut kvs = Vec::new();
-        let Summary { more, count } = self.read_into(view, revision, &mut kvs)?;
+        let RangeSummary { more, count } = self.read_into(view, revision, &mut kvs)?;
         Ok(RangeReply { kvs, more, count })
     }
 
     /// Reads at `revision` into `page`. If the page becomes full, the read fails as if it were cancelled.
     pub(super) fn read_into<T: Tables>(
         &self,
-        view: &View<'_, T>,
+        view: &ReadView<'_, T>,
         revision: i64,
         page: &mut dyn Page,
-    ) -> Result<Summary, TablesError> {
-        let span = Span::new(&self.key, &self.range_end);
+    ) -> Result<RangeSummary, TablesError> {
+        let span = KeySpan::new(&self.key, &self.range_end);
         let tally = view.count_indexed(span, revision);
-        let mut collected = Collected::new(self, page);
+        let mut collector = RangeCollector::new(self, page);
         let mut before = 0;
         let mut counted = false;
-        let values = Cell::new(collected.values());
+        let values = Cell::new(collector.values());
         view.walk_changing(span, revision, &values, &mut |found| {
             if let Some(tally) = &tally {
                 // Once no more keys are collected, the rest is only counted.
-                counted = collected.is_complete() && tally.covers(found.key);
+                counted = collector.is_complete() && tally.covers(found.key);
                 if counted {
                     return ControlFlow::Break(());
                 }
                 before += i64::from(*found.key < *tally.from);
             }
-            let flow = collected.take(&found);
-            values.set(collected.values());
+            let flow = collector.take(&found);
+            values.set(collector.values());
             flow
         })?;
         if let (true, Some(tally)) = (counted, tally) {
             let behind = match &tally.to {
-                Some(to) => view.count(Span::new(to, &self.range_end), revision)?,
+                Some(to) => view.count(KeySpan::new(to, &self.range_end), revision)?,
                 None => 0,
             };
-            collected.count = before + tally.keys + behind;
+            collector.count = before + tally.keys + behind;
         }
-        collected.finish()
+        collector.finish()
     }
 
-    fn keeps(&self, found: &Found<'_>) -> bool {
+    fn passes_filters(&self, found: &KeyValueRef<'_>) -> bool {
         let within = |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
         within(found.mod_revision, self.min_mod_revision, self.max_mod_revision)
             && within(
@@ -100,7 +100,7 @@ impl Range {
 /// Receives the keys of a range, in the order of the reply.
 pub trait Page {
     /// Adds the next key. Returns `false` if it does not fit.
-    fn take(&mut self, found: &Found<'_>) -> bool;
+    fn take(&mut self, found: &KeyValueRef<'_>) -> bool;
 
     /// Returns whether keys and values of this total size would fit.
     fn holds(&mut self, bytes: usize) -> bool;
@@ -110,7 +110,7 @@ pub trait Page {
 }
 
 impl Page for Vec<KeyValue> {
-    fn take(&mut self, found: &Found<'_>) -> bool {
+    fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
         self.push(found.to_key_value(true));
         true
     }
@@ -126,7 +126,7 @@ impl Page for Vec<KeyValue> {
 
 /// The fields of a range reply other than its keys.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Summary {
+pub struct RangeSummary {
     /// Whether the limit left out some keys.
     pub more: bool,
     /// The number of keys in the range, without limit and filters.
@@ -134,10 +134,10 @@ pub struct Summary {
 }
 
 /// The size of unsorted rows that may be buffered, even if the limit excludes most of them.
-const UNSORTED_BYTES: usize = 1 << 20;
+const MAX_UNSORTED_BYTES: usize = 1 << 20;
 
 /// Collects the rows of a range read.
-struct Collected<'r, 'p> {
+struct RangeCollector<'r, 'p> {
     range: &'r Range,
     limit: usize,
     page: &'p mut dyn Page,
@@ -145,7 +145,7 @@ struct Collected<'r, 'p> {
     unsorted: Vec<KeyValue>,
     bytes: usize,
     /// The buffer size at which rows that cannot be in the reply are dropped.
-    too_large: usize,
+    prune_at_bytes: usize,
     is_full: bool,
     /// Keys in the range.
     count: i64,
@@ -153,19 +153,19 @@ struct Collected<'r, 'p> {
     passed: usize,
 }
 
-impl<'r, 'p> Collected<'r, 'p> {
-    fn new(range: &'r Range, page: &'p mut dyn Page) -> Collected<'r, 'p> {
+impl<'r, 'p> RangeCollector<'r, 'p> {
+    fn new(range: &'r Range, page: &'p mut dyn Page) -> RangeCollector<'r, 'p> {
         let limit = usize::try_from(range.limit)
             .ok()
             .filter(|limit| *limit > 0)
             .unwrap_or(usize::MAX);
-        Collected {
+        RangeCollector {
             range,
             limit,
             page,
             unsorted: Vec::new(),
             bytes: 0,
-            too_large: UNSORTED_BYTES,
+            prune_at_bytes: MAX_UNSORTED_BYTES,
             is_full: false,
             count: 0,
             passed: 0,
@@ -178,15 +178,15 @@ impl<'r, 'p> Collected<'r, 'p> {
     }
 
     /// Returns whether the next key's value is needed.
-    fn values(&self) -> Values {
+    fn values(&self) -> ValueMode {
         let range = self.range;
         let is_beyond = range.count_only || range.in_key_order() && self.passed >= self.limit;
-        Values::needed_if(!is_beyond && (!range.keys_only || range.sort_target == SortTarget::Value))
+        ValueMode::needed_if(!is_beyond && (!range.keys_only || range.sort_target == SortTarget::Value))
     }
 
-    fn take(&mut self, found: &Found<'_>) -> ControlFlow<()> {
+    fn take(&mut self, found: &KeyValueRef<'_>) -> ControlFlow<()> {
         self.count += 1;
-        if self.range.count_only || !self.range.keeps(found) {
+        if self.range.count_only || !self.range.passes_filters(found) {
             return ControlFlow::Continue(());
         }
         self.passed += 1;
@@ -199,7 +199,7 @@ impl<'r, 'p> Collected<'r, 'p> {
             self.unsorted.push(kv);
             // A small limit on a large range needs little memory: rows that cannot be in the reply are dropped early.
             if self.unsorted.len() >= self.limit.saturating_mul(2).max(1024)
-                || self.unsorted.len() > self.limit && self.bytes >= self.too_large
+                || self.unsorted.len() > self.limit && self.bytes >= self.prune_at_bytes
             {
                 self.sort_and_cut();
             }
@@ -212,27 +212,27 @@ impl<'r, 'p> Collected<'r, 'p> {
         }
     }
 
-    fn put(&mut self, found: &Found<'_>) -> bool {
+    fn put(&mut self, found: &KeyValueRef<'_>) -> bool {
         let value = if self.range.keys_only { b"" } else { found.value };
-        self.page.take(&Found { value, ..*found })
+        self.page.take(&KeyValueRef { value, ..*found })
     }
 
     fn sort_and_cut(&mut self) {
         self.unsorted.sort_by(|a, b| self.range.order(a, b));
         self.unsorted.truncate(self.limit);
         self.bytes = self.unsorted.iter().map(size).sum();
-        self.too_large = UNSORTED_BYTES.max(2 * self.bytes);
+        self.prune_at_bytes = MAX_UNSORTED_BYTES.max(2 * self.bytes);
     }
 
-    fn finish(mut self) -> Result<Summary, TablesError> {
+    fn finish(mut self) -> Result<RangeSummary, TablesError> {
         self.sort_and_cut();
         for kv in std::mem::take(&mut self.unsorted) {
-            self.is_full = self.is_full || !self.put(&Found::from(&kv));
+            self.is_full = self.is_full || !self.put(&KeyValueRef::from(&kv));
         }
         if self.is_full {
             return Err(TablesError::Unwanted);
         }
-        Ok(Summary {
+        Ok(RangeSummary {
             more: self.passed > self.limit,
             count: self.count,
         })
@@ -245,7 +245,7 @@ fn size(kv: &KeyValue) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::super::apply::Machine;
+    use super::super::apply::StateMachine;
     use super::super::command::{Command, Put};
     use super::super::testing::apply;
     use super::*;
@@ -253,13 +253,13 @@ mod tests {
 
     /// A page that records the revisions in a reply, and the peak size of buffered rows.
     #[derive(Default)]
-    struct Measured {
+    struct MeasuringPage {
         revisions: Vec<i64>,
         most: usize,
     }
 
-    impl Page for Measured {
-        fn take(&mut self, found: &Found<'_>) -> bool {
+    impl Page for MeasuringPage {
+        fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
             self.revisions.push(found.mod_revision);
             true
         }
@@ -270,13 +270,13 @@ mod tests {
         }
 
         fn clear(&mut self) {
-            *self = Measured::default();
+            *self = MeasuringPage::default();
         }
     }
 
     #[test]
     fn a_sorted_range_with_a_limit_does_not_collect_all_values() {
-        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
         for key in 0..40u8 {
             let put = Put {
                 key: vec![b'a' + key].into(),
@@ -293,11 +293,11 @@ mod tests {
             sort_target: SortTarget::Mod,
             ..Range::default()
         };
-        let mut page = Measured::default();
+        let mut page = MeasuringPage::default();
         let read = machine.reader().page_while(&newest, &mut page, &|| true);
         let (summary, _) = read.expect("memory does not fail");
         assert_eq!((summary.count, summary.more), (40, true));
         assert_eq!(page.revisions, [41, 40]);
-        assert!(page.most < UNSORTED_BYTES, "{}", page.most);
+        assert!(page.most < MAX_UNSORTED_BYTES, "{}", page.most);
     }
 }

@@ -7,18 +7,18 @@ use thiserror::Error;
 
 use super::command::{Op, Range, Txn};
 use super::error::KvError;
-use super::hash::{Hash, hash};
-use super::progress::{Progress, Shared};
-use super::range::{Page, Summary};
+use super::hash::{StoreHash, hash};
+use super::progress::{ApplyProgress, SharedState};
+use super::range::{Page, RangeSummary};
 use super::reply::{KeyValue, OpReply, OpResult, RangeReply, Revision, TxnReply};
-use super::view::{View, Wanted};
+use super::view::{ReadView, StillWanted};
 use super::write::{check_ranges, next};
 use crate::tables::{Tables, TablesError};
 
 /// Reads the store. Every read sees one consistent state, at or after the slot that was applied when the read began. It needs no snapshot for
 /// that, because versions in the tables never change, and are removed only after a compaction. Clones are cheap.
 pub struct Reader<T: Tables> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<SharedState<T>>,
 }
 
 impl<T: Tables> Clone for Reader<T> {
@@ -41,11 +41,11 @@ pub enum ReadError {
 }
 
 impl<T: Tables> Reader<T> {
-    pub(super) fn new(shared: Arc<Shared<T>>) -> Reader<T> {
+    pub(super) fn new(shared: Arc<SharedState<T>>) -> Reader<T> {
         Reader { shared }
     }
 
-    pub(super) fn shared(&self) -> &Shared<T> {
+    pub(super) fn shared(&self) -> &SharedState<T> {
         &self.shared
     }
 
@@ -54,16 +54,16 @@ impl<T: Tables> Reader<T> {
     /// # Errors
     /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
     pub fn range(&self, range: &Range) -> Result<(RangeReply, Revision), ReadError> {
-        patiently(|wanted| self.range_while(range, wanted))
+        quick_then_unlimited(|wanted| self.range_while(range, wanted))
     }
 
     /// Like [`range`](Reader::range), with cancellation.
     ///
     /// # Errors
     /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
-    pub fn range_while(&self, range: &Range, wanted: Wanted<'_>) -> Result<(RangeReply, Revision), ReadError> {
+    pub fn range_while(&self, range: &Range, wanted: StillWanted<'_>) -> Result<(RangeReply, Revision), ReadError> {
         let mut kvs: Vec<KeyValue> = Vec::new();
-        let (Summary { more, count }, revision) = self.page_while(range, &mut kvs, wanted)?;
+        let (RangeSummary { more, count }, revision) = self.page_while(range, &mut kvs, wanted)?;
         Ok((RangeReply { kvs, more, count }, revision))
     }
 
@@ -75,11 +75,11 @@ impl<T: Tables> Reader<T> {
         &self,
         range: &Range,
         page: &mut dyn Page,
-        wanted: Wanted<'_>,
-    ) -> Result<(Summary, Revision), ReadError> {
-        self.whole(wanted, |view, compacted| {
+        wanted: StillWanted<'_>,
+    ) -> Result<(RangeSummary, Revision), ReadError> {
+        self.read_consistent(wanted, |view, compacted| {
             page.clear();
-            let at = range.at(view.now, compacted)?;
+            let at = range.read_revision(view.now, compacted)?;
             Ok((range.read_into(view, at, page)?, at))
         })
     }
@@ -92,7 +92,7 @@ impl<T: Tables> Reader<T> {
     /// # Panics
     /// Panics if the transaction could write: those go through the log.
     pub fn txn(&self, txn: &Txn) -> Result<(TxnReply, Revision), ReadError> {
-        patiently(|wanted| self.txn_while(txn, wanted))
+        quick_then_unlimited(|wanted| self.txn_while(txn, wanted))
     }
 
     /// Like [`txn`](Reader::txn), with cancellation.
@@ -102,12 +102,12 @@ impl<T: Tables> Reader<T> {
     ///
     /// # Panics
     /// Panics if the transaction could write.
-    pub fn txn_while(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<(TxnReply, Revision), ReadError> {
+    pub fn txn_while(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<(TxnReply, Revision), ReadError> {
         assert!(
             txn.is_read_only(),
             "a transaction that could write must not be evaluated as a read"
         );
-        self.whole(wanted, |view, compacted| {
+        self.read_consistent(wanted, |view, compacted| {
             let mut path = Vec::new();
             view.path(txn, &mut path)?;
             let oldest = check_ranges(txn, view.now, compacted, &mut path.clone().into_iter())?;
@@ -118,20 +118,20 @@ impl<T: Tables> Reader<T> {
     /// Runs `read` on the current state. `read` also returns the oldest revision that it used. If the store was
     /// compacted beyond that revision in the meantime, garbage collection may have removed versions, so the read is
     /// retried.
-    fn whole<R>(
+    fn read_consistent<R>(
         &self,
-        wanted: Wanted<'_>,
-        mut read: impl FnMut(&View<'_, T>, i64) -> Result<(R, i64), ReadError>,
+        wanted: StillWanted<'_>,
+        mut read: impl FnMut(&ReadView<'_, T>, i64) -> Result<(R, i64), ReadError>,
     ) -> Result<(R, Revision), ReadError> {
         loop {
             let progress = self.shared.progress();
-            let mut view = View::new(&self.shared.tables, None, progress.revision.0)
-                .with_census(&self.shared.census)
-                .while_wanted(wanted);
+            let mut view = ReadView::new(&self.shared.tables, None, progress.revision.0)
+                .with_key_counts(&self.shared.key_counts)
+                .with_cancellation(wanted);
             if !wanted() {
                 // Only quick reads use the cache, because the applier takes the same locks and must not wait for a
                 // low-priority thread.
-                view = view.with_newest(&self.shared.newest);
+                view = view.with_read_cache(&self.shared.read_cache);
             }
             let (found, oldest) = read(&view, progress.compacted)?;
             if oldest >= self.shared.progress().compacted {
@@ -145,7 +145,7 @@ impl<T: Tables> Reader<T> {
     ///
     /// # Errors
     /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
-    pub fn hash(&self, revision: i64) -> Result<Hash, ReadError> {
+    pub fn hash(&self, revision: i64) -> Result<StoreHash, ReadError> {
         self.hash_while(revision, &|| true)
     }
 
@@ -153,14 +153,14 @@ impl<T: Tables> Reader<T> {
     ///
     /// # Errors
     /// Returns [`ReadError::Refused`] if the request is invalid, and [`ReadError::Failed`] if the tables fail.
-    pub fn hash_while(&self, revision: i64, wanted: Wanted<'_>) -> Result<Hash, ReadError> {
+    pub fn hash_while(&self, revision: i64, wanted: StillWanted<'_>) -> Result<StoreHash, ReadError> {
         hash(&self.shared.tables, revision, wanted)
     }
 
     /// Returns whether the key count index is complete, so that every range can be counted quickly.
     #[must_use]
-    pub fn is_surveyed(&self) -> bool {
-        self.shared.census.is_whole()
+    pub fn is_key_count_complete(&self) -> bool {
+        self.shared.key_counts.is_complete()
     }
 
     /// Returns the last applied slot. It and all earlier slots are visible to later reads.
@@ -177,14 +177,14 @@ impl<T: Tables> Reader<T> {
 
     /// Returns the progress of the state machine, with matching slot, revision and digest.
     #[must_use]
-    pub fn progress(&self) -> Progress {
+    pub fn progress(&self) -> ApplyProgress {
         self.shared.progress()
     }
 
     /// Returns the compacted revision up to which this node has removed old versions, or -1 if it has removed none yet.
     #[must_use]
-    pub fn swept(&self) -> i64 {
-        self.shared.swept()
+    pub fn collected_revision(&self) -> i64 {
+        self.shared.collected()
     }
 
     /// Returns a snapshot of the current state, which is valid until it is dropped.
@@ -224,11 +224,11 @@ impl<T: Tables> Reader<T> {
         Arc::strong_count(&self.shared) == 1
     }
 
-    /// Checks that all background writes of the tables have succeeded; see [`Tables::sound`].
+    /// Checks that all background writes of the tables have succeeded; see [`Tables::check_health`].
     ///
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
-    pub fn sound(&self) -> Result<(), TablesError> {
+    pub fn check_health(&self) -> Result<(), TablesError> {
         self.shared.tables.sound()
     }
 
@@ -246,7 +246,7 @@ impl<T: Tables> Reader<T> {
 }
 
 /// Tries `read` as a quick read first, and runs it without a limit if it needs more work.
-fn patiently<R>(read: impl Fn(Wanted<'_>) -> Result<R, ReadError>) -> Result<R, ReadError> {
+fn quick_then_unlimited<R>(read: impl Fn(StillWanted<'_>) -> Result<R, ReadError>) -> Result<R, ReadError> {
     match read(&|| false) {
         Err(ReadError::Failed(TablesError::Unwanted)) => read(&|| true),
         found => found,
@@ -254,7 +254,7 @@ fn patiently<R>(read: impl Fn(Wanted<'_>) -> Result<R, ReadError>) -> Result<R, 
 }
 
 fn evaluate<T: Tables>(
-    view: &View<'_, T>,
+    view: &ReadView<'_, T>,
     txn: &Txn,
     compacted: i64,
     path: &mut std::vec::IntoIter<bool>,
@@ -263,7 +263,7 @@ fn evaluate<T: Tables>(
     let mut responses = Vec::new();
     for op in txn.branch(succeeded) {
         let result = match op {
-            Op::Range(range) => OpResult::Range(range.read(view, range.at(view.now, compacted)?)?),
+            Op::Range(range) => OpResult::Range(range.read(view, range.read_revision(view.now, compacted)?)?),
             Op::Txn(nested) => OpResult::Txn(evaluate(view, nested, compacted, path)?),
             Op::Put(_) | Op::DeleteRange(_) => unreachable!("the transaction only reads"),
         };
@@ -277,7 +277,7 @@ fn evaluate<T: Tables>(
 
 /// Makes changes durable while others are applied. Clones are cheap.
 pub struct Flusher<T: Tables> {
-    shared: Arc<Shared<T>>,
+    shared: Arc<SharedState<T>>,
 }
 
 impl<T: Tables> Clone for Flusher<T> {
@@ -289,7 +289,7 @@ impl<T: Tables> Clone for Flusher<T> {
 }
 
 impl<T: Tables> Flusher<T> {
-    pub(super) fn new(shared: Arc<Shared<T>>) -> Flusher<T> {
+    pub(super) fn new(shared: Arc<SharedState<T>>) -> Flusher<T> {
         Flusher { shared }
     }
 

@@ -5,7 +5,7 @@
 
 /// One version of a key as it is stored.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum Record<'a> {
+pub(super) enum VersionRecord<'a> {
     /// The key was deleted.
     Deleted,
     /// The key was put.
@@ -24,21 +24,21 @@ pub(super) enum Record<'a> {
 const DELETED: u8 = 0;
 const PUT: u8 = 1;
 
-impl<'a> Record<'a> {
+impl<'a> VersionRecord<'a> {
     /// Appends the record's bytes.
     pub(super) fn encode(&self, bytes: &mut Vec<u8>) {
         match *self {
-            Record::Deleted => bytes.push(DELETED),
-            Record::Put {
+            VersionRecord::Deleted => bytes.push(DELETED),
+            VersionRecord::Put {
                 create_revision,
                 version,
                 lease,
                 value,
             } => {
                 bytes.push(PUT);
-                push_number(bytes, create_revision);
-                push_number(bytes, version);
-                push_number(bytes, lease);
+                push_varint(bytes, create_revision);
+                push_varint(bytes, version);
+                push_varint(bytes, lease);
                 bytes.extend_from_slice(value);
             }
         }
@@ -50,15 +50,15 @@ impl<'a> Record<'a> {
     }
 
     /// Decodes a record; `None` if it is invalid.
-    pub(super) fn decode(bytes: &'a [u8]) -> Option<Record<'a>> {
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<VersionRecord<'a>> {
         match bytes {
-            [DELETED] => Some(Record::Deleted),
+            [DELETED] => Some(VersionRecord::Deleted),
             [PUT, rest @ ..] => {
                 let mut rest = rest;
-                Some(Record::Put {
-                    create_revision: take_number(&mut rest)?,
-                    version: take_number(&mut rest)?,
-                    lease: take_number(&mut rest)?,
+                Some(VersionRecord::Put {
+                    create_revision: take_varint(&mut rest)?,
+                    version: take_varint(&mut rest)?,
+                    lease: take_varint(&mut rest)?,
                     value: rest,
                 })
             }
@@ -68,7 +68,7 @@ impl<'a> Record<'a> {
 }
 
 /// Appends a varint: seven bits per byte, lowest bits first.
-fn push_number(bytes: &mut Vec<u8>, number: i64) {
+fn push_varint(bytes: &mut Vec<u8>, number: i64) {
     let mut rest = number.cast_unsigned();
     while rest >= 0x80 {
         bytes.push(rest as u8 | 0x80);
@@ -77,7 +77,7 @@ fn push_number(bytes: &mut Vec<u8>, number: i64) {
     bytes.push(rest as u8);
 }
 
-fn take_number(bytes: &mut &[u8]) -> Option<i64> {
+fn take_varint(bytes: &mut &[u8]) -> Option<i64> {
     let mut number = 0u64;
     for shift in (0..64).step_by(7) {
         let (byte, rest) = bytes.split_first()?;
@@ -103,23 +103,23 @@ mod tests {
     proptest! {
         #[test]
         fn what_is_encoded_decodes(create_revision: i64, version: i64, lease: i64, value: Vec<u8>) {
-            for record in [Record::Deleted, Record::Put { create_revision, version, lease, value: &value }] {
+            for record in [VersionRecord::Deleted, VersionRecord::Put { create_revision, version, lease, value: &value }] {
                 let mut bytes = Vec::new();
                 record.encode(&mut bytes);
-                prop_assert_eq!(Record::decode(&bytes), Some(record));
+                prop_assert_eq!(VersionRecord::decode(&bytes), Some(record));
             }
         }
 
         #[test]
-        fn rubbish_is_no_panic(bytes: Vec<u8>) {
-            let _ = Record::decode(&bytes);
+        fn decoding_arbitrary_bytes_does_not_panic(bytes: Vec<u8>) {
+            let _ = VersionRecord::decode(&bytes);
         }
     }
 
     #[test]
     fn small_numbers_take_a_byte_each() {
         let mut bytes = Vec::new();
-        Record::Put {
+        VersionRecord::Put {
             create_revision: 5,
             version: 1,
             lease: 0,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::copying::{Copied, Objection};
+use super::copying::{CopyProgress, MirrorRejection};
 use super::error::KvError;
 use super::keyspaces::Keyspace;
 
@@ -41,7 +41,7 @@ pub struct KeyValue {
 
 /// The result of a command, equal on all nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Applied {
+pub struct CommandResult {
     /// The store's revision after the command.
     pub revision: Revision,
     /// The reply for the client. An error means that nothing was changed.
@@ -85,9 +85,9 @@ pub enum Reply {
     /// The reply to a change of keyspaces, with the catalogue entry if the change concerns one.
     Keyspace(Option<Box<Keyspace>>),
     /// The reply to a step of a copy, with the copy's progress.
-    Copy(Box<Copied>),
+    Copy(Box<CopyProgress>),
     /// A step of a mirror was rejected for this reason.
-    Objection(Objection),
+    Objection(MirrorRejection),
     /// The reply to a change of maintenance permits.
     Leave {
         /// Whether the change took effect.

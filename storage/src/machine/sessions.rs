@@ -16,18 +16,18 @@ use paxos::CommandId;
 use quorum::NodeId;
 
 use super::keys;
-use crate::tables::{Step, TableBatch, Tables, TablesError};
+use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// Numbers further than this below the newest finished one count as finished. A node has far fewer commands in flight.
-const WINDOW: u64 = 1 << 16;
+const DEDUP_WINDOW: u64 = 1 << 16;
 
 /// The maximum number of ranges in a session. If there are more, all numbers up to the end of the oldest range count as
 /// finished. The gaps between ranges are rejected commands, and commands in flight that later ones overtook.
-const RUNS: usize = 256;
+const MAX_RANGES: usize = 256;
 
 /// Whether a chosen command takes effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum Turn {
+pub(super) enum DedupResult {
     /// The command is new, and takes effect.
     First,
     /// The command is a duplicate or too late, and has no effect.
@@ -38,7 +38,7 @@ pub(super) enum Turn {
 #[derive(Default)]
 pub(super) struct Sessions {
     sessions: BTreeMap<NodeId, Session>,
-    unwritten: BTreeSet<NodeId>,
+    dirty: BTreeSet<NodeId>,
 }
 
 /// The finished commands of a node's newest process.
@@ -62,11 +62,11 @@ impl Sessions {
             &mut |key, bytes| match keys::session_node(key).zip(Session::decode(bytes)) {
                 Some((node, session)) => {
                     sessions.insert(NodeId(node), session);
-                    Step::Next
+                    ScanStep::Next
                 }
                 None => {
                     fault = Some(format!("the row \"{}\" is not a valid session", key.escape_ascii()));
-                    Step::Stop
+                    ScanStep::Stop
                 }
             },
         )?;
@@ -74,7 +74,7 @@ impl Sessions {
             Some(what) => Err(TablesError::Damaged { what }),
             None => Ok(Sessions {
                 sessions,
-                unwritten: BTreeSet::new(),
+                dirty: BTreeSet::new(),
             }),
         }
     }
@@ -85,10 +85,10 @@ impl Sessions {
     }
 
     /// X1: records a chosen command, and returns whether it takes effect.
-    pub(super) fn take(&mut self, id: CommandId) -> Turn {
+    pub(super) fn record(&mut self, id: CommandId) -> DedupResult {
         let session = self.sessions.entry(id.origin).or_default();
         if id.boot < session.boot {
-            return Turn::Closed;
+            return DedupResult::Closed;
         }
         if id.boot > session.boot {
             *session = Session {
@@ -96,31 +96,31 @@ impl Sessions {
                 ..Session::default()
             };
         }
-        let turn = session.take(id.sequence);
-        if turn == Turn::First {
-            self.unwritten.insert(id.origin);
+        let result = session.record(id.sequence);
+        if result == DedupResult::First {
+            self.dirty.insert(id.origin);
         }
-        turn
+        result
     }
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        for node in std::mem::take(&mut self.unwritten) {
+        for node in std::mem::take(&mut self.dirty) {
             batch.put(&keys::session(node.0), &self.sessions[&node].encode());
         }
     }
 }
 
 impl Session {
-    fn take(&mut self, number: u64) -> Turn {
+    fn record(&mut self, number: u64) -> DedupResult {
         if number <= self.closed {
-            return Turn::Closed;
+            return DedupResult::Closed;
         }
         // Commands mostly arrive in order, so the search starts at the end.
         let after = self.runs.iter().rposition(|(first, _)| *first <= number);
         let at = after.map_or(0, |before| before + 1);
         if after.is_some_and(|before| number <= self.runs[before].1) {
-            return Turn::Closed;
+            return DedupResult::Closed;
         }
         let follows = after.is_some_and(|before| self.runs[before].1 + 1 == number);
         let leads = self.runs.get(at).is_some_and(|(first, _)| number + 1 == *first);
@@ -134,15 +134,15 @@ impl Session {
             (false, false) => self.runs.insert(at, (number, number)),
         }
         self.close();
-        Turn::First
+        DedupResult::First
     }
 
     /// Closes gaps that are too old or too many.
     fn close(&mut self) {
         let newest = self.runs.last().map_or(self.closed, |(_, last)| *last);
-        self.closed = self.closed.max(newest.saturating_sub(WINDOW));
+        self.closed = self.closed.max(newest.saturating_sub(DEDUP_WINDOW));
         while let Some((first, last)) = self.runs.first().copied() {
-            if first > self.closed + 1 && self.runs.len() <= RUNS {
+            if first > self.closed + 1 && self.runs.len() <= MAX_RANGES {
                 return;
             }
             self.closed = self.closed.max(last);
@@ -183,7 +183,7 @@ impl Session {
             runs.push((first, end));
             (hole > 0 && run > 0).then_some(runs)
         })?;
-        (runs.len() <= RUNS).then_some(Session { boot, closed, runs })
+        (runs.len() <= MAX_RANGES).then_some(Session { boot, closed, runs })
     }
 }
 
@@ -195,7 +195,7 @@ pub fn is_session(table_key: &[u8]) -> bool {
 
 /// Returns whether a session's row can be decoded.
 #[cfg(feature = "rocks")]
-pub(super) fn is_sound(bytes: &[u8]) -> bool {
+pub(super) fn is_valid_row(bytes: &[u8]) -> bool {
     Session::decode(bytes).is_some()
 }
 
@@ -217,31 +217,31 @@ mod tests {
     #[test]
     fn a_command_takes_effect_once_and_an_earlier_process_none() {
         let mut sessions = Sessions::default();
-        assert_eq!(sessions.take(id(1, 5, 1)), Turn::First);
-        assert_eq!(sessions.take(id(1, 5, 3)), Turn::First);
-        assert_eq!(sessions.take(id(1, 5, 1)), Turn::Closed);
-        assert_eq!(sessions.take(id(1, 5, 2)), Turn::First, "a hole is open");
-        assert_eq!(sessions.take(id(1, 4, 9)), Turn::Closed, "an earlier process");
-        assert_eq!(sessions.take(id(2, 4, 9)), Turn::First, "another node");
-        assert_eq!(sessions.take(id(1, 6, 1)), Turn::First, "a later process");
-        assert_eq!(sessions.take(id(1, 5, 4)), Turn::Closed);
+        assert_eq!(sessions.record(id(1, 5, 1)), DedupResult::First);
+        assert_eq!(sessions.record(id(1, 5, 3)), DedupResult::First);
+        assert_eq!(sessions.record(id(1, 5, 1)), DedupResult::Closed);
+        assert_eq!(sessions.record(id(1, 5, 2)), DedupResult::First, "a hole is open");
+        assert_eq!(sessions.record(id(1, 4, 9)), DedupResult::Closed, "an earlier process");
+        assert_eq!(sessions.record(id(2, 4, 9)), DedupResult::First, "another node");
+        assert_eq!(sessions.record(id(1, 6, 1)), DedupResult::First, "a later process");
+        assert_eq!(sessions.record(id(1, 5, 4)), DedupResult::Closed);
         assert_eq!((sessions.newest(NodeId(1)), sessions.newest(NodeId(3))), (6, 0));
     }
 
     #[test]
     fn a_session_is_bounded_whatever_is_refused() {
         let mut session = Session::default();
-        for number in 1..=3 * WINDOW {
-            assert_eq!(session.take(2 * number), Turn::First);
-            assert!(session.runs.len() <= RUNS);
+        for number in 1..=3 * DEDUP_WINDOW {
+            assert_eq!(session.record(2 * number), DedupResult::First);
+            assert!(session.runs.len() <= MAX_RANGES);
         }
-        assert!(session.encode().len() <= 16 + 8 * RUNS);
-        assert_eq!(session.take(1), Turn::Closed, "given up");
-        assert_eq!(session.take(6 * WINDOW - 3), Turn::First, "still open");
+        assert!(session.encode().len() <= 16 + 8 * MAX_RANGES);
+        assert_eq!(session.record(1), DedupResult::Closed, "given up");
+        assert_eq!(session.record(6 * DEDUP_WINDOW - 3), DedupResult::First, "still open");
         let mut sparse = Session::default();
-        assert_eq!(sparse.take(1), Turn::First);
-        assert_eq!(sparse.take(3), Turn::First);
-        assert_eq!(sparse.take(u64::from(u32::MAX) * 8), Turn::First);
+        assert_eq!(sparse.record(1), DedupResult::First);
+        assert_eq!(sparse.record(3), DedupResult::First);
+        assert_eq!(sparse.record(u64::from(u32::MAX) * 8), DedupResult::First);
         assert_eq!(sparse.runs.len(), 1);
         assert_eq!(Session::decode(&sparse.encode()), Some(sparse));
     }
@@ -265,8 +265,8 @@ mod tests {
             let mut sessions = Sessions::default();
             let mut known = BTreeSet::new();
             for number in numbers {
-                let turn = if known.insert(number) { Turn::First } else { Turn::Closed };
-                prop_assert_eq!(sessions.take(id(1, 1, number)), turn);
+                let result = if known.insert(number) { DedupResult::First } else { DedupResult::Closed };
+                prop_assert_eq!(sessions.record(id(1, 1, number)), result);
             }
             let tables = MemoryTables::new();
             let mut batch = tables.batch(0);
@@ -277,7 +277,7 @@ mod tests {
         }
 
         #[test]
-        fn rubbish_is_no_session_or_a_bounded_one(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+        fn arbitrary_bytes_are_rejected_or_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
             if let Some(session) = Session::decode(&bytes) {
                 prop_assert_eq!(session.encode(), bytes);
             }

@@ -2,7 +2,7 @@
 
 /// A set of keys: a single key, or a half-open range.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Span<'a> {
+pub(crate) enum KeySpan<'a> {
     /// One key.
     One(&'a [u8]),
     /// The keys from the first one up to, but not including, the second.
@@ -11,22 +11,22 @@ pub(crate) enum Span<'a> {
     From(&'a [u8]),
 }
 
-impl<'a> Span<'a> {
+impl<'a> KeySpan<'a> {
     /// Reads the two fields of a request: no end means one key, a zero byte means no end.
-    pub(crate) fn new(key: &'a [u8], range_end: &'a [u8]) -> Span<'a> {
+    pub(crate) fn new(key: &'a [u8], range_end: &'a [u8]) -> KeySpan<'a> {
         match range_end {
-            [] => Span::One(key),
-            [0] => Span::From(key),
-            end => Span::Between(key, end),
+            [] => KeySpan::One(key),
+            [0] => KeySpan::From(key),
+            end => KeySpan::Between(key, end),
         }
     }
 
     /// Returns whether the span contains `key`.
     pub(crate) fn contains(&self, key: &[u8]) -> bool {
         match *self {
-            Span::One(one) => key == one,
-            Span::Between(from, end) => from <= key && key < end,
-            Span::From(from) => from <= key,
+            KeySpan::One(one) => key == one,
+            KeySpan::Between(from, end) => from <= key && key < end,
+            KeySpan::From(from) => from <= key,
         }
     }
 }

@@ -18,40 +18,40 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::keys;
-use super::leftovers::{Fate, Leftovers};
-use super::progress::Shared;
-use super::surveyor::Surveyor;
+use super::leftovers::{RowStatus, CompactionFilter};
+use super::progress::SharedState;
+use super::surveyor::KeyCounter;
 use super::watch::mutant::{StorageMutant, mutated};
-use crate::tables::{Caching, Step, TableBatch, Tables, TablesError};
+use crate::tables::{CachePolicy, ScanStep, TableBatch, Tables, TablesError};
 
 /// Removes compacted versions from the tables. Each call of [`step`](GarbageCollector::step) does a bounded amount of
 /// work.
-pub struct Sweeper<T: Tables> {
-    shared: Arc<Shared<T>>,
+pub struct GarbageCollector<T: Tables> {
+    shared: Arc<SharedState<T>>,
     /// The compacted revision up to which all old versions are removed.
     done: i64,
-    sweep: Option<Sweep>,
-    bared: i64,
+    cycle: Option<GcCycle>,
+    deletions_missing_at: i64,
     /// A mutant for tests: tombstones are removed immediately.
     #[cfg(test)]
-    hasty: bool,
+    remove_tombstones_early: bool,
 }
 
 /// A running garbage collection cycle.
-struct Sweep {
+struct GcCycle {
     /// The compacted revision that the cycle collects up to.
     target: i64,
     /// The table key of the next row.
     from: Vec<u8>,
     /// The prefix of the current key's versions, where the cycle resumes after a crash.
     group: Vec<u8>,
-    leftovers: Leftovers,
+    filter: CompactionFilter,
     /// A deletion that is removed after all versions that it hides.
-    tombstone: Option<Dropped>,
+    tombstone: Option<GarbageRow>,
 }
 
 /// A row to remove.
-struct Dropped {
+struct GarbageRow {
     table_key: Vec<u8>,
     /// Whether the row's value is stored separately.
     is_apart: bool,
@@ -59,16 +59,16 @@ struct Dropped {
 
 /// The limits of one garbage collection step.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Stride {
+pub struct GcLimits {
     /// Maximum number of rows.
     pub rows: u64,
     /// The number of bytes read after which the step ends.
     pub bytes: u64,
 }
 
-impl Default for Stride {
-    fn default() -> Stride {
-        Stride {
+impl Default for GcLimits {
+    fn default() -> GcLimits {
+        GcLimits {
             rows: 2000,
             bytes: 1 << 20,
         }
@@ -77,7 +77,7 @@ impl Default for Stride {
 
 /// The result of one garbage collection step.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Swept {
+pub struct GcStepResult {
     /// Number of rows read.
     pub seen: u64,
     /// Number of removed versions.
@@ -93,7 +93,7 @@ const FORMAT_1: u8 = 1;
 
 /// The stored progress of garbage collection.
 #[derive(Serialize, Deserialize)]
-struct Mark {
+struct GcCheckpoint {
     done: i64,
     /// The target of the running cycle, and the group of its current key.
     sweep: Option<(i64, Vec<u8>)>,
@@ -101,20 +101,20 @@ struct Mark {
     bared: i64,
 }
 
-impl Mark {
+impl GcCheckpoint {
     fn encode(&self) -> Vec<u8> {
         postcard::to_extend(self, vec![FORMAT]).expect("writing to a vector does not fail")
     }
 
     /// Decodes a checkpoint. Returns `None` if it is unreadable.
-    fn decode(bytes: &[u8], compacted: i64) -> Option<Mark> {
+    fn decode(bytes: &[u8], compacted: i64) -> Option<GcCheckpoint> {
         match bytes {
             [FORMAT, rest @ ..] => postcard::from_bytes(rest).ok(),
             [FORMAT_1, rest @ ..] => {
-                let (done, sweep) = postcard::from_bytes(rest).ok()?;
-                Some(Mark {
+                let (done, cycle) = postcard::from_bytes(rest).ok()?;
+                Some(GcCheckpoint {
                     done,
-                    sweep,
+                    sweep: cycle,
                     bared: compacted,
                 })
             }
@@ -123,43 +123,43 @@ impl Mark {
     }
 }
 
-impl Sweep {
-    fn new(target: i64, group: Vec<u8>) -> Sweep {
-        Sweep {
+impl GcCycle {
+    fn new(target: i64, group: Vec<u8>) -> GcCycle {
+        GcCycle {
             target,
             from: group.clone(),
             group,
-            leftovers: Leftovers::new(target),
+            filter: CompactionFilter::new(target),
             tombstone: None,
         }
     }
 }
 
-impl<T: Tables> Sweeper<T> {
-    pub(super) fn open(shared: Arc<Shared<T>>) -> Result<Sweeper<T>, TablesError> {
+impl<T: Tables> GarbageCollector<T> {
+    pub(super) fn open(shared: Arc<SharedState<T>>) -> Result<GarbageCollector<T>, TablesError> {
         let compacted = shared.progress().compacted;
-        let mark = shared.tables.get(keys::SWEPT)?;
-        let mark = mark.and_then(|bytes| Mark::decode(&bytes, compacted)).filter(|mark| {
-            let target = mark.sweep.as_ref().map_or(mark.done, |(target, _)| *target);
-            mark.done <= target && target <= compacted
+        let checkpoint = shared.tables.get(keys::GC_PROGRESS)?;
+        let checkpoint = checkpoint.and_then(|bytes| GcCheckpoint::decode(&bytes, compacted)).filter(|checkpoint| {
+            let target = checkpoint.sweep.as_ref().map_or(checkpoint.done, |(target, _)| *target);
+            checkpoint.done <= target && target <= compacted
         });
         // A state without a checkpoint may have come from a peer, which may or may not have collected its garbage.
-        let mark = mark.unwrap_or(Mark {
+        let checkpoint = checkpoint.unwrap_or(GcCheckpoint {
             done: -1,
             sweep: None,
             bared: compacted,
         });
-        shared.note_swept(mark.done);
-        shared.note_bared(mark.bared);
-        let sweeper = Sweeper {
+        shared.set_collected(checkpoint.done);
+        shared.set_deletions_missing_at(checkpoint.bared);
+        let sweeper = GarbageCollector {
             shared,
-            done: mark.done,
-            bared: mark.bared,
-            sweep: mark.sweep.clone().map(|(target, group)| Sweep::new(target, group)),
+            done: checkpoint.done,
+            deletions_missing_at: checkpoint.bared,
+            cycle: checkpoint.sweep.clone().map(|(target, group)| GcCycle::new(target, group)),
             #[cfg(test)]
-            hasty: false,
+            remove_tombstones_early: false,
         };
-        sweeper.remove(&[], &mark)?;
+        sweeper.remove(&[], &checkpoint)?;
         Ok(sweeper)
     }
 
@@ -167,40 +167,40 @@ impl<T: Tables> Sweeper<T> {
     ///
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
-    pub fn step(&mut self, stride: Stride) -> Result<Option<Swept>, TablesError> {
+    pub fn step(&mut self, limits: GcLimits) -> Result<Option<GcStepResult>, TablesError> {
         let compacted = self.shared.progress().compacted;
-        if self.sweep.is_none() {
-            let heard = compacted <= self.shared.feed.heard() || mutated(StorageMutant::SweepHasty);
+        if self.cycle.is_none() {
+            let heard = compacted <= self.shared.feed.processed() || mutated(StorageMutant::SweepHasty);
             if compacted <= self.done || !heard {
                 return Ok(None);
             }
-            self.sweep = Some(Sweep::new(compacted, keys::BEGIN.to_vec()));
+            self.cycle = Some(GcCycle::new(compacted, keys::BEGIN.to_vec()));
         }
-        let (seen, dropped, ended) = self.look(stride)?;
-        let sweep = self.sweep.as_ref().expect("a cycle was started above");
-        let target = sweep.target;
-        let mark = if ended {
-            Mark {
+        let (seen, dropped, ended) = self.scan_rows(limits)?;
+        let cycle = self.cycle.as_ref().expect("a cycle was started above");
+        let target = cycle.target;
+        let checkpoint = if ended {
+            GcCheckpoint {
                 done: target,
                 sweep: None,
-                bared: self.bared,
+                bared: self.deletions_missing_at,
             }
         } else {
-            Mark {
+            GcCheckpoint {
                 done: self.done,
-                sweep: Some((target, sweep.group.clone())),
-                bared: self.bared,
+                sweep: Some((target, cycle.group.clone())),
+                bared: self.deletions_missing_at,
             }
         };
         if ended || !dropped.is_empty() {
-            self.remove(&dropped, &mark)?;
+            self.remove(&dropped, &checkpoint)?;
         }
         if ended {
             self.done = target;
-            self.sweep = None;
-            self.shared.note_swept(target);
+            self.cycle = None;
+            self.shared.set_collected(target);
         }
-        Ok(Some(Swept {
+        Ok(Some(GcStepResult {
             seen,
             removed: dropped.len() as u64,
             finished: ended.then_some(target),
@@ -209,8 +209,8 @@ impl<T: Tables> Sweeper<T> {
 
     /// Returns the key counter, which can run on any thread. There must be only one.
     #[must_use]
-    pub fn surveyor(&self) -> Surveyor<T> {
-        Surveyor::new(Arc::clone(&self.shared))
+    pub fn key_counter(&self) -> KeyCounter<T> {
+        KeyCounter::new(Arc::clone(&self.shared))
     }
 
     /// Releases some space of removed large values; see [`Tables::collect`].
@@ -230,52 +230,52 @@ impl<T: Tables> Sweeper<T> {
     }
 
     /// Reads the next rows; returns their number, the rows to remove in order, and whether they were the last.
-    fn look(&mut self, stride: Stride) -> Result<(u64, Vec<Dropped>, bool), TablesError> {
-        let sweep = self.sweep.as_mut().expect("a cycle is running");
+    fn scan_rows(&mut self, limits: GcLimits) -> Result<(u64, Vec<GarbageRow>, bool), TablesError> {
+        let cycle = self.cycle.as_mut().expect("a cycle is running");
         let (mut seen, mut bytes, mut ended) = (0, 0, true);
         let mut dropped = Vec::new();
-        let from = sweep.from.clone();
+        let from = cycle.from.clone();
         self.shared
             .tables
-            .skim(&from, Some(keys::END), Caching::Once, &mut |table_key, row| {
+            .skim(&from, Some(keys::END), CachePolicy::Once, &mut |table_key, row| {
                 let value = row.head();
-                let this = || Dropped {
+                let this = || GarbageRow {
                     table_key: table_key.to_vec(),
                     is_apart: row.is_apart(),
                 };
-                if seen >= stride.rows || bytes >= stride.bytes {
-                    sweep.from = table_key.to_vec();
+                if seen >= limits.rows || bytes >= limits.bytes {
+                    cycle.from = table_key.to_vec();
                     ended = false;
-                    return Step::Stop;
+                    return ScanStep::Stop;
                 }
                 seen += 1;
                 bytes += (table_key.len() + value.len()) as u64;
                 if let Some((group, _)) = keys::split(table_key)
-                    && group != sweep.group
+                    && group != cycle.group
                 {
-                    dropped.extend(sweep.tombstone.take());
-                    sweep.group = group.to_vec();
+                    dropped.extend(cycle.tombstone.take());
+                    cycle.group = group.to_vec();
                 }
-                match sweep.leftovers.fate(table_key, value) {
-                    Fate::Kept => {}
-                    Fate::Hidden => dropped.push(this()),
-                    Fate::Tombstone if is_of(table_key, sweep.target) && !mutated(StorageMutant::DeletionsSwept) => {}
-                    Fate::Tombstone => sweep.tombstone = Some(this()),
+                match cycle.filter.classify(table_key, value) {
+                    RowStatus::Kept => {}
+                    RowStatus::Hidden => dropped.push(this()),
+                    RowStatus::Tombstone if is_in_revision(table_key, cycle.target) && !mutated(StorageMutant::DeletionsSwept) => {}
+                    RowStatus::Tombstone => cycle.tombstone = Some(this()),
                 }
                 #[cfg(test)]
-                if self.hasty {
-                    dropped.extend(sweep.tombstone.take());
+                if self.remove_tombstones_early {
+                    dropped.extend(cycle.tombstone.take());
                 }
-                Step::Next
+                ScanStep::Next
             })?;
         if ended {
-            dropped.extend(sweep.tombstone.take());
+            dropped.extend(cycle.tombstone.take());
         }
         Ok((seen, dropped, ended))
     }
 
     /// Deletes the rows and stores the checkpoint in one batch.
-    fn remove(&self, dropped: &[Dropped], mark: &Mark) -> Result<(), TablesError> {
+    fn remove(&self, dropped: &[GarbageRow], checkpoint: &GcCheckpoint) -> Result<(), TablesError> {
         let bytes: usize = dropped.iter().map(|row| row.table_key.len() + 16).sum();
         let mut batch = self.shared.tables.batch(bytes + 64);
         for row in dropped {
@@ -285,13 +285,13 @@ impl<T: Tables> Sweeper<T> {
                 batch.delete(&row.table_key);
             }
         }
-        batch.put(keys::SWEPT, &mark.encode());
+        batch.put(keys::GC_PROGRESS, &checkpoint.encode());
         self.shared.tables.write(batch)
     }
 }
 
 /// Returns whether a version belongs to this revision.
-fn is_of(table_key: &[u8], revision: i64) -> bool {
+fn is_in_revision(table_key: &[u8], revision: i64) -> bool {
     keys::split(table_key).is_some_and(|(_, at)| at == revision)
 }
 

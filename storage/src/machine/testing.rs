@@ -3,11 +3,11 @@
 use paxos::{Batch, Command as Logged, CommandId, Entry, Value};
 use quorum::NodeId;
 
-use super::{Applied, Command, Machine};
-use crate::tables::{MemoryTables, Step, TableBatch, Tables};
+use super::{CommandResult, Command, StateMachine};
+use crate::tables::{MemoryTables, ScanStep, TableBatch, Tables};
 
 /// Applies one command in the next slot.
-pub(super) fn apply(machine: &mut Machine<MemoryTables>, command: &Command) -> Applied {
+pub(super) fn apply(machine: &mut StateMachine<MemoryTables>, command: &Command) -> CommandResult {
     let slot = machine.progress().applied.next();
     let id = CommandId {
         origin: NodeId(1),
@@ -24,16 +24,16 @@ pub(super) fn apply(machine: &mut Machine<MemoryTables>, command: &Command) -> A
 }
 
 /// Returns the state machine after a restart.
-pub(super) fn reopened(machine: &Machine<MemoryTables>) -> Machine<MemoryTables> {
+pub(super) fn reopened(machine: &StateMachine<MemoryTables>) -> StateMachine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
     machine
         .tables()
         .scan(b"", None, &mut |key, value| {
             batch.put(key, value);
-            Step::Next
+            ScanStep::Next
         })
         .expect("memory");
     tables.write(batch).expect("memory");
-    Machine::open(tables, 0).expect("what was written")
+    StateMachine::open(tables, 0).expect("what was written")
 }

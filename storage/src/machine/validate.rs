@@ -7,11 +7,11 @@ use bytes::Bytes;
 
 use super::command::{Command, DeleteRange, Op, Put, Range, SortOrder, SortTarget, Txn};
 use super::error::KvError;
-use super::span::Span;
+use super::span::KeySpan;
 
 /// The limits of requests.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Limits {
+pub struct RequestLimits {
     /// The maximum number of comparisons in a transaction, and of operations in each branch. What a transaction uses is
     /// deducted from the limit of its nested transactions.
     pub max_txn_ops: usize,
@@ -19,9 +19,9 @@ pub struct Limits {
     pub max_request_bytes: usize,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
+impl Default for RequestLimits {
+    fn default() -> RequestLimits {
+        RequestLimits {
             max_txn_ops: 128,
             max_request_bytes: 3 << 19,
         }
@@ -32,7 +32,7 @@ impl Default for Limits {
 ///
 /// # Errors
 /// Returns the first [`KvError`] found.
-pub fn validate(command: &Command, limits: Limits) -> Result<(), KvError> {
+pub fn validate(command: &Command, limits: RequestLimits) -> Result<(), KvError> {
     match command {
         Command::Put(put) => check_put(put)?,
         Command::DeleteRange(delete) => check_delete(delete)?,
@@ -64,10 +64,10 @@ pub fn validate_range(range: &Range) -> Result<(), KvError> {
 ///
 /// # Errors
 /// Returns the first [`KvError`] found.
-pub fn validate_txn(txn: &Txn, limits: Limits) -> Result<(), KvError> {
+pub fn validate_txn(txn: &Txn, limits: RequestLimits) -> Result<(), KvError> {
     check_txn(txn, limits.max_txn_ops)?;
-    Writes::of(&txn.success)?;
-    Writes::of(&txn.failure)?;
+    WrittenKeys::of(&txn.success)?;
+    WrittenKeys::of(&txn.failure)?;
     Ok(())
 }
 
@@ -141,41 +141,41 @@ fn check_txn(txn: &Txn, budget: usize) -> Result<(), KvError> {
 
 /// The keys that one list of operations may write.
 #[derive(Default)]
-struct Writes<'a> {
+struct WrittenKeys<'a> {
     puts: BTreeSet<&'a [u8]>,
     /// The first key and the end of each deleted span. No span contains another, so a span that begins later also ends
     /// later.
-    deletes: BTreeMap<&'a [u8], End<'a>>,
+    deletes: BTreeMap<&'a [u8], SpanEnd<'a>>,
 }
 
 /// The end of a span. Later ends compare as greater.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum End<'a> {
+enum SpanEnd<'a> {
     /// The span ends before this key, or directly after it if the flag is `true`.
     At(&'a [u8], bool),
     /// The span is unbounded.
     Never,
 }
 
-impl<'a> Writes<'a> {
+impl<'a> WrittenKeys<'a> {
     /// Collects what `ops` may write.
     ///
     /// Refuses a key that may be put twice, or put and deleted, on one path. Only one branch of a nested transaction
     /// runs, so both may put the same key; and deletions may overlap.
-    fn of(ops: &'a [Op]) -> Result<Writes<'a>, KvError> {
-        let mut all = Writes::default();
+    fn of(ops: &'a [Op]) -> Result<WrittenKeys<'a>, KvError> {
+        let mut all = WrittenKeys::default();
         for op in ops {
             let writes = match op {
                 Op::Range(_) => continue,
-                Op::Put(put) => Writes {
+                Op::Put(put) => WrittenKeys {
                     puts: BTreeSet::from([&put.key[..]]),
                     deletes: BTreeMap::new(),
                 },
-                Op::DeleteRange(delete) => Writes {
+                Op::DeleteRange(delete) => WrittenKeys {
                     puts: BTreeSet::new(),
                     deletes: deleted(delete).into_iter().collect(),
                 },
-                Op::Txn(txn) => Writes::of(&txn.success)?.or(Writes::of(&txn.failure)?),
+                Op::Txn(txn) => WrittenKeys::of(&txn.success)?.or(WrittenKeys::of(&txn.failure)?),
             };
             all = all.and(writes)?;
         }
@@ -183,7 +183,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Merges the writes of two operations that both run. Fails if they conflict.
-    fn and(self, other: Writes<'a>) -> Result<Writes<'a>, KvError> {
+    fn and(self, other: WrittenKeys<'a>) -> Result<WrittenKeys<'a>, KvError> {
         let (most, rest) = self.by_size(other);
         let clash = rest.puts.iter().any(|key| most.puts.contains(key) || most.deletes(key))
             || rest.deletes.iter().any(|(from, end)| most.puts_between(from, *end));
@@ -195,7 +195,7 @@ impl<'a> Writes<'a> {
     }
 
     /// Merges the writes of two alternative branches.
-    fn or(self, other: Writes<'a>) -> Writes<'a> {
+    fn or(self, other: WrittenKeys<'a>) -> WrittenKeys<'a> {
         let (mut most, rest) = self.by_size(other);
         most.puts.extend(rest.puts);
         for (from, end) in rest.deletes {
@@ -205,8 +205,8 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns both sets, the larger one first. Merging the smaller into the larger keeps deep nesting cheap.
-    fn by_size(self, other: Writes<'a>) -> (Writes<'a>, Writes<'a>) {
-        let size = |writes: &Writes<'_>| writes.puts.len() + writes.deletes.len();
+    fn by_size(self, other: WrittenKeys<'a>) -> (WrittenKeys<'a>, WrittenKeys<'a>) {
+        let size = |writes: &WrittenKeys<'_>| writes.puts.len() + writes.deletes.len();
         if size(&self) < size(&other) {
             (other, self)
         } else {
@@ -214,7 +214,7 @@ impl<'a> Writes<'a> {
         }
     }
 
-    fn delete(&mut self, from: &'a [u8], end: End<'a>) {
+    fn delete(&mut self, from: &'a [u8], end: SpanEnd<'a>) {
         if self.deleted_up_to(from).is_some_and(|until| until >= end) {
             return;
         }
@@ -230,27 +230,27 @@ impl<'a> Writes<'a> {
     }
 
     /// Returns the latest end of the spans that begin at `key` or before.
-    fn deleted_up_to(&self, key: &[u8]) -> Option<End<'a>> {
+    fn deleted_up_to(&self, key: &[u8]) -> Option<SpanEnd<'a>> {
         let mut spans = self.deletes.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         spans.next_back().map(|(_, end)| *end)
     }
 
     fn deletes(&self, key: &[u8]) -> bool {
-        self.deleted_up_to(key).is_some_and(|end| End::At(key, true) <= end)
+        self.deleted_up_to(key).is_some_and(|end| SpanEnd::At(key, true) <= end)
     }
 
-    fn puts_between(&self, from: &[u8], end: End<'_>) -> bool {
+    fn puts_between(&self, from: &[u8], end: SpanEnd<'_>) -> bool {
         let mut keys = self.puts.range::<[u8], _>((Bound::Included(from), Bound::Unbounded));
-        keys.next().is_some_and(|key| End::At(key, true) <= end)
+        keys.next().is_some_and(|key| SpanEnd::At(key, true) <= end)
     }
 }
 
 /// Returns the first key and the end of the deleted span, or `None` if it is empty.
-fn deleted(delete: &DeleteRange) -> Option<(&[u8], End<'_>)> {
-    match Span::new(&delete.key, &delete.range_end) {
-        Span::One(key) => Some((key, End::At(key, true))),
-        Span::Between(from, end) => (from < end).then_some((from, End::At(end, false))),
-        Span::From(from) => Some((from, End::Never)),
+fn deleted(delete: &DeleteRange) -> Option<(&[u8], SpanEnd<'_>)> {
+    match KeySpan::new(&delete.key, &delete.range_end) {
+        KeySpan::One(key) => Some((key, SpanEnd::At(key, true))),
+        KeySpan::Between(from, end) => (from < end).then_some((from, SpanEnd::At(end, false))),
+        KeySpan::From(from) => Some((from, SpanEnd::Never)),
     }
 }
 
@@ -283,48 +283,48 @@ mod tests {
         })
     }
 
-    fn verdict(success: Vec<Op>, failure: Vec<Op>) -> Result<(), KvError> {
+    fn validate_ops(success: Vec<Op>, failure: Vec<Op>) -> Result<(), KvError> {
         validate(
             &Command::Txn(Txn {
                 compare: vec![],
                 success,
                 failure,
             }),
-            Limits::default(),
+            RequestLimits::default(),
         )
     }
 
     #[test]
     fn a_key_is_written_once_per_path() {
         let duplicate = Err(KvError::DuplicateKey);
-        assert_eq!(verdict(vec![put("a"), put("b")], vec![put("a")]), Ok(()));
-        assert_eq!(verdict(vec![put("a"), put("a")], vec![]), duplicate);
-        assert_eq!(verdict(vec![], vec![put("a"), put("a")]), duplicate);
-        assert_eq!(verdict(vec![put("b"), delete("a", "c")], vec![]), duplicate);
-        assert_eq!(verdict(vec![delete("a", "c"), put("b")], vec![]), duplicate);
-        assert_eq!(verdict(vec![delete("a", "c"), put("c")], vec![]), Ok(()));
-        assert_eq!(verdict(vec![delete("a", "\0"), put("zz")], vec![]), duplicate);
+        assert_eq!(validate_ops(vec![put("a"), put("b")], vec![put("a")]), Ok(()));
+        assert_eq!(validate_ops(vec![put("a"), put("a")], vec![]), duplicate);
+        assert_eq!(validate_ops(vec![], vec![put("a"), put("a")]), duplicate);
+        assert_eq!(validate_ops(vec![put("b"), delete("a", "c")], vec![]), duplicate);
+        assert_eq!(validate_ops(vec![delete("a", "c"), put("b")], vec![]), duplicate);
+        assert_eq!(validate_ops(vec![delete("a", "c"), put("c")], vec![]), Ok(()));
+        assert_eq!(validate_ops(vec![delete("a", "\0"), put("zz")], vec![]), duplicate);
         assert_eq!(
-            verdict(vec![delete("c", "a"), put("b")], vec![]),
+            validate_ops(vec![delete("c", "a"), put("b")], vec![]),
             Ok(()),
             "an empty range deletes nothing"
         );
-        assert_eq!(verdict(vec![delete("a", "c"), delete("b", "d")], vec![]), Ok(()));
-        assert_eq!(verdict(vec![nested(vec![put("a")], vec![put("a")])], vec![]), Ok(()));
+        assert_eq!(validate_ops(vec![delete("a", "c"), delete("b", "d")], vec![]), Ok(()));
+        assert_eq!(validate_ops(vec![nested(vec![put("a")], vec![put("a")])], vec![]), Ok(()));
         assert_eq!(
-            verdict(vec![nested(vec![put("a")], vec![put("b")]), put("b")], vec![]),
+            validate_ops(vec![nested(vec![put("a")], vec![put("b")]), put("b")], vec![]),
             duplicate
         );
         assert_eq!(
-            verdict(vec![nested(vec![put("a")], vec![]), delete("a", "")], vec![]),
+            validate_ops(vec![nested(vec![put("a")], vec![]), delete("a", "")], vec![]),
             duplicate
         );
         assert_eq!(
-            verdict(vec![nested(vec![put("a")], vec![delete("a", "b")])], vec![]),
+            validate_ops(vec![nested(vec![put("a")], vec![delete("a", "b")])], vec![]),
             Ok(())
         );
         assert_eq!(
-            verdict(
+            validate_ops(
                 vec![nested(vec![put("a")], vec![]), nested(vec![], vec![delete("a", "")])],
                 vec![]
             ),
@@ -367,7 +367,7 @@ mod tests {
         match (one, other) {
             (Op::Put(one), Op::Put(other)) => one.key == other.key,
             (Op::Put(put), Op::DeleteRange(delete)) | (Op::DeleteRange(delete), Op::Put(put)) => {
-                Span::new(&delete.key, &delete.range_end).contains(&put.key)
+                KeySpan::new(&delete.key, &delete.range_end).contains(&put.key)
             }
             _ => false,
         }
@@ -381,30 +381,30 @@ mod tests {
                 path.iter().enumerate().any(|(at, op)| path[..at].iter().any(|other| clashes(op, other)))
             });
             let expected = if clash { Err(KvError::DuplicateKey) } else { Ok(()) };
-            prop_assert_eq!(verdict(ops, vec![]), expected);
+            prop_assert_eq!(validate_ops(ops, vec![]), expected);
         }
     }
 
     #[test]
     fn nested_transactions_share_one_budget() {
         let puts = |count: usize, tag: &str| (0..count).map(|n| put(&format!("{tag}{n}"))).collect::<Vec<_>>();
-        assert_eq!(verdict(puts(128, "a"), puts(128, "a")), Ok(()));
-        assert_eq!(verdict(puts(129, "a"), vec![]), Err(KvError::TooManyOps));
-        assert_eq!(verdict(vec![nested(puts(127, "a"), vec![])], vec![]), Ok(()));
+        assert_eq!(validate_ops(puts(128, "a"), puts(128, "a")), Ok(()));
+        assert_eq!(validate_ops(puts(129, "a"), vec![]), Err(KvError::TooManyOps));
+        assert_eq!(validate_ops(vec![nested(puts(127, "a"), vec![])], vec![]), Ok(()));
         assert_eq!(
-            verdict(vec![nested(puts(128, "a"), vec![])], vec![]),
+            validate_ops(vec![nested(puts(128, "a"), vec![])], vec![]),
             Err(KvError::TooManyOps)
         );
         let mut deep = vec![];
         for _ in 0..129 {
             deep = vec![nested(deep, vec![])];
         }
-        assert_eq!(verdict(deep, vec![]), Err(KvError::TooManyOps));
+        assert_eq!(validate_ops(deep, vec![]), Err(KvError::TooManyOps));
     }
 
     #[test]
-    fn puts_say_either_keep_or_what() {
-        let check = |put| validate(&Command::Put(put), Limits::default());
+    fn a_put_cannot_both_keep_and_set_a_field() {
+        let check = |put| validate(&Command::Put(put), RequestLimits::default());
         let put = Put {
             key: "k".into(),
             ..Put::default()

@@ -5,76 +5,76 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::census::{Census, Change, Tally};
+use super::census::{KeyCountIndex, KeyChange, RangeCount};
 use super::command::{Compare, CompareResult, CompareTarget, Op, Txn};
 use super::keys;
-use super::newest::Newest;
-use super::pending::Pending;
-use super::record::Record;
+use super::newest::ReadCache;
+use super::pending::PendingVersions;
+use super::record::VersionRecord;
 use super::reply::KeyValue;
-use super::span::Span;
-use crate::tables::{Caching, Finder, Step, Stored, Tables, TablesError};
+use super::span::KeySpan;
+use crate::tables::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 
 /// The view of a reader or a command: the tables and the pending versions, up to a revision.
-pub(super) struct View<'a, T> {
+pub(super) struct ReadView<'a, T> {
     tables: &'a T,
-    pending: Option<&'a Pending>,
+    pending: Option<&'a PendingVersions>,
     /// The newest visible revision.
     pub(super) now: i64,
     /// The index for counting keys.
-    census: Option<&'a Census>,
+    key_counts: Option<&'a KeyCountIndex>,
     /// For a command: the keys that pending versions create or delete, which are not in the key count index yet.
-    changed: Option<&'a [Change]>,
+    changed: Option<&'a [KeyChange]>,
     /// The cache of recently read versions.
-    newest: Option<&'a Newest>,
-    caching: Caching,
-    wanted: Wanted<'a>,
+    read_cache: Option<&'a ReadCache>,
+    caching: CachePolicy,
+    wanted: StillWanted<'a>,
     /// The work since the last check for cancellation.
-    looked: Cell<usize>,
+    work_done: Cell<usize>,
 }
 
 /// A callback that returns whether the caller still needs the result. Long reads call it regularly, and stop when it
 /// returns `false`.
-pub type Wanted<'a> = &'a dyn Fn() -> bool;
+pub type StillWanted<'a> = &'a dyn Fn() -> bool;
 
 /// Whether a visitor needs values. If not, large values may be passed as empty ones.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum Values {
+pub(super) enum ValueMode {
     Needed,
     Unneeded,
 }
 
-impl Values {
-    pub(super) fn needed_if(needed: bool) -> Values {
-        if needed { Values::Needed } else { Values::Unneeded }
+impl ValueMode {
+    pub(super) fn needed_if(needed: bool) -> ValueMode {
+        if needed { ValueMode::Needed } else { ValueMode::Unneeded }
     }
 
     /// Returns as much of the row as the visitor needs.
-    fn of(self, row: &mut dyn Stored) -> Result<&[u8], TablesError> {
+    fn of(self, row: &mut dyn StoredRow) -> Result<&[u8], TablesError> {
         match self {
-            Values::Needed => row.whole(),
-            Values::Unneeded => Ok(row.head()),
+            ValueMode::Needed => row.whole(),
+            ValueMode::Unneeded => Ok(row.head()),
         }
     }
 }
 
 /// The amount of work between two checks for cancellation, measured in small rows. Large rows and seeks count as
 /// several.
-const LOOKS: usize = 512;
+const CANCEL_CHECK_ROWS: usize = 512;
 /// The number of bytes that take as long to read as one more row.
-const ROW_BYTES: usize = 1024;
+const BYTES_PER_ROW: usize = 1024;
 /// The number of rows that take as long to read as one seek.
-const SEEK_ROWS: usize = 16;
+const ROWS_PER_SEEK: usize = 16;
 
 /// Number of versions that a scan skips before it seeks the next key: a seek costs as much as a few steps.
-const STEPS: u32 = 4;
+const MAX_SKIPS_BEFORE_SEEK: u32 = 4;
 
 /// Called with a key, the revision of its version, and the version.
-type VisitRecord<'v> = dyn FnMut(&[u8], i64, Record<'_>) -> ControlFlow<()> + 'v;
+type RecordVisitor<'v> = dyn FnMut(&[u8], i64, VersionRecord<'_>) -> ControlFlow<()> + 'v;
 
 /// A borrowed [`KeyValue`].
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Found<'a> {
+pub struct KeyValueRef<'a> {
     /// The key.
     pub key: &'a [u8],
     /// The revision of the last change.
@@ -89,9 +89,9 @@ pub struct Found<'a> {
     pub value: &'a [u8],
 }
 
-impl<'a> From<&'a KeyValue> for Found<'a> {
-    fn from(kv: &'a KeyValue) -> Found<'a> {
-        Found {
+impl<'a> From<&'a KeyValue> for KeyValueRef<'a> {
+    fn from(kv: &'a KeyValue) -> KeyValueRef<'a> {
+        KeyValueRef {
             key: &kv.key,
             mod_revision: kv.mod_revision,
             create_revision: kv.create_revision,
@@ -102,7 +102,7 @@ impl<'a> From<&'a KeyValue> for Found<'a> {
     }
 }
 
-impl Found<'_> {
+impl KeyValueRef<'_> {
     /// Returns an owned copy, with or without the value.
     pub(super) fn to_key_value(self, with_value: bool) -> KeyValue {
         KeyValue {
@@ -120,75 +120,75 @@ impl Found<'_> {
     }
 }
 
-impl<'a, T: Tables> View<'a, T> {
-    pub(super) fn new(tables: &'a T, pending: Option<&'a Pending>, now: i64) -> View<'a, T> {
+impl<'a, T: Tables> ReadView<'a, T> {
+    pub(super) fn new(tables: &'a T, pending: Option<&'a PendingVersions>, now: i64) -> ReadView<'a, T> {
         let pending = pending.filter(|pending| !pending.is_empty());
-        View {
+        ReadView {
             tables,
             pending,
             now,
-            census: None,
+            key_counts: None,
             changed: None,
-            newest: None,
-            caching: Caching::Again,
+            read_cache: None,
+            caching: CachePolicy::Again,
             wanted: &|| true,
-            looked: Cell::new(0),
+            work_done: Cell::new(0),
         }
     }
 
     /// Makes the view cancellable.
-    pub(super) fn while_wanted(self, wanted: Wanted<'a>) -> View<'a, T> {
-        View { wanted, ..self }
+    pub(super) fn with_cancellation(self, wanted: StillWanted<'a>) -> ReadView<'a, T> {
+        ReadView { wanted, ..self }
     }
 
     /// Makes the view use the key count index.
-    pub(super) fn with_census(self, census: &'a Census) -> View<'a, T> {
-        View {
-            census: Some(census),
+    pub(super) fn with_key_counts(self, key_counts: &'a KeyCountIndex) -> ReadView<'a, T> {
+        ReadView {
+            key_counts: Some(key_counts),
             ..self
         }
     }
 
     /// Makes this the view of a command, with the changes that are not in the key count index yet.
-    pub(super) fn with_changed(self, changed: &'a [Change]) -> View<'a, T> {
-        View {
+    pub(super) fn with_changed(self, changed: &'a [KeyChange]) -> ReadView<'a, T> {
+        ReadView {
             changed: Some(changed),
             ..self
         }
     }
 
     /// Makes the view use the cache of recently read versions.
-    pub(super) fn with_newest(self, newest: &'a Newest) -> View<'a, T> {
-        View {
-            newest: Some(newest),
+    pub(super) fn with_read_cache(self, read_cache: &'a ReadCache) -> ReadView<'a, T> {
+        ReadView {
+            read_cache: Some(read_cache),
             ..self
         }
     }
 
     /// Makes the view bypass the block cache, so that a long scan does not evict other data.
-    pub(super) fn once(self) -> View<'a, T> {
-        View {
-            caching: Caching::Once,
+    pub(super) fn without_caching(self) -> ReadView<'a, T> {
+        ReadView {
+            caching: CachePolicy::Once,
             ..self
         }
     }
 
     /// Counts the part of a span that the key count index covers. The applier does not wait for the lock of the index,
     /// which a low-priority thread may hold.
-    pub(super) fn count_indexed(&self, span: Span<'_>, revision: i64) -> Option<Tally> {
+    pub(super) fn count_indexed(&self, span: KeySpan<'_>, revision: i64) -> Option<RangeCount> {
         let hurry = self.changed.is_some() || !(self.wanted)();
-        let mut tally = self.census?.count_range(span, revision, hurry)?;
+        let mut tally = self.key_counts?.count_range(span, revision, hurry)?;
         let changed = self.changed.unwrap_or_default().iter();
         let seen = changed.filter(|change| change.revision <= revision && tally.covers(&change.key));
-        let difference: i64 = seen.map(Change::difference).sum();
+        let difference: i64 = seen.map(KeyChange::difference).sum();
         tally.keys += difference;
         Some(tally)
     }
 
     /// Returns the number of keys in `span` at `revision`.
-    pub(super) fn count(&self, span: Span<'_>, revision: i64) -> Result<i64, TablesError> {
+    pub(super) fn count(&self, span: KeySpan<'_>, revision: i64) -> Result<i64, TablesError> {
         let mut keys = 0;
-        self.walk(span, revision, Values::Unneeded, &mut |_| {
+        self.walk(span, revision, ValueMode::Unneeded, &mut |_| {
             keys += 1;
             ControlFlow::Continue(())
         })?;
@@ -196,11 +196,11 @@ impl<'a, T: Tables> View<'a, T> {
     }
 
     /// Checks for cancellation once enough work has been done. The first rows are always read.
-    fn goes_on(&self) -> Result<(), TablesError> {
-        if self.looked.get() < LOOKS {
+    fn check_cancelled(&self) -> Result<(), TablesError> {
+        if self.work_done.get() < CANCEL_CHECK_ROWS {
             return Ok(());
         }
-        self.looked.set(0);
+        self.work_done.set(0);
         if (self.wanted)() {
             Ok(())
         } else {
@@ -209,14 +209,14 @@ impl<'a, T: Tables> View<'a, T> {
     }
 
     /// Records work, measured in rows.
-    fn looked_at(&self, rows: usize) {
-        self.looked.set(self.looked.get() + rows);
+    fn add_work(&self, rows: usize) {
+        self.work_done.set(self.work_done.get() + rows);
     }
 
     /// Returns one key as it was at `revision`.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, TablesError> {
         let mut found = None;
-        self.walk(Span::One(key), revision, Values::Needed, &mut |at| {
+        self.walk(KeySpan::One(key), revision, ValueMode::Needed, &mut |at| {
             found = Some(at.to_key_value(true));
             ControlFlow::Break(())
         })?;
@@ -226,10 +226,10 @@ impl<'a, T: Tables> View<'a, T> {
     /// Visits every key of `span` that existed at `revision`, in key order, until `visit` breaks.
     pub(super) fn walk(
         &self,
-        span: Span<'_>,
+        span: KeySpan<'_>,
         revision: i64,
-        values: Values,
-        visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
+        values: ValueMode,
+        visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
         self.walk_changing(span, revision, &Cell::new(values), visit)
     }
@@ -237,17 +237,17 @@ impl<'a, T: Tables> View<'a, T> {
     /// Like [`ReadView::walk`], for a visitor that needs only the values of the first keys.
     pub(super) fn walk_changing(
         &self,
-        span: Span<'_>,
+        span: KeySpan<'_>,
         revision: i64,
-        values: &Cell<Values>,
-        visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
+        values: &Cell<ValueMode>,
+        visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
-        if let Span::One(key) = span {
+        if let KeySpan::One(key) = span {
             return self.look_up(key, revision, values.get(), &mut self.tables.finder(), visit);
         }
         let Some(pending) = self.pending else {
             return self.walk_tables(span, revision, values, &mut |key, mod_revision, record| {
-                show(key, mod_revision, record, visit)
+                visit_record(key, mod_revision, record, visit)
             });
         };
         // Both are in key order; a pending version is newer than those in the tables.
@@ -255,19 +255,19 @@ impl<'a, T: Tables> View<'a, T> {
         let mut flow = ControlFlow::Continue(());
         self.walk_tables(span, revision, values, &mut |key, mod_revision, record| {
             while let Some((newer_key, newer_revision, newer_record)) = newer.next_if(|(newer, ..)| *newer <= key) {
-                flow = show(newer_key, newer_revision, newer_record, visit);
+                flow = visit_record(newer_key, newer_revision, newer_record, visit);
                 if flow.is_break() || newer_key == key {
                     return flow;
                 }
             }
-            flow = show(key, mod_revision, record, visit);
+            flow = visit_record(key, mod_revision, record, visit);
             flow
         })?;
         for (key, mod_revision, record) in newer {
             if flow.is_break() {
                 break;
             }
-            flow = show(key, mod_revision, record, visit);
+            flow = visit_record(key, mod_revision, record, visit);
         }
         Ok(())
     }
@@ -277,38 +277,38 @@ impl<'a, T: Tables> View<'a, T> {
         &self,
         key: &[u8],
         revision: i64,
-        values: Values,
-        finder: &mut Finder<'_>,
-        visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
+        values: ValueMode,
+        finder: &mut RowFinder<'_>,
+        visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
     ) -> Result<(), TablesError> {
         if let Some((mod_revision, record)) = self.pending.and_then(|pending| pending.find(key, revision)) {
-            let _ = show(key, mod_revision, record, visit);
+            let _ = visit_record(key, mod_revision, record, visit);
             return Ok(());
         }
-        if let Some((mod_revision, record)) = self.newest.and_then(|newest| newest.find(key, revision)) {
-            let record = Record::decode(&record).expect("it was decoded before it was kept");
-            let _ = show(key, mod_revision, record, visit);
+        if let Some((mod_revision, record)) = self.read_cache.and_then(|read_cache| read_cache.find(key, revision)) {
+            let record = VersionRecord::decode(&record).expect("it was decoded before it was kept");
+            let _ = visit_record(key, mod_revision, record, visit);
             return Ok(());
         }
-        self.goes_on()?;
-        self.looked_at(SEEK_ROWS);
+        self.check_cancelled()?;
+        self.add_work(ROWS_PER_SEEK);
         let mut table_key = Vec::with_capacity(key.len() + 16);
         keys::version_key(&mut table_key, key, revision);
         let mut damage = None;
         let mut parsed = Vec::new();
         finder(&table_key, &mut |table_key, row| {
-            let is_whole = values == Values::Needed || !row.is_apart();
+            let is_whole = values == ValueMode::Needed || !row.is_apart();
             let bytes = match values.of(row) {
                 Ok(bytes) => bytes,
                 Err(error) => return damage = Some(error),
             };
-            self.looked_at(bytes.len() / ROW_BYTES);
-            match (keys::parse(table_key, &mut parsed), Record::decode(bytes)) {
+            self.add_work(bytes.len() / BYTES_PER_ROW);
+            match (keys::parse(table_key, &mut parsed), VersionRecord::decode(bytes)) {
                 (Some(mod_revision), Some(record)) => {
-                    if let Some(newest) = self.newest.filter(|_| is_whole && revision == self.now) {
-                        newest.keep(key, mod_revision, bytes, revision);
+                    if let Some(read_cache) = self.read_cache.filter(|_| is_whole && revision == self.now) {
+                        read_cache.insert(key, mod_revision, bytes, revision);
                     }
-                    let _ = show(key, mod_revision, record, visit);
+                    let _ = visit_record(key, mod_revision, record, visit);
                 }
                 _ => damage = Some(damaged(table_key)),
             }
@@ -319,42 +319,42 @@ impl<'a, T: Tables> View<'a, T> {
     /// Visits the versions in the tables that the keys of `span` had at `revision`, including deletions.
     fn walk_tables(
         &self,
-        span: Span<'_>,
+        span: KeySpan<'_>,
         revision: i64,
-        values: &Cell<Values>,
-        visit: &mut VisitRecord<'_>,
+        values: &Cell<ValueMode>,
+        visit: &mut RecordVisitor<'_>,
     ) -> Result<(), TablesError> {
         let (from, end) = match span {
-            Span::One(_) => unreachable!("one key is looked up, not scanned for"),
-            Span::Between(from, end) => (from, keys::floor(end)),
-            Span::From(from) => (from, keys::END.to_vec()),
+            KeySpan::One(_) => unreachable!("one key is looked up, not scanned for"),
+            KeySpan::Between(from, end) => (from, keys::floor(end)),
+            KeySpan::From(from) => (from, keys::END.to_vec()),
         };
         let from = keys::floor(from);
         let mut damage = None;
         // The last visited key, and the prefix of its versions, which is used to skip its older versions.
         let (mut key, mut shown) = (Vec::new(), Vec::new());
         let mut steps = 0;
-        let mut look = |table_key: &[u8], row: &mut dyn Stored| {
-            if let Err(unwanted) = self.goes_on() {
+        let mut look = |table_key: &[u8], row: &mut dyn StoredRow| {
+            if let Err(unwanted) = self.check_cancelled() {
                 damage = Some(unwanted);
-                return Step::Stop;
+                return ScanStep::Stop;
             }
             let skimmed = row.head().len();
-            self.looked_at(1 + skimmed / ROW_BYTES);
+            self.add_work(1 + skimmed / BYTES_PER_ROW);
             let Some((group, mod_revision)) = keys::split(table_key) else {
                 damage = Some(damaged(table_key));
-                return Step::Stop;
+                return ScanStep::Stop;
             };
             let old = shown == group;
             if old || mod_revision > revision {
                 steps += 1;
-                if steps < STEPS {
-                    return Step::Next;
+                if steps < MAX_SKIPS_BEFORE_SEEK {
+                    return ScanStep::Next;
                 }
                 steps = 0;
-                self.looked_at(SEEK_ROWS);
-                return Step::Seek(if old {
-                    keys::behind_group(table_key)
+                self.add_work(ROWS_PER_SEEK);
+                return ScanStep::Seek(if old {
+                    keys::after_group(table_key)
                 } else {
                     keys::at_revision(table_key, revision)
                 });
@@ -364,19 +364,19 @@ impl<'a, T: Tables> View<'a, T> {
                 Ok(bytes) => bytes,
                 Err(error) => {
                     damage = Some(error);
-                    return Step::Stop;
+                    return ScanStep::Stop;
                 }
             };
-            self.looked_at((bytes.len() - skimmed) / ROW_BYTES);
-            let (Some(_), Some(record)) = (keys::parse(table_key, &mut key), Record::decode(bytes)) else {
+            self.add_work((bytes.len() - skimmed) / BYTES_PER_ROW);
+            let (Some(_), Some(record)) = (keys::parse(table_key, &mut key), VersionRecord::decode(bytes)) else {
                 damage = Some(damaged(table_key));
-                return Step::Stop;
+                return ScanStep::Stop;
             };
             shown.clear();
             shown.extend_from_slice(group);
             match visit(&key, mod_revision, record) {
-                ControlFlow::Continue(()) => Step::Next,
-                ControlFlow::Break(()) => Step::Stop,
+                ControlFlow::Continue(()) => ScanStep::Next,
+                ControlFlow::Break(()) => ScanStep::Stop,
             }
         };
         self.tables.skim(&from, Some(&end), self.caching, &mut look)?;
@@ -396,9 +396,9 @@ impl<'a, T: Tables> View<'a, T> {
     fn compare_holds(&self, compare: &Compare) -> Result<bool, TablesError> {
         let mut any = false;
         let mut all = true;
-        let values = Values::needed_if(matches!(compare.target, CompareTarget::Value(_)));
+        let values = ValueMode::needed_if(matches!(compare.target, CompareTarget::Value(_)));
         self.walk(
-            Span::new(&compare.key, &compare.range_end),
+            KeySpan::new(&compare.key, &compare.range_end),
             self.now,
             values,
             &mut |found| {
@@ -415,7 +415,7 @@ impl<'a, T: Tables> View<'a, T> {
             return Ok(all);
         }
         // A key that does not exist has no value, not even an empty one.
-        let missing = Found {
+        let missing = KeyValueRef {
             key: b"",
             mod_revision: 0,
             create_revision: 0,
@@ -441,7 +441,7 @@ impl<'a, T: Tables> View<'a, T> {
 }
 
 impl Compare {
-    fn holds_for(&self, found: &Found<'_>) -> bool {
+    fn holds_for(&self, found: &KeyValueRef<'_>) -> bool {
         let ordering = match &self.target {
             CompareTarget::Version(operand) => found.version.cmp(operand),
             CompareTarget::Create(operand) => found.create_revision.cmp(operand),
@@ -459,20 +459,20 @@ impl Compare {
 }
 
 /// Passes a record to `visit`, unless it is a deletion.
-fn show(
+fn visit_record(
     key: &[u8],
     mod_revision: i64,
-    record: Record<'_>,
-    visit: &mut dyn FnMut(Found<'_>) -> ControlFlow<()>,
+    record: VersionRecord<'_>,
+    visit: &mut dyn FnMut(KeyValueRef<'_>) -> ControlFlow<()>,
 ) -> ControlFlow<()> {
     match record {
-        Record::Deleted => ControlFlow::Continue(()),
-        Record::Put {
+        VersionRecord::Deleted => ControlFlow::Continue(()),
+        VersionRecord::Put {
             create_revision,
             version,
             lease,
             value,
-        } => visit(Found {
+        } => visit(KeyValueRef {
             key,
             mod_revision,
             create_revision,

@@ -4,48 +4,48 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::command::{Command, DeleteRange, Op, Put, Range, Txn};
 use super::error::KvError;
-use super::heads::Head;
+use super::heads::KeyMetadata;
 use super::mutant::{StorageMutant, mutated};
-use super::record::Record;
+use super::record::VersionRecord;
 use super::reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply};
-use super::span::Span;
-use super::view::{Values, View};
-use crate::tables::{Finder, Tables, TablesError};
+use super::span::KeySpan;
+use super::view::{ValueMode, ReadView};
+use crate::tables::{RowFinder, Tables, TablesError};
 
 /// Executes one command. All its changes share one revision, which is consumed only if there is a change.
-pub(super) struct Write<'m, 't, T: Tables> {
-    machine: &'m mut Machine<T>,
-    finder: &'m mut Finder<'t>,
+pub(super) struct CommandExecutor<'m, 't, T: Tables> {
+    machine: &'m mut StateMachine<T>,
+    finder: &'m mut RowFinder<'t>,
     /// The revision of the changes.
     revision: i64,
     changed: bool,
     /// Whether the reply will be read.
-    wants: bool,
+    needs_reply: bool,
 }
 
 /// The result of a command: the outer error is a storage failure, and the inner one a rejection of the command.
-type Verdict<V> = Result<Result<V, KvError>, TablesError>;
+type ExecResult<V> = Result<Result<V, KvError>, TablesError>;
 
 /// The selected branches of a transaction and its nested ones, in the order of execution.
-type Path = std::vec::IntoIter<bool>;
+type BranchPath = std::vec::IntoIter<bool>;
 
-impl<'m, 't, T: Tables> Write<'m, 't, T> {
-    pub(super) fn new(machine: &'m mut Machine<T>, finder: &'m mut Finder<'t>, wants: bool) -> Write<'m, 't, T> {
+impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
+    pub(super) fn new(machine: &'m mut StateMachine<T>, finder: &'m mut RowFinder<'t>, needs_reply: bool) -> CommandExecutor<'m, 't, T> {
         let revision = machine.revision + 1;
-        Write {
+        CommandExecutor {
             machine,
             finder,
             revision,
             changed: false,
-            wants,
+            needs_reply,
         }
     }
 
     /// Executes the command, if its auth revision is current or it needs none.
-    pub(super) fn execute(self, command: Command) -> Verdict<Reply> {
+    pub(super) fn execute(self, command: Command) -> ExecResult<Reply> {
         match command {
             Command::Guarded(guarded) => {
                 let auth = self.machine.users.auth();
@@ -54,7 +54,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
                 }
                 match Command::decode(&guarded.payload) {
                     Ok(Command::Guarded(_)) | Err(_) => Ok(Err(KvError::Malformed)),
-                    Ok(command) => self.allowed(command),
+                    Ok(command) => self.execute_authorized(command),
                 }
             }
             command
@@ -64,15 +64,15 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             {
                 Ok(Err(KvError::AuthMoved))
             }
-            command => self.allowed(command),
+            command => self.execute_authorized(command),
         }
     }
 
     /// Executes the command. All errors are found before the first change.
-    fn allowed(mut self, command: Command) -> Verdict<Reply> {
-        let objection = self.machine.raised.alarms.objection(&command);
-        let objection = objection.or_else(|| self.machine.known.keyspaces.objection(&command));
-        if let Some(error) = objection.or_else(|| self.machine.copying.objection(&command)) {
+    fn execute_authorized(mut self, command: Command) -> ExecResult<Reply> {
+        let rejection = self.machine.alarm_state.alarms.rejection(&command);
+        let rejection = rejection.or_else(|| self.machine.keyspace_state.keyspaces.rejection(&command));
+        if let Some(error) = rejection.or_else(|| self.machine.copying.rejection(&command)) {
             return Ok(Err(error));
         }
         let reply = match command {
@@ -116,8 +116,8 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             Command::Auth(change) => return Ok(self.machine.change_users(change)),
             Command::Alarm(change) => return Ok(Ok(self.machine.change_alarm(change))),
             Command::Keyspace(change) => return Ok(self.machine.change_keyspaces(change)),
-            Command::Copy(change) => return self.machine.copy(change, self.finder),
-            Command::Leave(change) => return Ok(Ok(self.machine.change_leaves(change))),
+            Command::Copy(change) => return self.machine.apply_copy_step(change, self.finder),
+            Command::Leave(change) => return Ok(Ok(self.machine.change_permits(change))),
             Command::Guarded(_) => unreachable!("guarded commands are not nested"),
         };
         if self.changed {
@@ -131,7 +131,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
         if self.changed { self.revision } else { self.revision - 1 }
     }
 
-    fn view(&self) -> View<'_, T> {
+    fn view(&self) -> ReadView<'_, T> {
         self.machine.view(self.now())
     }
 
@@ -141,7 +141,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
     }
 
     /// Checks the leases and keys that the transaction's puts need; changes by earlier operations of the same transaction are ignored.
-    fn check_puts(&mut self, txn: &Txn, path: &mut Path) -> Verdict<()> {
+    fn check_puts(&mut self, txn: &Txn, path: &mut BranchPath) -> ExecResult<()> {
         for op in txn.branch(next(path)) {
             match op {
                 Op::Put(put) => {
@@ -165,7 +165,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
 
     fn put(&mut self, put: &Put) -> Result<PutReply, TablesError> {
         let head = self.machine.head(&put.key, self.finder)?;
-        let wants_previous = put.prev_kv && self.wants;
+        let wants_previous = put.prev_kv && self.needs_reply;
         let previous = if head.is_some() && (wants_previous || put.ignore_value) {
             let view = self.view();
             view.find(&put.key, view.now)?
@@ -180,13 +180,13 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             _ => &put.value,
         };
         let lease = match head {
-            Some(Head { lease, .. }) if put.ignore_lease => lease,
+            Some(KeyMetadata { lease, .. }) if put.ignore_lease => lease,
             _ => put.lease,
         };
         self.machine.record_change(
             &put.key,
             self.revision,
-            Record::Put {
+            VersionRecord::Put {
                 create_revision,
                 version,
                 lease,
@@ -201,11 +201,11 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
     }
 
     fn delete_range(&mut self, delete: &DeleteRange) -> Result<DeleteRangeReply, TablesError> {
-        let span = Span::new(&delete.key, &delete.range_end);
-        let wants_previous = delete.prev_kv && self.wants;
+        let span = KeySpan::new(&delete.key, &delete.range_end);
+        let wants_previous = delete.prev_kv && self.needs_reply;
         let mut keys: Vec<(Bytes, i64)> = Vec::new();
         let mut prev_kvs: Vec<KeyValue> = Vec::new();
-        if let (Span::One(key), false) = (span, wants_previous) {
+        if let (KeySpan::One(key), false) = (span, wants_previous) {
             keys.extend(
                 self.machine
                     .head(key, self.finder)?
@@ -213,7 +213,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             );
         } else {
             let view = self.view();
-            view.walk(span, view.now, Values::needed_if(wants_previous), &mut |found| {
+            view.walk(span, view.now, ValueMode::needed_if(wants_previous), &mut |found| {
                 if wants_previous {
                     let previous = found.to_key_value(true);
                     keys.push((previous.key.clone(), previous.lease));
@@ -225,7 +225,7 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
             })?;
         }
         for (key, lease) in &keys {
-            self.machine.record_change(key, self.revision, Record::Deleted, *lease);
+            self.machine.record_change(key, self.revision, VersionRecord::Deleted, *lease);
         }
         self.changed |= !keys.is_empty();
         Ok(DeleteRangeReply {
@@ -237,23 +237,23 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
     fn range(&self, range: &Range) -> Result<RangeReply, TablesError> {
         let view = self.view();
         let revision = range
-            .at(view.now, self.machine.compacted)
+            .read_revision(view.now, self.machine.compacted)
             .expect("revisions were checked before the first change");
         range.read(&view, revision)
     }
 
-    fn txn(&mut self, txn: &Txn, path: &mut Path) -> Result<TxnReply, TablesError> {
+    fn txn(&mut self, txn: &Txn, path: &mut BranchPath) -> Result<TxnReply, TablesError> {
         let succeeded = next(path);
         let mut responses = Vec::new();
         for op in txn.branch(succeeded) {
             let result = match op {
-                Op::Range(_) if !self.wants => continue,
+                Op::Range(_) if !self.needs_reply => continue,
                 Op::Range(range) => OpResult::Range(self.range(range)?),
                 Op::Put(put) => OpResult::Put(self.put(put)?),
                 Op::DeleteRange(delete) => OpResult::DeleteRange(self.delete_range(delete)?),
                 Op::Txn(nested) => OpResult::Txn(self.txn(nested, path)?),
             };
-            if self.wants {
+            if self.needs_reply {
                 responses.push(OpReply {
                     revision: Revision(self.now()),
                     result,
@@ -267,12 +267,12 @@ impl<'m, 't, T: Tables> Write<'m, 't, T> {
 /// Checks that every read of the transaction names a readable revision; returns the oldest of them, or `now`.
 ///
 /// Here, as in etcd, a negative revision does not mean the current one.
-pub(super) fn check_ranges(txn: &Txn, now: i64, compacted: i64, path: &mut Path) -> Result<i64, KvError> {
+pub(super) fn check_ranges(txn: &Txn, now: i64, compacted: i64, path: &mut BranchPath) -> Result<i64, KvError> {
     let mut oldest = now;
     for op in txn.branch(next(path)) {
         match op {
             Op::Range(range) => {
-                let at = range.at(now, compacted)?;
+                let at = range.read_revision(now, compacted)?;
                 if range.revision < 0 && range.revision < compacted {
                     return Err(KvError::Compacted);
                 }
@@ -286,7 +286,7 @@ pub(super) fn check_ranges(txn: &Txn, now: i64, compacted: i64, path: &mut Path)
 }
 
 /// Returns the branch that the next transaction takes.
-pub(super) fn next(path: &mut Path) -> bool {
+pub(super) fn next(path: &mut BranchPath) -> bool {
     path.next().expect("every transaction on the path was decided")
 }
 

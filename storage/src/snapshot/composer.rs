@@ -1,30 +1,30 @@
 //! Builds a snapshot from rows that do not come from tables, such as those of an etcd backup.
 
-use super::header::{Header, Sums};
-use super::piece::{Piece, Writer};
+use super::header::{SnapshotHeader, RunningTotals};
+use super::piece::{Piece, PieceWriter};
 use super::source::PIECE_BYTES;
-use crate::machine::Leftovers;
+use crate::machine::CompactionFilter;
 
-/// Splits rows into the same pieces as a [`Source`](super::Source) of the same state.
-pub struct Composer {
+/// Splits rows into the same pieces as a [`SnapshotSource`](super::SnapshotSource) of the same state.
+pub struct SnapshotBuilder {
     slot: u64,
-    sums: Sums,
-    leftovers: Leftovers,
+    sums: RunningTotals,
+    leftovers: CompactionFilter,
     number: u64,
-    writer: Writer,
+    writer: PieceWriter,
 }
 
-impl Composer {
+impl SnapshotBuilder {
     /// Begins a snapshot.
     #[must_use]
-    pub fn new(header: &Header) -> Composer {
+    pub fn new(header: &SnapshotHeader) -> SnapshotBuilder {
         let slot = header.progress.applied.0;
-        Composer {
+        SnapshotBuilder {
             slot,
-            sums: Sums::start(header),
-            leftovers: Leftovers::new(header.progress.compacted),
+            sums: RunningTotals::start(header),
+            leftovers: CompactionFilter::new(header.progress.compacted),
             number: 0,
-            writer: Writer::new(0, slot, &header.encode(), PIECE_BYTES),
+            writer: PieceWriter::new(0, slot, &header.encode(), PIECE_BYTES),
         }
     }
 
@@ -37,7 +37,7 @@ impl Composer {
         let full = self.writer.rows > 0 && self.writer.len() + key.len() + value.len() > PIECE_BYTES;
         let piece = full.then(|| {
             self.number += 1;
-            let next = Writer::new(self.number, self.slot, &[], PIECE_BYTES);
+            let next = PieceWriter::new(self.number, self.slot, &[], PIECE_BYTES);
             std::mem::replace(&mut self.writer, next).finish(None)
         });
         self.writer.push(key, value);
@@ -57,16 +57,16 @@ mod tests {
     use paxos::{ClusterId, Slot};
     use quorum::Epoch;
 
-    use super::super::{Origin, Source};
+    use super::super::{SnapshotOrigin, SnapshotSource};
     use super::*;
-    use crate::machine::{Content, Progress, Revision, Version, progress_row};
-    use crate::tables::{Frozen, MemoryTables, Step, TableBatch, Tables};
+    use crate::machine::{StateRow, ApplyProgress, Revision, KeyVersion, progress_row};
+    use crate::tables::{TablesSnapshot, MemoryTables, ScanStep, TableBatch, Tables};
 
     #[test]
     fn its_pieces_are_those_of_the_same_state_in_tables() {
         let tables = MemoryTables::new();
         let mut batch = tables.batch(0);
-        let progress = Progress {
+        let progress = ApplyProgress {
             applied: Slot(1),
             revision: Revision(3000),
             digest: 0,
@@ -75,10 +75,10 @@ mod tests {
         let (key, value) = progress_row(progress, true);
         batch.put(&key, &value);
         for revision in 1..3000 {
-            let content = Content::Version {
+            let content = StateRow::Version {
                 key: (revision % 70).to_string().into_bytes().into(),
                 revision,
-                put: (revision % 7 > 0).then_some(Version {
+                put: (revision % 7 > 0).then_some(KeyVersion {
                     create_revision: 1,
                     version: 1,
                     lease: 0,
@@ -89,18 +89,18 @@ mod tests {
             batch.put(&key, &value);
         }
         tables.write(batch).expect("memory");
-        let origin = Origin {
+        let origin = SnapshotOrigin {
             cluster: "c".to_owned(),
             cluster_id: ClusterId(5),
             epoch: Epoch(1),
         };
         let frozen = tables.freeze();
-        let mut source = Source::new(tables.freeze(), origin, 9, PIECE_BYTES).expect("memory");
-        let mut composer = Composer::new(source.header());
+        let mut source = SnapshotSource::new(tables.freeze(), origin, 9, PIECE_BYTES).expect("memory");
+        let mut composer = SnapshotBuilder::new(source.header());
         let mut pieces = Vec::new();
         let pushed = frozen.scan(b"", None, &mut |key, value| {
             pieces.extend(composer.push(key, value));
-            Step::Next
+            ScanStep::Next
         });
         pushed.expect("memory");
         pieces.push(composer.finish());

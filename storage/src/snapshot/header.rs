@@ -5,11 +5,11 @@ use quorum::Epoch;
 use serde::{Deserialize, Serialize};
 
 use crate::machine::digest::Digest;
-use crate::machine::{Progress, Revision};
+use crate::machine::{ApplyProgress, Revision};
 
 /// The cluster and configuration that a snapshot comes from. The tables do not store these.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Origin {
+pub struct SnapshotOrigin {
     /// The cluster's name, for messages.
     pub cluster: String,
     /// The cluster.
@@ -20,11 +20,11 @@ pub struct Origin {
 
 /// The metadata at the start of a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Header {
+pub struct SnapshotHeader {
     /// The cluster that the state belongs to.
-    pub origin: Origin,
+    pub origin: SnapshotOrigin,
     /// The progress of the state: its applied slot, revision and digest.
-    pub progress: Progress,
+    pub progress: ApplyProgress,
     /// The approximate number of rows, estimated by the serving node, to show progress. Only this value may differ between nodes.
     pub estimated_rows: u64,
 }
@@ -42,7 +42,7 @@ struct StoredHeader {
     estimated_rows: u64,
 }
 
-impl Header {
+impl SnapshotHeader {
     pub(super) fn encode(&self) -> Vec<u8> {
         let stored = StoredHeader {
             cluster: self.origin.cluster.clone(),
@@ -57,15 +57,15 @@ impl Header {
         postcard::to_allocvec(&stored).expect("writing to a vector does not fail")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Header> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<SnapshotHeader> {
         let (stored, rest) = postcard::take_from_bytes::<StoredHeader>(bytes).ok()?;
-        rest.is_empty().then_some(Header {
-            origin: Origin {
+        rest.is_empty().then_some(SnapshotHeader {
+            origin: SnapshotOrigin {
                 cluster: stored.cluster,
                 cluster_id: ClusterId(stored.cluster_id),
                 epoch: Epoch(stored.epoch),
             },
-            progress: Progress {
+            progress: ApplyProgress {
                 applied: Slot(stored.slot),
                 revision: Revision(stored.revision),
                 digest: stored.digest,
@@ -78,7 +78,7 @@ impl Header {
 
 /// Running totals over the rows of a snapshot. The final totals are the snapshot's trailer.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Sums {
+pub(super) struct RunningTotals {
     pub(super) rows: u64,
     /// Bytes of keys and values.
     pub(super) bytes: u64,
@@ -86,15 +86,15 @@ pub(super) struct Sums {
     pub(super) checksum: u64,
 }
 
-impl Sums {
-    pub(super) fn start(header: &Header) -> Sums {
+impl RunningTotals {
+    pub(super) fn start(header: &SnapshotHeader) -> RunningTotals {
         let mut digest = Digest::START;
-        let said = Header {
+        let said = SnapshotHeader {
             estimated_rows: 0,
             ..header.clone()
         };
         digest.bytes(&said.encode());
-        Sums {
+        RunningTotals {
             rows: 0,
             bytes: 0,
             checksum: digest.0,
@@ -114,7 +114,7 @@ impl Sums {
         postcard::to_allocvec(self).expect("writing to a vector does not fail")
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Sums> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<RunningTotals> {
         let (sums, rest) = postcard::take_from_bytes(bytes).ok()?;
         rest.is_empty().then_some(sums)
     }
@@ -122,9 +122,9 @@ impl Sums {
 
 /// The summary of a completely verified snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Summary {
+pub struct SnapshotSummary {
     /// The header.
-    pub header: Header,
+    pub header: SnapshotHeader,
     /// The number of rows.
     pub rows: u64,
     /// The total size of the keys and values, in bytes.

@@ -9,11 +9,11 @@ use paxos::Slot;
 use crate::tables::{TableBatch, Tables, TablesError};
 
 /// The table key of the mark.
-const INSTALLED: &[u8] = b"i/installed";
+const INSTALLED_KEY: &[u8] = b"i/installed";
 
 /// Adds the mark.
 pub(crate) fn mark(batch: &mut impl TableBatch, slot: Slot) {
-    batch.put(INSTALLED, &slot.0.to_be_bytes());
+    batch.put(INSTALLED_KEY, &slot.0.to_be_bytes());
 }
 
 /// Returns the slot of the last installed snapshot, or 0 if there was none.
@@ -21,7 +21,7 @@ pub(crate) fn mark(batch: &mut impl TableBatch, slot: Slot) {
 /// # Errors
 /// Returns a [`TablesError`] if the tables cannot be read.
 pub fn installed(tables: &impl Tables) -> Result<Slot, TablesError> {
-    match tables.get(INSTALLED)? {
+    match tables.get(INSTALLED_KEY)? {
         None => Ok(Slot::ZERO),
         Some(bytes) => match <[u8; 8]>::try_from(bytes.as_slice()) {
             Ok(bytes) => Ok(Slot(u64::from_be_bytes(bytes))),

@@ -11,13 +11,13 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`Source`] | reads the pieces of a snapshot of the tables, in any order and repeatedly |
-//! | [`Composer`] | builds the same pieces from rows that are not in tables |
+//! | [`SnapshotSource`] | reads the pieces of a snapshot of the tables, in any order and repeatedly |
+//! | [`SnapshotBuilder`] | builds the same pieces from rows that are not in tables |
 //! | `piece` | the encoding of a piece, with a checksum |
-//! | [`Slicer`], [`Joiner`] | cut a piece that is too long for a message between nodes, and join it again |
-//! | [`Header`], [`Summary`] | the slot at the start of a snapshot, and the totals at its end |
-//! | [`Verifier`] | checks the pieces in order: version, checksum, number, order, and the final totals |
-//! | [`Staging`] | verifies pieces and builds the new state from them, in memory or as a RocksDB folder (`rocks`) |
+//! | [`PieceSlicer`], [`PieceJoiner`] | cut a piece that is too long for a message between nodes, and join it again |
+//! | [`SnapshotHeader`], [`SnapshotSummary`] | the slot at the start of a snapshot, and the totals at its end |
+//! | [`SnapshotVerifier`] | checks the pieces in order: version, checksum, number, order, and the final totals |
+//! | [`SnapshotStager`] | verifies pieces and builds the new state from them, in memory or as a RocksDB folder (`rocks`) |
 //! | [`installed()`] | the mark of an installed snapshot |
 //!
 //! The core handles the exchange of pieces between nodes. Backup files and threads are in the node's crates.
@@ -34,16 +34,16 @@ mod source;
 mod staging;
 mod verifier;
 
-pub use composer::Composer;
+pub use composer::SnapshotBuilder;
 pub use error::SnapshotError;
-pub use header::{Header, Origin, Summary};
+pub use header::{SnapshotHeader, SnapshotOrigin, SnapshotSummary};
 pub use installed::installed;
 pub use piece::{FORMAT, Piece};
 #[cfg(feature = "rocks")]
 pub use rocks::{RocksSink, RocksSinkOptions, discard_staged};
-pub use slices::{Joiner, LONGEST_PIECE, Slicer};
-pub use source::{PIECE_BYTES, Source};
-pub use staging::{MemorySink, Sink, Staging};
-pub use verifier::{TakeRow, Taken, Verifier};
+pub use slices::{PieceJoiner, MAX_PIECE_BYTES, PieceSlicer};
+pub use source::{PIECE_BYTES, SnapshotSource};
+pub use staging::{MemorySink, Sink, SnapshotStager};
+pub use verifier::{RowVisitor, AcceptedPiece, SnapshotVerifier};
 
 //ALIAS pub use crate::deprecated::snapshot::*;

@@ -16,7 +16,7 @@ use super::error::SnapshotError;
 pub const FORMAT: u16 = 1;
 
 const MAGIC: [u8; 4] = *b"syns";
-const CHECKSUM: usize = 4;
+const CHECKSUM_LEN: usize = 4;
 
 /// An encoded piece.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub struct Piece {
 }
 
 /// A piece that is being written.
-pub(super) struct Writer {
+pub(super) struct PieceWriter {
     number: u64,
     bytes: Vec<u8>,
     /// Offset of the number of rows.
@@ -39,10 +39,10 @@ pub(super) struct Writer {
 }
 
 /// Offset of `last`.
-const LAST_AT: usize = 4 + 2 + 8 + 8;
+const LAST_FLAG_OFFSET: usize = 4 + 2 + 8 + 8;
 
-impl Writer {
-    pub(super) fn new(number: u64, slot: u64, head: &[u8], capacity: usize) -> Writer {
+impl PieceWriter {
+    pub(super) fn new(number: u64, slot: u64, head: &[u8], capacity: usize) -> PieceWriter {
         let mut bytes = Vec::with_capacity(capacity + 256);
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&FORMAT.to_le_bytes());
@@ -52,7 +52,7 @@ impl Writer {
         push_sized(&mut bytes, head);
         let count_at = bytes.len();
         bytes.extend_from_slice(&[0; 4]);
-        Writer {
+        PieceWriter {
             number,
             bytes,
             count_at,
@@ -74,7 +74,7 @@ impl Writer {
 
     /// Completes the piece. Only the last piece has a `tail`.
     pub(super) fn finish(mut self, tail: Option<&[u8]>) -> Piece {
-        self.bytes[LAST_AT] = u8::from(tail.is_some());
+        self.bytes[LAST_FLAG_OFFSET] = u8::from(tail.is_some());
         self.bytes[self.count_at..self.count_at + 4].copy_from_slice(&self.rows.to_le_bytes());
         push_sized(&mut self.bytes, tail.unwrap_or_default());
         let checksum = crc32c::crc32c(&self.bytes);
@@ -99,7 +99,7 @@ fn push_sized(into: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// A decoded piece with a valid checksum.
-pub(super) struct Parts<'p> {
+pub(super) struct DecodedPiece<'p> {
     pub(super) number: u64,
     pub(super) slot: u64,
     pub(super) last: bool,
@@ -109,7 +109,7 @@ pub(super) struct Parts<'p> {
 }
 
 /// Decodes a piece; `expected` is its number, for the error.
-pub(super) fn parse(payload: &[u8], expected: u64) -> Result<Parts<'_>, SnapshotError> {
+pub(super) fn parse(payload: &[u8], expected: u64) -> Result<DecodedPiece<'_>, SnapshotError> {
     let damaged = |what: &str| SnapshotError::Damaged {
         number: expected,
         what: what.to_owned(),
@@ -124,7 +124,7 @@ pub(super) fn parse(payload: &[u8], expected: u64) -> Result<Parts<'_>, Snapshot
         Some(found) if found > FORMAT => return Err(SnapshotError::Newer { found }),
         Some(_) | None => return Err(damaged("its format version is invalid")),
     }
-    let Some((checked, checksum)) = payload.split_last_chunk::<CHECKSUM>() else {
+    let Some((checked, checksum)) = payload.split_last_chunk::<CHECKSUM_LEN>() else {
         return Err(damaged("it is truncated"));
     };
     if crc32c::crc32c(checked) != u32::from_le_bytes(*checksum) {
@@ -133,7 +133,7 @@ pub(super) fn parse(payload: &[u8], expected: u64) -> Result<Parts<'_>, Snapshot
     parse_checked(checked).ok_or_else(|| damaged("its checksum is right, but its fields are invalid"))
 }
 
-fn parse_checked(checked: &[u8]) -> Option<Parts<'_>> {
+fn parse_checked(checked: &[u8]) -> Option<DecodedPiece<'_>> {
     let mut rest = checked.get(MAGIC.len() + 2..)?;
     let number = u64::from_le_bytes(take(&mut rest)?);
     let slot = u64::from_le_bytes(take(&mut rest)?);
@@ -152,7 +152,7 @@ fn parse_checked(checked: &[u8]) -> Option<Parts<'_>> {
         rows.push((take_slice(&mut rest, key)?, take_slice(&mut rest, value)?));
     }
     let tail = take_sized(&mut rest)?;
-    rest.is_empty().then_some(Parts {
+    rest.is_empty().then_some(DecodedPiece {
         number,
         slot,
         last,

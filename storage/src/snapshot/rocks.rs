@@ -10,18 +10,18 @@ use std::path::{Path, PathBuf};
 use paxos::Slot;
 use rocksdb::{Options, SstFileWriter};
 
-use super::header::Summary;
+use super::header::SnapshotSummary;
 use super::installed;
 use super::staging::Sink;
 use crate::journal::Identity;
-use crate::machine::Founding;
-use crate::step::{Step, reached};
+use crate::machine::BootstrapOptions;
+use crate::step::{CrashPoint, reached};
 use crate::store::{incoming_dir, put_owner};
-use crate::tables::rocks::{failed, options};
+use crate::tables::rocks::{rocks_error, options};
 use crate::tables::{RocksTables, StateSettings, Tables, TablesError};
 
 /// The size after which a new SST file is started.
-const FILE_BYTES: u64 = 64 << 20;
+const MAX_SST_BYTES: u64 = 64 << 20;
 
 /// RocksDB's options for writing SST files. They must outlive the writers.
 pub struct RocksSinkOptions {
@@ -42,10 +42,10 @@ impl RocksSinkOptions {
 
 /// Writes rows to a state folder of this node, ready to be installed.
 pub struct RocksSink<'o> {
-    told: &'o RocksSinkOptions,
+    options: &'o RocksSinkOptions,
     owner: Identity,
     /// Options for the first state of a new cluster.
-    bootstrap: Option<Founding>,
+    bootstrap: Option<BootstrapOptions>,
     /// Selects the keys of rows that are not written.
     skip_row: fn(&[u8]) -> bool,
     /// `DIR/incoming`.
@@ -59,13 +59,13 @@ impl<'o> RocksSink<'o> {
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the folder cannot be written.
-    pub fn begin(dir: &Path, owner: &Identity, told: &'o RocksSinkOptions) -> Result<RocksSink<'o>, TablesError> {
+    pub fn begin(dir: &Path, owner: &Identity, options: &'o RocksSinkOptions) -> Result<RocksSink<'o>, TablesError> {
         let place = incoming_dir(dir);
-        remove(&place).map_err(|error| unwritable(&place, &error))?;
+        remove(&place).map_err(|error| write_error(&place, &error))?;
         let rows = place.join("rows");
-        fs::create_dir_all(&rows).map_err(|error| unwritable(&rows, &error))?;
+        fs::create_dir_all(&rows).map_err(|error| write_error(&rows, &error))?;
         Ok(RocksSink {
-            told,
+            options,
             owner: owner.clone(),
             bootstrap: None,
             skip_row: |_| false,
@@ -77,7 +77,7 @@ impl<'o> RocksSink<'o> {
 
     /// Makes this sink convert the rows into the initial state of a new cluster.
     #[must_use]
-    pub fn founding(mut self, bootstrap: Founding) -> RocksSink<'o> {
+    pub fn for_bootstrap(mut self, bootstrap: BootstrapOptions) -> RocksSink<'o> {
         self.bootstrap = Some(bootstrap);
         self
     }
@@ -94,8 +94,8 @@ impl<'o> RocksSink<'o> {
         if let Some(mut writer) = self.writer.take() {
             writer
                 .finish()
-                .map_err(|error| failed(&self.place, "written", &error))?;
-            reached(Step::RowsWritten);
+                .map_err(|error| rocks_error(&self.place, "written", &error))?;
+            reached(CrashPoint::RowsWritten);
         }
         Ok(())
     }
@@ -104,7 +104,7 @@ impl<'o> RocksSink<'o> {
     fn build(&mut self, slot: Slot) -> Result<PathBuf, TablesError> {
         self.finish_file()?;
         let building = self.place.join("building");
-        let tables = RocksTables::open(&building, true, self.told.settings)?;
+        let tables = RocksTables::open(&building, true, self.options.settings)?;
         tables.ingest(&self.files)?;
         let mut batch = tables.batch(128);
         put_owner(&mut batch, &self.owner);
@@ -112,17 +112,17 @@ impl<'o> RocksSink<'o> {
         tables.write(batch)?;
         tables.flush()?;
         drop(tables);
-        reached(Step::Built);
+        reached(CrashPoint::Built);
         Ok(building)
     }
 }
 
 impl RocksSink<'_> {
     /// Syncs the folder, and then renames it.
-    fn name(&self, building: &Path) -> std::io::Result<()> {
+    fn publish(&self, building: &Path) -> std::io::Result<()> {
         sync_files(building)?;
         fs::remove_dir_all(self.place.join("rows"))?;
-        reached(Step::BuiltSynced);
+        reached(CrashPoint::BuiltSynced);
         fs::rename(building, self.place.join("state"))?;
         sync(&self.place)?;
         self.place.parent().map_or(Ok(()), sync)
@@ -145,30 +145,30 @@ impl Sink for RocksSink<'_> {
         if self
             .writer
             .as_ref()
-            .is_some_and(|writer| writer.file_size() >= FILE_BYTES)
+            .is_some_and(|writer| writer.file_size() >= MAX_SST_BYTES)
         {
             self.finish_file()?;
         }
         if self.writer.is_none() {
             let path = self.place.join(format!("rows/{:06}.sst", self.files.len()));
-            let writer = SstFileWriter::create(&self.told.options);
+            let writer = SstFileWriter::create(&self.options.options);
             writer
                 .open(&path)
-                .map_err(|error| failed(&self.place, "written", &error))?;
+                .map_err(|error| rocks_error(&self.place, "written", &error))?;
             self.files.push(path);
             self.writer = Some(writer);
         }
         let writer = self.writer.as_mut().expect("the writer was created above");
         writer
             .put(key, value)
-            .map_err(|error| failed(&self.place, "written", &error))
+            .map_err(|error| rocks_error(&self.place, "written", &error))
     }
 
-    fn finish(mut self, summary: &Summary) -> Result<Slot, TablesError> {
+    fn finish(mut self, summary: &SnapshotSummary) -> Result<Slot, TablesError> {
         let slot = summary.header.progress.applied;
         let building = self.build(slot)?;
-        self.name(&building).map_err(|error| unwritable(&self.place, &error))?;
-        reached(Step::Staged);
+        self.publish(&building).map_err(|error| write_error(&self.place, &error))?;
+        reached(CrashPoint::Staged);
         Ok(slot)
     }
 }
@@ -181,7 +181,7 @@ pub fn discard_staged(dir: &Path) -> std::io::Result<()> {
     remove(&incoming_dir(dir))
 }
 
-fn unwritable(place: &Path, error: &std::io::Error) -> TablesError {
+fn write_error(place: &Path, error: &std::io::Error) -> TablesError {
     TablesError::Engine {
         place: place.display().to_string(),
         verb: "written",

@@ -13,35 +13,35 @@ use bytes::{Bytes, BytesMut};
 
 use super::error::SnapshotError;
 use super::piece::Piece;
-use super::source::{PIECE_BYTES, Source};
-use crate::tables::{Frozen, TablesError};
+use super::source::{PIECE_BYTES, SnapshotSource};
+use crate::tables::{TablesSnapshot, TablesError};
 
 /// The prefix of a slice. Builds without slices read it as a piece in a newer format, and report that.
-const MARK: &[u8; 6] = b"syns\0\x80";
+const SLICE_PREFIX: &[u8; 6] = b"syns\0\x80";
 
 /// Maximum length of a piece, which holds about a mebibyte of rows, or one longer row.
-pub const LONGEST_PIECE: usize = 1 << 30;
+pub const MAX_PIECE_BYTES: usize = 1 << 30;
 
 /// Reads the messages of a snapshot, in any order and repeatedly.
-pub struct Slicer<F> {
-    source: Source<F>,
+pub struct PieceSlicer<F> {
+    source: SnapshotSource<F>,
     /// The longest piece that is sent whole.
     whole: usize,
     /// The number of the first message of each piece so far, and of the next one.
-    firsts: Vec<u64>,
+    first_messages: Vec<u64>,
     /// The most recently read piece.
-    held: Option<Piece>,
+    cached: Option<Piece>,
 }
 
-impl<F: Frozen> Slicer<F> {
+impl<F: TablesSnapshot> PieceSlicer<F> {
     /// Creates a slicer that splits pieces longer than `whole` bytes.
     #[must_use]
-    pub fn new(source: Source<F>, whole: usize) -> Slicer<F> {
-        Slicer {
+    pub fn new(source: SnapshotSource<F>, whole: usize) -> PieceSlicer<F> {
+        PieceSlicer {
             source,
             whole,
-            firsts: vec![0],
-            held: None,
+            first_messages: vec![0],
+            cached: None,
         }
     }
 
@@ -51,24 +51,24 @@ impl<F: Frozen> Slicer<F> {
     /// Returns a [`TablesError`] if the state cannot be read.
     pub fn message(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
         loop {
-            let at = self.firsts.partition_point(|first| *first <= number) - 1;
-            if self.held.as_ref().is_none_or(|held| held.number != at as u64) {
-                self.held = self.source.piece(at as u64)?;
+            let at = self.first_messages.partition_point(|first| *first <= number) - 1;
+            if self.cached.as_ref().is_none_or(|cached| cached.number != at as u64) {
+                self.cached = self.source.piece(at as u64)?;
             }
-            let Some(Piece { last, payload, .. }) = &self.held else {
+            let Some(Piece { last, payload, .. }) = &self.cached else {
                 return Ok(None);
             };
             let is_whole = payload.len() <= self.whole;
             let mut parts = payload.chunks(if is_whole { usize::MAX } else { PIECE_BYTES });
-            if self.firsts.len() == at + 1 {
-                self.firsts.push(self.firsts[at] + parts.len() as u64);
+            if self.first_messages.len() == at + 1 {
+                self.first_messages.push(self.first_messages[at] + parts.len() as u64);
             }
-            if let Some(part) = parts.nth(usize::try_from(number - self.firsts[at]).unwrap_or(usize::MAX)) {
+            if let Some(part) = parts.nth(usize::try_from(number - self.first_messages[at]).unwrap_or(usize::MAX)) {
                 let more = parts.len() > 0;
                 let payload = if is_whole {
                     payload.clone()
                 } else {
-                    [MARK, &[u8::from(more)][..], part].concat().into()
+                    [SLICE_PREFIX, &[u8::from(more)][..], part].concat().into()
                 };
                 let last = *last && !more;
                 return Ok(Some(Piece { number, last, payload }));
@@ -79,19 +79,19 @@ impl<F: Frozen> Slicer<F> {
 
 /// Reassembles pieces from the messages of a snapshot, which must arrive in order.
 #[derive(Default)]
-pub struct Joiner {
+pub struct PieceJoiner {
     begun: BytesMut,
 }
 
-impl Joiner {
+impl PieceJoiner {
     /// Adds the message with this number. Returns a piece once it is complete.
     ///
     /// # Errors
     /// Returns [`SnapshotError::Damaged`] if the slices do not form a piece.
     pub fn take(&mut self, number: u64, message: Bytes) -> Result<Option<Bytes>, SnapshotError> {
-        match message.strip_prefix(MARK) {
+        match message.strip_prefix(SLICE_PREFIX) {
             None if self.begun.is_empty() => Ok(Some(message)),
-            Some([more @ (0 | 1), part @ ..]) if self.begun.len() + part.len() <= LONGEST_PIECE => {
+            Some([more @ (0 | 1), part @ ..]) if self.begun.len() + part.len() <= MAX_PIECE_BYTES => {
                 self.begun.extend_from_slice(part);
                 Ok((*more == 0).then(|| std::mem::take(&mut self.begun).freeze()))
             }
@@ -108,7 +108,7 @@ mod tests {
     use paxos::ClusterId;
     use quorum::Epoch;
 
-    use super::super::Origin;
+    use super::super::SnapshotOrigin;
     use super::*;
     use crate::tables::{MemoryTables, TableBatch, Tables};
 
@@ -124,18 +124,18 @@ mod tests {
             }
             tables.write(batch).expect("memory");
             let source = || {
-                let origin = Origin {
+                let origin = SnapshotOrigin {
                     cluster: "c".to_owned(),
                     cluster_id: ClusterId(5),
                     epoch: Epoch(1),
                 };
-                Source::new(tables.freeze(), origin, 3, PIECE_BYTES).expect("memory")
+                SnapshotSource::new(tables.freeze(), origin, 3, PIECE_BYTES).expect("memory")
             };
-            let (mut slicer, mut joiner) = (Slicer::new(source(), WHOLE), Joiner::default());
+            let (mut slicer, mut joiner) = (PieceSlicer::new(source(), WHOLE), PieceJoiner::default());
             let messages: Vec<_> = (0..)
                 .map_while(|number| slicer.message(number).expect("memory"))
                 .collect();
-            let mut backwards = Slicer::new(source(), WHOLE);
+            let mut backwards = PieceSlicer::new(source(), WHOLE);
             for (from_the_end, message) in messages.iter().rev().enumerate() {
                 assert!(message.payload.len() <= WHOLE && message.last == (from_the_end == 0));
                 assert!(backwards.message(message.number).expect("memory").as_ref() == Some(message));

@@ -1,35 +1,35 @@
 //! Reads a snapshot of the tables piece by piece.
 
-use super::header::{Header, Origin, Sums};
-use super::piece::{Piece, Writer};
-use crate::machine::auth::{Seal, sealed};
-use crate::machine::{Leftovers, Progress, governance};
-use crate::tables::{Frozen, LOCAL, Step, TablesError};
+use super::header::{SnapshotHeader, SnapshotOrigin, RunningTotals};
+use super::piece::{Piece, PieceWriter};
+use crate::machine::auth::{SecretHasher, seal_row};
+use crate::machine::{CompactionFilter, ApplyProgress, governance};
+use crate::tables::{TablesSnapshot, LOCAL_PREFIX, ScanStep, TablesError};
 
 /// Approximate size of a piece. A single row may be longer.
 pub const PIECE_BYTES: usize = 1 << 20;
 
 /// Reads the pieces of one state. It remembers where each piece starts, so that any piece can be read again.
-pub struct Source<F> {
+pub struct SnapshotSource<F> {
     frozen: F,
-    header: Header,
+    header: SnapshotHeader,
     piece_bytes: usize,
     /// For a backup: the function that hashes the token signing secret.
-    seal: Option<Seal>,
+    seal: Option<SecretHasher>,
     /// The beginnings of all pieces so far, and of the next one.
-    starts: Vec<Start>,
+    starts: Vec<PieceStart>,
     /// The number of pieces, once it is known.
     pieces: Option<u64>,
 }
 
 /// Where a piece begins.
-struct Start {
+struct PieceStart {
     key: Vec<u8>,
     /// The totals over all earlier rows.
-    sums: Sums,
+    sums: RunningTotals,
 }
 
-impl<F: Frozen> Source<F> {
+impl<F: TablesSnapshot> SnapshotSource<F> {
     /// Creates a source for `frozen`, which holds about `estimated_rows` rows, with pieces of about `piece_bytes`. All
     /// nodes must use the same piece size to produce equal pieces; see [`PIECE_BYTES`].
     ///
@@ -40,24 +40,24 @@ impl<F: Frozen> Source<F> {
     /// Returns a [`TablesError`] if it cannot be read.
     pub fn new(
         frozen: F,
-        mut origin: Origin,
+        mut origin: SnapshotOrigin,
         estimated_rows: u64,
         piece_bytes: usize,
-    ) -> Result<Source<F>, TablesError> {
-        let progress = Progress::frozen(&frozen)?;
-        if let Some(configurations) = governance::frozen(&frozen)? {
+    ) -> Result<SnapshotSource<F>, TablesError> {
+        let progress = ApplyProgress::from_snapshot(&frozen)?;
+        if let Some(configurations) = governance::read_from_snapshot(&frozen)? {
             origin.epoch = configurations.of(progress.applied).epoch();
         }
-        let header = Header {
+        let header = SnapshotHeader {
             origin,
             progress,
             estimated_rows,
         };
-        let first = Start {
+        let first = PieceStart {
             key: Vec::new(),
-            sums: Sums::start(&header),
+            sums: RunningTotals::start(&header),
         };
-        Ok(Source {
+        Ok(SnapshotSource {
             frozen,
             header,
             piece_bytes,
@@ -69,8 +69,8 @@ impl<F: Frozen> Source<F> {
 
     /// Makes this source hash the token signing secret, so that readers of a backup cannot sign tokens.
     #[must_use]
-    pub fn for_a_file(self, seal: Seal) -> Source<F> {
-        Source {
+    pub fn for_backup(self, seal: SecretHasher) -> SnapshotSource<F> {
+        SnapshotSource {
             seal: Some(seal),
             ..self
         }
@@ -78,7 +78,7 @@ impl<F: Frozen> Source<F> {
 
     /// Returns the snapshot's header, with its slot.
     #[must_use]
-    pub fn header(&self) -> &Header {
+    pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
@@ -88,7 +88,7 @@ impl<F: Frozen> Source<F> {
     /// # Errors
     /// Returns a [`TablesError`] if the state cannot be read.
     pub fn piece(&mut self, number: u64) -> Result<Option<Piece>, TablesError> {
-        let reached = |starts: &[Start]| starts.len() as u64 - 1;
+        let reached = |starts: &[PieceStart]| starts.len() as u64 - 1;
         while self.pieces.is_none() && number > reached(&self.starts) {
             self.read(reached(&self.starts))?;
         }
@@ -104,38 +104,38 @@ impl<F: Frozen> Source<F> {
         let at = usize::try_from(number).expect("its start is in memory");
         let start = &self.starts[at];
         let mut sums = start.sums;
-        let mut writer = Writer::new(number, self.header.progress.applied.0, &head, self.piece_bytes);
+        let mut writer = PieceWriter::new(number, self.header.progress.applied.0, &head, self.piece_bytes);
         let mut next = None;
         let limit = self.piece_bytes;
         // A new filter is correct here: a piece starts with a row that compaction keeps, so all preceding versions of
         // that key are newer.
-        let mut leftovers = Leftovers::new(self.header.progress.compacted);
+        let mut leftovers = CompactionFilter::new(self.header.progress.compacted);
         self.frozen.scan(&start.key, None, &mut |key, value| {
-            if key.first() == Some(&LOCAL) {
-                return Step::Seek(vec![LOCAL + 1]);
+            if key.first() == Some(&LOCAL_PREFIX) {
+                return ScanStep::Seek(vec![LOCAL_PREFIX + 1]);
             }
             // Nodes collect garbage at different times, which must not affect a snapshot.
             if leftovers.drops(key, value) {
-                return Step::Next;
+                return ScanStep::Next;
             }
             let value = match self.seal {
-                Some(seal) => sealed(key, value, seal),
+                Some(seal) => seal_row(key, value, seal),
                 None => value.into(),
             };
             if writer.rows > 0 && writer.len() + key.len() + value.len() > limit {
                 next = Some(key.to_vec());
-                return Step::Stop;
+                return ScanStep::Stop;
             }
             writer.push(key, &value);
             sums.add(key, &value);
-            Step::Next
+            ScanStep::Next
         })?;
         let Some(key) = next else {
             self.pieces = Some(number + 1);
             return Ok(writer.finish(Some(&sums.encode())));
         };
         if self.starts.len() == at + 1 {
-            self.starts.push(Start { key, sums });
+            self.starts.push(PieceStart { key, sums });
         }
         Ok(writer.finish(None))
     }

@@ -3,9 +3,9 @@
 use paxos::{ClusterId, Slot};
 
 use super::error::SnapshotError;
-use super::header::{Header, Summary};
+use super::header::{SnapshotHeader, SnapshotSummary};
 use super::installed;
-use super::verifier::{Taken, Verifier};
+use super::verifier::{AcceptedPiece, SnapshotVerifier};
 use crate::tables::{MemoryTables, TableBatch, Tables, TablesError};
 
 /// The receiver of the rows of a new state, in key order.
@@ -23,24 +23,24 @@ pub trait Sink {
     ///
     /// # Errors
     /// Returns a [`TablesError`] if it cannot be written.
-    fn finish(self, summary: &Summary) -> Result<Self::State, TablesError>;
+    fn finish(self, summary: &SnapshotSummary) -> Result<Self::State, TablesError>;
 }
 
 /// Builds a new state from the pieces of the announced snapshot, and returns it only if all of it is verified.
-pub struct Staging<S> {
+pub struct SnapshotStager<S> {
     cluster: ClusterId,
     slot: Slot,
-    verifier: Verifier,
+    verifier: SnapshotVerifier,
     sink: S,
 }
 
-impl<S: Sink> Staging<S> {
+impl<S: Sink> SnapshotStager<S> {
     /// Creates a stager that expects the snapshot of this cluster at this slot.
-    pub fn new(cluster: ClusterId, slot: Slot, sink: S) -> Staging<S> {
-        Staging {
+    pub fn new(cluster: ClusterId, slot: Slot, sink: S) -> SnapshotStager<S> {
+        SnapshotStager {
             cluster,
             slot,
-            verifier: Verifier::new(),
+            verifier: SnapshotVerifier::new(),
             sink,
         }
     }
@@ -49,7 +49,7 @@ impl<S: Sink> Staging<S> {
     ///
     /// # Errors
     /// Returns a [`SnapshotError`], after which the stager must be dropped.
-    pub fn take(&mut self, payload: &[u8]) -> Result<Taken, SnapshotError> {
+    pub fn take(&mut self, payload: &[u8]) -> Result<AcceptedPiece, SnapshotError> {
         let sink = &mut self.sink;
         let taken = self.verifier.take(payload, &mut |key, value| sink.put(key, value))?;
         let header = self.verifier.header().expect("a piece was taken");
@@ -69,7 +69,7 @@ impl<S: Sink> Staging<S> {
 
     /// Returns the snapshot's header, once the first piece has arrived.
     #[must_use]
-    pub fn header(&self) -> Option<&Header> {
+    pub fn header(&self) -> Option<&SnapshotHeader> {
         self.verifier.header()
     }
 
@@ -83,7 +83,7 @@ impl<S: Sink> Staging<S> {
     ///
     /// # Errors
     /// Returns a [`SnapshotError`] if it cannot be written, or if the last piece is missing.
-    pub fn finish(self) -> Result<(S::State, Summary), SnapshotError> {
+    pub fn finish(self) -> Result<(S::State, SnapshotSummary), SnapshotError> {
         let Some(summary) = self.verifier.summary() else {
             return Err(SnapshotError::Foreign {
                 what: "its last piece is missing".to_owned(),
@@ -116,7 +116,7 @@ impl Sink for MemorySink {
         self.tables.write(batch)
     }
 
-    fn finish(self, summary: &Summary) -> Result<MemoryTables, TablesError> {
+    fn finish(self, summary: &SnapshotSummary) -> Result<MemoryTables, TablesError> {
         let mut batch = self.tables.batch(64);
         installed::mark(&mut batch, summary.header.progress.applied);
         self.tables.write(batch)?;

@@ -1,86 +1,86 @@
 //! Verifies the pieces of a snapshot in order.
 
 use super::error::SnapshotError;
-use super::header::{Header, Summary, Sums};
-use super::piece::{self, Parts};
+use super::header::{SnapshotHeader, SnapshotSummary, RunningTotals};
+use super::piece::{self, DecodedPiece};
 use crate::machine::keys::META;
-use crate::machine::{Leftovers, Progress};
-use crate::tables::{LOCAL, TablesError};
+use crate::machine::{CompactionFilter, ApplyProgress};
+use crate::tables::{LOCAL_PREFIX, TablesError};
 
 /// A callback that receives the key and value of each row.
-pub type TakeRow<'r> = dyn FnMut(&[u8], &[u8]) -> Result<(), TablesError> + 'r;
+pub type RowVisitor<'r> = dyn FnMut(&[u8], &[u8]) -> Result<(), TablesError> + 'r;
 
 /// Verifies a snapshot while its pieces arrive. Rows of a rejected piece may already have been passed on, so the caller
 /// must discard everything after an error. The verifier then accepts no more pieces.
 #[derive(Default)]
-pub struct Verifier {
+pub struct SnapshotVerifier {
     next: u64,
-    begun: Option<Begun>,
-    summary: Option<Summary>,
-    broken: Option<SnapshotError>,
+    state: Option<VerifierState>,
+    summary: Option<SnapshotSummary>,
+    error: Option<SnapshotError>,
 }
 
-struct Begun {
-    header: Header,
-    sums: Sums,
+struct VerifierState {
+    header: SnapshotHeader,
+    sums: RunningTotals,
     last_key: Vec<u8>,
-    leftovers: Leftovers,
+    leftovers: CompactionFilter,
     /// The progress of the state in the rows.
-    progress: Progress,
+    progress: ApplyProgress,
 }
 
 /// The result of accepting a piece.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Taken {
+pub struct AcceptedPiece {
     /// The number of the piece.
     pub number: u64,
     /// Whether this was the last piece, and the whole snapshot is verified.
     pub complete: bool,
 }
 
-impl Verifier {
+impl SnapshotVerifier {
     /// Creates a verifier that expects the first piece.
     #[must_use]
-    pub fn new() -> Verifier {
-        Verifier::default()
+    pub fn new() -> SnapshotVerifier {
+        SnapshotVerifier::default()
     }
 
     /// Verifies the next piece, and passes its rows to `row` in order.
     ///
     /// # Errors
     /// Returns a [`SnapshotError`]. All later calls return the same error.
-    pub fn take(&mut self, payload: &[u8], row: &mut TakeRow<'_>) -> Result<Taken, SnapshotError> {
-        if let Some(error) = &self.broken {
+    pub fn take(&mut self, payload: &[u8], row: &mut RowVisitor<'_>) -> Result<AcceptedPiece, SnapshotError> {
+        if let Some(error) = &self.error {
             return Err(error.clone());
         }
-        let taken = self.take_sound(payload, row);
+        let taken = self.verify_piece(payload, row);
         if let Err(error) = &taken {
-            self.broken = Some(error.clone());
+            self.error = Some(error.clone());
         }
         taken
     }
 
     /// Returns the snapshot's header, once the first piece has arrived.
     #[must_use]
-    pub fn header(&self) -> Option<&Header> {
-        self.begun.as_ref().map(|begun| &begun.header)
+    pub fn header(&self) -> Option<&SnapshotHeader> {
+        self.state.as_ref().map(|state| &state.header)
     }
 
     /// Returns the number of rows and bytes received so far.
     #[must_use]
     pub fn taken(&self) -> (u64, u64) {
-        self.begun
+        self.state
             .as_ref()
-            .map_or((0, 0), |begun| (begun.sums.rows, begun.sums.bytes))
+            .map_or((0, 0), |state| (state.sums.rows, state.sums.bytes))
     }
 
     /// Returns the summary, after the last piece and all checks.
     #[must_use]
-    pub fn summary(&self) -> Option<&Summary> {
+    pub fn summary(&self) -> Option<&SnapshotSummary> {
         self.summary.as_ref()
     }
 
-    fn take_sound(&mut self, payload: &[u8], row: &mut TakeRow<'_>) -> Result<Taken, SnapshotError> {
+    fn verify_piece(&mut self, payload: &[u8], row: &mut RowVisitor<'_>) -> Result<AcceptedPiece, SnapshotError> {
         let number = self.next;
         let damaged = |what: String| SnapshotError::Damaged { number, what };
         let parts = piece::parse(payload, number)?;
@@ -91,34 +91,34 @@ impl Verifier {
             });
         }
         if number == 0 {
-            let header = Header::decode(parts.head).ok_or_else(|| damaged("its header is invalid".to_owned()))?;
-            self.begun = Some(Begun {
-                sums: Sums::start(&header),
+            let header = SnapshotHeader::decode(parts.head).ok_or_else(|| damaged("its header is invalid".to_owned()))?;
+            self.state = Some(VerifierState {
+                sums: RunningTotals::start(&header),
                 last_key: Vec::new(),
-                leftovers: Leftovers::new(header.progress.compacted),
-                progress: Progress::START,
+                leftovers: CompactionFilter::new(header.progress.compacted),
+                progress: ApplyProgress::START,
                 header,
             });
         } else if !parts.head.is_empty() {
             return Err(damaged("it has a header, which only the first piece has".to_owned()));
         }
-        let begun = self.begun.as_mut().expect("the first piece was taken");
-        begun.take_rows(&parts, number, row)?;
+        let state = self.state.as_mut().expect("the first piece was taken");
+        state.verify_rows(&parts, number, row)?;
         if parts.last {
-            self.summary = Some(begun.finish(&parts).map_err(damaged)?);
+            self.summary = Some(state.finish(&parts).map_err(damaged)?);
         } else if !parts.tail.is_empty() {
             return Err(damaged("it has totals, which only the last piece has".to_owned()));
         }
         self.next += 1;
-        Ok(Taken {
+        Ok(AcceptedPiece {
             number,
             complete: parts.last,
         })
     }
 }
 
-impl Begun {
-    fn take_rows(&mut self, parts: &Parts<'_>, number: u64, row: &mut TakeRow<'_>) -> Result<(), SnapshotError> {
+impl VerifierState {
+    fn verify_rows(&mut self, parts: &DecodedPiece<'_>, number: u64, row: &mut RowVisitor<'_>) -> Result<(), SnapshotError> {
         let slot = self.header.progress.applied;
         if parts.slot != slot.0 {
             return Err(SnapshotError::Foreign {
@@ -133,14 +133,14 @@ impl Begun {
             if self.sums.rows > 0 && *key <= self.last_key.as_slice() {
                 return Err(damaged(format!("the row {key:?} is not in order")));
             }
-            if key.first() == Some(&LOCAL) {
+            if key.first() == Some(&LOCAL_PREFIX) {
                 return Err(damaged(format!("the row {key:?} is private to another node")));
             }
             if self.leftovers.drops(key, value) {
                 return Err(damaged(format!("the row {key:?} is older than the compaction allows")));
             }
             if *key == META {
-                self.progress = Progress::decode(value)?;
+                self.progress = ApplyProgress::decode(value)?;
             }
             self.last_key.clear();
             self.last_key.extend_from_slice(key);
@@ -151,8 +151,8 @@ impl Begun {
     }
 
     /// Returns the summary, if the final totals and the header match the rows.
-    fn finish(&self, parts: &Parts<'_>) -> Result<Summary, String> {
-        let said = Sums::decode(parts.tail).ok_or("its totals are invalid")?;
+    fn finish(&self, parts: &DecodedPiece<'_>) -> Result<SnapshotSummary, String> {
+        let said = RunningTotals::decode(parts.tail).ok_or("its totals are invalid")?;
         if said != self.sums {
             return Err(format!(
                 "the final totals are {said:?}, but those of the pieces are {:?}",
@@ -165,7 +165,7 @@ impl Begun {
                 self.header.progress, self.progress
             ));
         }
-        Ok(Summary {
+        Ok(SnapshotSummary {
             header: self.header.clone(),
             rows: said.rows,
             bytes: said.bytes,

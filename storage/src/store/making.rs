@@ -15,16 +15,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::state::remove_file;
-use super::volume::is_vacant;
-use super::{ASIDE, CONDEMNED, JOURNAL_CONDEMNED, StoreError, incoming_dir, journal_dir, put_owner, state_dir};
+use super::volume::is_ignorable;
+use super::{DAMAGED_STATE_DIR, STATE_DAMAGED_FILE, JOURNAL_UNUSABLE_FILE, StoreError, incoming_dir, journal_dir, put_owner, state_dir};
 use crate::journal::{Identity, Journal};
 use crate::snapshot::rocks::{remove, sync};
-use crate::step::{Step, reached};
+use crate::step::{CrashPoint, reached};
 use crate::tables::{RocksTables, StateSettings, Tables};
 
 /// What a directory contains, which determines whether a store can be created or opened there.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Content {
+pub enum DirectoryStatus {
     /// The directory does not exist, or has only entries that the file system created.
     Nothing,
     /// The directory has files that do not belong to a node.
@@ -36,28 +36,28 @@ pub enum Content {
 }
 
 /// Returns the temporary subdirectory in which a new store is built.
-fn making_dir(dir: &Path) -> PathBuf {
-    dir.join(MAKING)
+fn creation_dir(dir: &Path) -> PathBuf {
+    dir.join(CREATION_DIR)
 }
 
 /// The name of the temporary subdirectory in which a new store is built.
-pub(crate) const MAKING: &str = "making";
+pub(crate) const CREATION_DIR: &str = "making";
 
 /// The file with the first epoch of a restored node; written when its state is staged.
-const RESTORED: &str = "restored.toml";
+const RESTORED_FILE: &str = "restored.toml";
 
 /// Files besides journal and state that only a node's folder has: each of them proves that there was a journal once (A6).
-const TRACES: [&str; 6] = [
+const NODE_FILES: [&str; 6] = [
     "incoming",
-    ASIDE,
-    CONDEMNED,
-    JOURNAL_CONDEMNED,
+    DAMAGED_STATE_DIR,
+    STATE_DAMAGED_FILE,
+    JOURNAL_UNUSABLE_FILE,
     "founded.toml",
     "join.toml",
 ];
 
 /// Returns the error message for a [partly created](DirectoryStatus::HalfMade) directory.
-pub(crate) fn interrupted(dir: &Path) -> String {
+pub(crate) fn interrupted_message(dir: &Path) -> String {
     format!(
         "the creation of the data folder {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
          `synod snapshot restore`; otherwise start the node with --bootstrap, which creates it again",
@@ -65,26 +65,26 @@ pub(crate) fn interrupted(dir: &Path) -> String {
     )
 }
 
-pub(super) fn found(dir: &Path) -> Content {
+pub(super) fn status(dir: &Path) -> DirectoryStatus {
     let has = |name: &str| dir.join(name).exists();
-    if making_dir(dir).exists() && !journal_dir(dir).exists() {
-        Content::HalfMade
-    } else if journal_dir(dir).exists() || state_dir(dir).exists() || TRACES.into_iter().any(has) {
-        Content::Something
-    } else if strangers(dir).is_empty() {
-        Content::Nothing
+    if creation_dir(dir).exists() && !journal_dir(dir).exists() {
+        DirectoryStatus::HalfMade
+    } else if journal_dir(dir).exists() || state_dir(dir).exists() || NODE_FILES.into_iter().any(has) {
+        DirectoryStatus::Something
+    } else if unrelated_entries(dir).is_empty() {
+        DirectoryStatus::Nothing
     } else {
-        Content::Strangers
+        DirectoryStatus::Strangers
     }
 }
 
 /// Returns the sorted names in the directory, except those that the file system created.
-fn strangers(dir: &Path) -> Vec<String> {
+fn unrelated_entries(dir: &Path) -> Vec<String> {
     let Ok(entries) = fs::read_dir(dir) else {
         return Vec::new();
     };
-    let strangers = entries.flatten().filter(|entry| !is_vacant(entry));
-    let mut names: Vec<String> = strangers
+    let unrelated_entries = entries.flatten().filter(|entry| !is_ignorable(entry));
+    let mut names: Vec<String> = unrelated_entries
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
         .collect();
     names.sort();
@@ -92,14 +92,14 @@ fn strangers(dir: &Path) -> Vec<String> {
 }
 
 /// Returns the error for an attempt to create a store in the non-empty directory `dir`.
-fn occupied(dir: &Path, found: Content) -> StoreError {
+fn not_empty_error(dir: &Path, status: DirectoryStatus) -> StoreError {
     let dir = dir.to_owned();
-    if found == Content::Something {
+    if status == DirectoryStatus::Something {
         return StoreError::NotEmpty { dir };
     }
-    let mut names = strangers(&dir);
-    if names.len() > SHOWN {
-        names.truncate(SHOWN);
+    let mut names = unrelated_entries(&dir);
+    if names.len() > MAX_LISTED_NAMES {
+        names.truncate(MAX_LISTED_NAMES);
         names.push("…".to_owned());
     }
     let names = names.join(", ");
@@ -107,53 +107,53 @@ fn occupied(dir: &Path, found: Content) -> StoreError {
 }
 
 /// Maximum number of listed names.
-const SHOWN: usize = 4;
+const MAX_LISTED_NAMES: usize = 4;
 
 /// Creates a store in `dir`, which must be empty or have an unfinished one. The store is empty, or has the state that `stage` stages.
-pub(super) fn make(
+pub(super) fn create_store(
     dir: &Path,
     identity: &Identity,
     stage: impl FnOnce(&Path) -> Result<(), String>,
 ) -> Result<(), StoreError> {
-    let folder = |error: std::io::Error| StoreError::Folder {
+    let directory = |error: std::io::Error| StoreError::Folder {
         dir: dir.to_owned(),
         reason: error.to_string(),
     };
-    create(dir).map_err(folder)?;
-    match found(dir) {
-        Content::Nothing => {}
-        Content::HalfMade => {
-            remove(&state_dir(dir)).map_err(folder)?;
-            remove_file(&dir.join(RESTORED)).map_err(folder)?;
-            remove(&making_dir(dir)).map_err(folder)?;
+    create_dir_durably(dir).map_err(directory)?;
+    match status(dir) {
+        DirectoryStatus::Nothing => {}
+        DirectoryStatus::HalfMade => {
+            remove(&state_dir(dir)).map_err(directory)?;
+            remove_file(&dir.join(RESTORED_FILE)).map_err(directory)?;
+            remove(&creation_dir(dir)).map_err(directory)?;
         }
-        Content::Something | Content::Strangers => return Err(occupied(dir, found(dir))),
+        DirectoryStatus::Something | DirectoryStatus::Strangers => return Err(not_empty_error(dir, status(dir))),
     }
-    let making = making_dir(dir);
+    let making = creation_dir(dir);
     let named = |part: fn(&Path) -> PathBuf| fs::rename(part(&making), part(dir)).and_then(|()| sync(dir));
-    fs::create_dir(&making).and_then(|()| sync(dir)).map_err(folder)?;
+    fs::create_dir(&making).and_then(|()| sync(dir)).map_err(directory)?;
     if let Err(error) = build(&making, identity, stage) {
         // If the removal fails, the directory stays partly created, which is treated like an empty one.
         let _ = remove(&making);
         return Err(error);
     }
-    sync(&making).map_err(folder)?;
-    reached(Step::Made);
-    let restored = making.join(RESTORED);
+    sync(&making).map_err(directory)?;
+    reached(CrashPoint::Made);
+    let restored = making.join(RESTORED_FILE);
     if restored.exists() {
         sync(&restored)
-            .and_then(|()| fs::rename(&restored, dir.join(RESTORED)))
-            .map_err(folder)?;
+            .and_then(|()| fs::rename(&restored, dir.join(RESTORED_FILE)))
+            .map_err(directory)?;
     }
-    named(state_dir).map_err(folder)?;
-    reached(Step::StateNamed);
-    named(journal_dir).map_err(folder)?;
-    reached(Step::JournalNamed);
-    finish(dir).map_err(folder)
+    named(state_dir).map_err(directory)?;
+    reached(CrashPoint::StateNamed);
+    named(journal_dir).map_err(directory)?;
+    reached(CrashPoint::JournalNamed);
+    finish(dir).map_err(directory)
 }
 
 /// Creates a folder and its parents durably.
-fn create(dir: &Path) -> std::io::Result<()> {
+fn create_dir_durably(dir: &Path) -> std::io::Result<()> {
     let missing = dir.ancestors().take_while(|place| !place.exists()).count();
     fs::create_dir_all(dir)?;
     for place in dir.ancestors().take(missing) {
@@ -171,12 +171,12 @@ fn build(
     stage(making).map_err(StoreError::Staging)?;
     let staged = incoming_dir(making).join("state");
     if staged.exists() {
-        let folder = |error: std::io::Error| StoreError::Folder {
+        let directory = |error: std::io::Error| StoreError::Folder {
             dir: making.to_owned(),
             reason: error.to_string(),
         };
-        fs::rename(&staged, state_dir(making)).map_err(folder)?;
-        remove(&incoming_dir(making)).map_err(folder)?;
+        fs::rename(&staged, state_dir(making)).map_err(directory)?;
+        remove(&incoming_dir(making)).map_err(directory)?;
     } else {
         build_empty(making, identity)?;
     }
@@ -195,7 +195,7 @@ pub(super) fn build_empty(making: &Path, identity: &Identity) -> Result<(), Stor
 
 /// Removes the temporary subdirectory from a complete data directory.
 pub(super) fn finish(dir: &Path) -> std::io::Result<()> {
-    let making = making_dir(dir);
+    let making = creation_dir(dir);
     if !making.exists() {
         return Ok(());
     }

@@ -4,10 +4,10 @@ mod making;
 mod state;
 mod volume;
 
-pub use making::Content;
-pub(crate) use making::{MAKING, interrupted};
-pub(crate) use state::{ASIDE, CONDEMNED};
-pub(crate) use volume::is_own;
+pub use making::DirectoryStatus;
+pub(crate) use making::{CREATION_DIR, interrupted_message};
+pub(crate) use state::{DAMAGED_STATE_DIR, STATE_DAMAGED_FILE};
+pub(crate) use volume::is_file_system_entry;
 
 use std::path::{Path, PathBuf};
 
@@ -16,8 +16,8 @@ use prometheus::Registry;
 use quorum::NodeId;
 use thiserror::Error;
 
-use crate::journal::{Hooks, Identity, Journal, JournalSettings, JournalView, OpenError};
-use crate::machine::{HEAD_CACHE_BYTES, Machine};
+use crate::journal::{JournalHooks, Identity, Journal, JournalSettings, JournalView, OpenError};
+use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
 use crate::snapshot::installed;
 use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError};
 
@@ -26,7 +26,7 @@ pub struct Store {
     /// Promises, votes, chosen values.
     pub journal: Journal,
     /// The state machine, with the changes that were durable when the store was opened.
-    pub machine: Machine<RocksTables>,
+    pub machine: StateMachine<RocksTables>,
     /// The recovered state from which the Paxos core starts.
     pub recovered: RecoveredState,
 }
@@ -80,7 +80,7 @@ pub enum StoreError {
         names: String,
     },
     /// The creation of the directory was interrupted.
-    #[error("{}", interrupted(dir))]
+    #[error("{}", interrupted_message(dir))]
     HalfMade {
         /// The folder.
         dir: PathBuf,
@@ -124,25 +124,25 @@ pub enum StoreError {
 
 /// The marker file that records why the journal is unusable. It keeps later starts, which might not read the damaged
 /// part, from accepting the journal.
-pub(crate) const JOURNAL_CONDEMNED: &str = "journal.condemned";
+pub(crate) const JOURNAL_UNUSABLE_FILE: &str = "journal.condemned";
 
 /// Returns the reason why the journal in `dir` is marked as unusable, if it is.
-pub(crate) fn journal_condemned(dir: &Path) -> Option<String> {
-    match std::fs::read_to_string(dir.join(JOURNAL_CONDEMNED)) {
+pub(crate) fn journal_unusable_reason(dir: &Path) -> Option<String> {
+    match std::fs::read_to_string(dir.join(JOURNAL_UNUSABLE_FILE)) {
         Ok(why) => Some(why),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-        Err(error) => Some(format!("{JOURNAL_CONDEMNED} cannot be read: {error}")),
+        Err(error) => Some(format!("{JOURNAL_UNUSABLE_FILE} cannot be read: {error}")),
     }
 }
 
 /// The key of the owner in the state.
-const OWNER: &[u8] = b"i";
+const OWNER_KEY: &[u8] = b"i";
 
 impl Store {
     /// Returns what the directory `dir` contains.
     #[must_use]
-    pub fn found(dir: &Path) -> Content {
-        making::found(dir)
+    pub fn directory_status(dir: &Path) -> DirectoryStatus {
+        making::status(dir)
     }
 
     /// Creates an empty store for a new node in `dir`, which must be empty, missing or [partly
@@ -165,7 +165,7 @@ impl Store {
         identity: &Identity,
         stage: impl FnOnce(&Path) -> Result<(), String>,
     ) -> Result<(), StoreError> {
-        making::make(dir, identity, stage)
+        making::create_store(dir, identity, stage)
     }
 
     /// Returns the identity of the node that owns the directory `dir`. No node may have the directory open.
@@ -189,13 +189,13 @@ impl Store {
         dir: &Path,
         expected: &Identity,
         settings: StoreSettings,
-        hooks: Hooks,
+        hooks: JournalHooks,
         registry: &Registry,
     ) -> Result<Store, StoreError> {
-        if Store::found(dir) == Content::HalfMade {
+        if Store::directory_status(dir) == DirectoryStatus::HalfMade {
             return Err(StoreError::HalfMade { dir: dir.to_owned() });
         }
-        if let Some(why) = journal_condemned(dir) {
+        if let Some(why) = journal_unusable_reason(dir) {
             let dir = dir.to_owned();
             return Err(StoreError::Condemned { dir, why });
         }
@@ -222,14 +222,14 @@ impl Store {
         expected: &Identity,
         settings: StoreSettings,
         journal: &Journal,
-    ) -> Result<(Machine<RocksTables>, RecoveredState), StoreError> {
+    ) -> Result<(StateMachine<RocksTables>, RecoveredState), StoreError> {
         let load = |tables: RocksTables| {
             tables.share_values(journal.files());
             let installed = installed(&tables)?;
-            Ok((Machine::open(tables, settings.head_cache_bytes)?, installed))
+            Ok((StateMachine::open(tables, settings.head_cache_bytes)?, installed))
         };
         let (machine, installed) = match load(state::open(dir, expected, settings.state, journal, settings.alone)?) {
-            Err(TablesError::Damaged { what }) => load(state::give_up(
+            Err(TablesError::Damaged { what }) => load(state::replace_unusable(
                 dir,
                 expected,
                 settings.state,
@@ -239,7 +239,7 @@ impl Store {
             )?)?,
             loaded => loaded?,
         };
-        let mut recovered = journal.recover_beside(machine.progress().applied, installed)?;
+        let mut recovered = journal.recover_with_snapshot(machine.progress().applied, installed)?;
         // R2: the journal records a configuration change when it is chosen, and the state when it is applied or
         // installed. Either may be newer.
         let known = [recovered.configurations.take(), machine.configurations().cloned()];
@@ -254,7 +254,7 @@ impl Store {
     /// Returns a [`StoreError`] if the journal cannot be written.
     pub fn begin_process(
         journal: &Journal,
-        machine: &Machine<RocksTables>,
+        machine: &StateMachine<RocksTables>,
         node: NodeId,
         now: u64,
     ) -> Result<u64, StoreError> {
@@ -267,15 +267,15 @@ impl Store {
     ///
     /// # Errors
     /// Returns the I/O error if the marker file cannot be written.
-    pub fn condemn_state(dir: &Path, why: &str) -> std::io::Result<()> {
-        state::condemn(dir, why)
+    pub fn mark_state_damaged(dir: &Path, why: &str) -> std::io::Result<()> {
+        state::mark_damaged(dir, why)
     }
 
     /// Returns whether the last process that had `dir` open marked its state as damaged. The next start removes the
     /// marker.
     #[must_use]
-    pub fn is_state_condemned(dir: &Path) -> bool {
-        dir.join(state::CONDEMNED).exists()
+    pub fn is_state_marked_damaged(dir: &Path) -> bool {
+        dir.join(state::STATE_DAMAGED_FILE).exists()
     }
 
     /// Marks the journal in `dir` as unusable, because it is damaged or an outdated copy (A6, A10). The store cannot be
@@ -283,24 +283,24 @@ impl Store {
     ///
     /// # Errors
     /// Returns the I/O error, in which case a later start may still open the store.
-    pub fn condemn_journal(dir: &Path, why: &str) -> std::io::Result<()> {
-        state::write_down(dir, JOURNAL_CONDEMNED, why)
+    pub fn mark_journal_unusable(dir: &Path, why: &str) -> std::io::Result<()> {
+        state::write_marker(dir, JOURNAL_UNUSABLE_FILE, why)
     }
 }
 
 /// Records the owner of the state.
 pub(crate) fn put_owner(batch: &mut impl TableBatch, owner: &Identity) {
-    batch.put(OWNER, &owner.to_bytes());
+    batch.put(OWNER_KEY, &owner.to_bytes());
 }
 
 /// Returns the owner of the state, if it is known.
 pub(crate) fn owner(tables: &RocksTables) -> Result<Option<Identity>, TablesError> {
-    Ok(tables.get(OWNER)?.and_then(|owner| Identity::from_bytes(&owner)))
+    Ok(tables.get(OWNER_KEY)?.and_then(|owner| Identity::from_bytes(&owner)))
 }
 
 /// Describes how the state's owner differs from the expected one, if it does.
-pub(crate) fn foreign(tables: &RocksTables, expected: &Identity) -> Result<Option<String>, TablesError> {
-    let Some(owner) = tables.get(OWNER)? else {
+pub(crate) fn owner_mismatch(tables: &RocksTables, expected: &Identity) -> Result<Option<String>, TablesError> {
+    let Some(owner) = tables.get(OWNER_KEY)? else {
         return Err(TablesError::Damaged {
             what: "it has no node identity".to_owned(),
         });

@@ -26,24 +26,24 @@ use rustix::io::Errno;
 use tracing::{info, warn};
 
 use super::making::build_empty;
-use super::{StoreError, foreign, incoming_dir, state_dir};
+use super::{StoreError, owner_mismatch, incoming_dir, state_dir};
 use crate::journal::{Identity, Journal};
-use crate::machine::Progress;
+use crate::machine::ApplyProgress;
 use crate::snapshot::installed;
 use crate::snapshot::rocks::{remove, sync};
-use crate::step::{Step, reached};
+use crate::step::{CrashPoint, reached};
 use crate::tables::{RocksTables, StateSettings, TablesError};
 
 /// The marker file that makes the next start replace the state with a snapshot. It contains the reason.
-pub(crate) const CONDEMNED: &str = "state.condemned";
+pub(crate) const STATE_DAMAGED_FILE: &str = "state.condemned";
 
 /// The name to which a damaged state is moved.
-pub(crate) const ASIDE: &str = "state.damaged";
+pub(crate) const DAMAGED_STATE_DIR: &str = "state.damaged";
 
 /// The result of opening a state directory.
-enum Opened {
-    Whole(Box<RocksTables>, Progress),
-    Useless(String),
+enum OpenedState {
+    Intact(Box<RocksTables>, ApplyProgress),
+    Unusable(String),
 }
 
 /// Opens the state that the node starts with, and checks it against this journal.
@@ -54,26 +54,26 @@ pub(super) fn open(
     journal: &Journal,
     alone: bool,
 ) -> Result<RocksTables, StoreError> {
-    let mut found = look(dir, &state_dir(dir), expected, settings)?;
+    let mut found = try_open(dir, &state_dir(dir), expected, settings)?;
     if let Some(slot) = fetched(dir, expected, settings, journal.trimmed()?, &found)? {
-        if let Opened::Whole(tables, progress) = &found {
+        if let OpenedState::Intact(tables, progress) = &found {
             // A6: check the journal against the current state before that state is replaced.
-            journal.recover_beside(progress.applied, installed(&**tables)?)?;
+            journal.recover_with_snapshot(progress.applied, installed(&**tables)?)?;
         }
         drop(found);
-        exchange(dir).map_err(|error| folder(dir, &error))?;
+        exchange(dir).map_err(|error| directory(dir, &error))?;
         info!(%slot, "snapshot from a peer loaded, new state is installed");
-        found = look(dir, &state_dir(dir), expected, settings)?;
+        found = try_open(dir, &state_dir(dir), expected, settings)?;
     }
-    remove(&incoming_dir(dir)).map_err(|error| folder(dir, &error))?;
+    remove(&incoming_dir(dir)).map_err(|error| directory(dir, &error))?;
     match found {
-        Opened::Whole(tables, _) => Ok(*tables),
-        Opened::Useless(why) => give_up(dir, expected, settings, journal, alone, why),
+        OpenedState::Intact(tables, _) => Ok(*tables),
+        OpenedState::Unusable(why) => replace_unusable(dir, expected, settings, journal, alone, why),
     }
 }
 
 /// Replaces a closed state that cannot be used by an empty one, unless it is the only copy.
-pub(super) fn give_up(
+pub(super) fn replace_unusable(
     dir: &Path,
     expected: &Identity,
     settings: StateSettings,
@@ -85,7 +85,7 @@ pub(super) fn give_up(
         let dir = dir.to_owned();
         return Err(StoreError::OnlyCopy { dir, why });
     }
-    anew(dir, expected, settings, &why)
+    reset_to_empty(dir, expected, settings, &why)
 }
 
 /// Returns whether neither the journal nor a peer can restore the state. `alone` is whether the first configuration has
@@ -99,12 +99,12 @@ fn is_only_copy(journal: &Journal, alone: bool) -> Result<bool, StoreError> {
 }
 
 /// Makes the next start fetch the state from a peer.
-pub(super) fn condemn(dir: &Path, why: &str) -> std::io::Result<()> {
-    write_down(dir, CONDEMNED, why)
+pub(super) fn mark_damaged(dir: &Path, why: &str) -> std::io::Result<()> {
+    write_marker(dir, STATE_DAMAGED_FILE, why)
 }
 
 /// Writes a marker file with a reason durably to the data directory.
-pub(super) fn write_down(dir: &Path, name: &str, sentence: &str) -> std::io::Result<()> {
+pub(super) fn write_marker(dir: &Path, name: &str, sentence: &str) -> std::io::Result<()> {
     let file = dir.join(name);
     fs::write(&file, sentence)?;
     sync(&file)?;
@@ -112,28 +112,28 @@ pub(super) fn write_down(dir: &Path, name: &str, sentence: &str) -> std::io::Res
 }
 
 /// Opens the state in `place`, if it is valid and belongs to this node.
-fn look(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) -> Result<Opened, StoreError> {
+fn try_open(dir: &Path, place: &Path, expected: &Identity, settings: StateSettings) -> Result<OpenedState, StoreError> {
     if place == state_dir(dir)
-        && let Ok(why) = fs::read_to_string(dir.join(CONDEMNED))
+        && let Ok(why) = fs::read_to_string(dir.join(STATE_DAMAGED_FILE))
     {
-        return Ok(Opened::Useless(why));
+        return Ok(OpenedState::Unusable(why));
     }
     if !place.exists() {
-        return Ok(Opened::Useless("it is missing".to_owned()));
+        return Ok(OpenedState::Unusable("it is missing".to_owned()));
     }
     let opened = RocksTables::open(place, false, settings).and_then(|tables| {
-        let owner = foreign(&tables, expected)?;
+        let owner = owner_mismatch(&tables, expected)?;
         // Read the row here, so that damage in it is handled like any other damage.
         installed(&tables)?;
-        Ok((Progress::load(&tables)?, owner, tables))
+        Ok((ApplyProgress::load(&tables)?, owner, tables))
     });
     match opened {
-        Ok((progress, None, tables)) => Ok(Opened::Whole(Box::new(tables), progress)),
+        Ok((progress, None, tables)) => Ok(OpenedState::Intact(Box::new(tables), progress)),
         Ok((_, Some(what), _)) => Err(StoreError::Foreign {
             dir: place.to_owned(),
             what,
         }),
-        Err(TablesError::Damaged { what }) => Ok(Opened::Useless(what)),
+        Err(TablesError::Damaged { what }) => Ok(OpenedState::Unusable(what)),
         Err(error) => Err(error.into()),
     }
 }
@@ -144,21 +144,21 @@ fn fetched(
     expected: &Identity,
     settings: StateSettings,
     trimmed: Slot,
-    present: &Opened,
+    present: &OpenedState,
 ) -> Result<Option<Slot>, StoreError> {
     let place = incoming_dir(dir).join("state");
     if !place.exists() {
         return Ok(None);
     }
-    let (slot, applied) = match look(dir, &place, expected, settings) {
-        Ok(Opened::Whole(tables, progress)) => (installed(&*tables)?, progress.applied),
+    let (slot, applied) = match try_open(dir, &place, expected, settings) {
+        Ok(OpenedState::Intact(tables, progress)) => (installed(&*tables)?, progress.applied),
         // After an interrupted exchange, either state may be there.
-        Ok(Opened::Useless(_)) | Err(StoreError::Foreign { .. }) => return Ok(None),
+        Ok(OpenedState::Unusable(_)) | Err(StoreError::Foreign { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
     let newer = match present {
-        Opened::Whole(_, progress) => slot > progress.applied,
-        Opened::Useless(_) => true,
+        OpenedState::Intact(_, progress) => slot > progress.applied,
+        OpenedState::Unusable(_) => true,
     };
     // A fetched snapshot has applied no slot after its own, which distinguishes it from an old state left by an
     // exchange. The journal must also reach back to that slot.
@@ -168,7 +168,7 @@ fn fetched(
 /// Replaces the current state with the fetched snapshot, atomically and durably.
 fn exchange(dir: &Path) -> std::io::Result<()> {
     let (fetched, present) = (incoming_dir(dir).join("state"), state_dir(dir));
-    reached(Step::Exchange);
+    reached(CrashPoint::Exchange);
     if present.exists() {
         let exchanged = renameat_with(CWD, &fetched, CWD, &present, RenameFlags::EXCHANGE);
         match exchanged {
@@ -178,12 +178,12 @@ fn exchange(dir: &Path) -> std::io::Result<()> {
     } else {
         fs::rename(&fetched, &present)?;
     }
-    reached(Step::Exchanged);
+    reached(CrashPoint::Exchanged);
     // The damage marker of the old state does not apply to the new one.
-    remove_file(&dir.join(CONDEMNED))?;
+    remove_file(&dir.join(STATE_DAMAGED_FILE))?;
     sync(&incoming_dir(dir))?;
     sync(dir)?;
-    reached(Step::Installed);
+    reached(CrashPoint::Installed);
     Ok(())
 }
 
@@ -197,9 +197,9 @@ fn replace(dir: &Path) -> std::io::Result<()> {
 }
 
 /// Moves the current state aside, and creates an empty one.
-fn anew(dir: &Path, expected: &Identity, settings: StateSettings, why: &str) -> Result<RocksTables, StoreError> {
+fn reset_to_empty(dir: &Path, expected: &Identity, settings: StateSettings, why: &str) -> Result<RocksTables, StoreError> {
     let present = state_dir(dir);
-    let kept = set_aside(dir).map_err(|error| folder(dir, &error))?;
+    let kept = move_aside(dir).map_err(|error| directory(dir, &error))?;
     match kept {
         Some(kept) => warn!(
             reason = why, kept = %kept.display(),
@@ -211,22 +211,22 @@ fn anew(dir: &Path, expected: &Identity, settings: StateSettings, why: &str) -> 
         ),
     }
     // The damaged state is gone, so its marker is obsolete.
-    remove_file(&dir.join(CONDEMNED)).map_err(|error| folder(dir, &error))?;
+    remove_file(&dir.join(STATE_DAMAGED_FILE)).map_err(|error| directory(dir, &error))?;
     // The new state is renamed into place only when it is complete, so that only a state that was in use is ever moved
     // aside.
     let incoming = incoming_dir(dir);
-    fs::create_dir_all(&incoming).map_err(|error| folder(dir, &error))?;
+    fs::create_dir_all(&incoming).map_err(|error| directory(dir, &error))?;
     build_empty(&incoming, expected)?;
     fs::rename(state_dir(&incoming), &present)
         .and_then(|()| remove(&incoming))
         .and_then(|()| sync(dir))
-        .map_err(|error| folder(dir, &error))?;
+        .map_err(|error| directory(dir, &error))?;
     Ok(RocksTables::open(&present, false, settings)?)
 }
 
 /// Moves the state aside, replacing any state that was moved aside earlier. Returns its new path.
-fn set_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
-    let (present, kept) = (state_dir(dir), dir.join(ASIDE));
+fn move_aside(dir: &Path) -> std::io::Result<Option<PathBuf>> {
+    let (present, kept) = (state_dir(dir), dir.join(DAMAGED_STATE_DIR));
     if !present.exists() {
         return Ok(None);
     }
@@ -243,7 +243,7 @@ pub(super) fn remove_file(path: &Path) -> std::io::Result<()> {
     }
 }
 
-fn folder(dir: &Path, error: &std::io::Error) -> StoreError {
+fn directory(dir: &Path, error: &std::io::Error) -> StoreError {
     StoreError::Folder {
         dir: dir.to_owned(),
         reason: error.to_string(),
@@ -259,12 +259,12 @@ mod tests {
     fn without_an_exchange_the_fetched_state_takes_the_place_of_the_present_one() {
         let dir = tempfile::tempdir().expect("a folder");
         let dir = dir.path();
-        for (folder, whose) in [(state_dir(dir), "old"), (incoming_dir(dir).join("state"), "new")] {
-            fs::create_dir_all(&folder).expect("made");
-            fs::write(folder.join("whose"), whose).expect("written");
+        for (directory, whose) in [(state_dir(dir), "old"), (incoming_dir(dir).join("state"), "new")] {
+            fs::create_dir_all(&directory).expect("made");
+            fs::write(directory.join("whose"), whose).expect("written");
         }
         replace(dir).expect("a healthy disk");
-        let whose = |folder: PathBuf| fs::read_to_string(folder.join("whose")).expect("it is there");
+        let whose = |directory: PathBuf| fs::read_to_string(directory.join("whose")).expect("it is there");
         assert_eq!(whose(state_dir(dir)), "new");
         assert_eq!(whose(incoming_dir(dir).join("replaced")), "old");
         assert!(!incoming_dir(dir).join("state").exists());

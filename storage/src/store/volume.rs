@@ -12,21 +12,21 @@ use std::path::Path;
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Names of folders that file systems create.
-const OWN: [&str; 4] = [LOST_AND_FOUND, ".snapshot", ".snapshots", ".zfs"];
+const FILE_SYSTEM_ENTRIES: [&str; 4] = [LOST_AND_FOUND, ".snapshot", ".snapshots", ".zfs"];
 
 /// Link count of a folder without subfolders.
-const LINKS_OF_A_LEAF: u64 = 2;
+const LEAF_LINK_COUNT: u64 = 2;
 
 /// Returns whether a file system creates this name.
-pub(crate) fn is_own(name: &OsStr) -> bool {
-    OWN.iter().any(|own| name == *own)
+pub(crate) fn is_file_system_entry(name: &OsStr) -> bool {
+    FILE_SYSTEM_ENTRIES.iter().any(|own| name == *own)
 }
 
 /// Returns whether an entry belongs to the file system and can be ignored. `lost+found` must be empty, because files in
 /// it may be a node's journal.
-pub(super) fn is_vacant(entry: &DirEntry) -> bool {
+pub(super) fn is_ignorable(entry: &DirEntry) -> bool {
     let name = entry.file_name();
-    is_own(&name) && (name != LOST_AND_FOUND || is_empty(&entry.path()))
+    is_file_system_entry(&name) && (name != LOST_AND_FOUND || is_empty(&entry.path()))
 }
 
 /// Returns whether a directory is empty. Only root may read `lost+found`, so this falls back to the link count, which
@@ -34,6 +34,6 @@ pub(super) fn is_vacant(entry: &DirEntry) -> bool {
 fn is_empty(dir: &Path) -> bool {
     match fs::read_dir(dir) {
         Ok(mut files) => files.next().is_none(),
-        Err(_) => fs::metadata(dir).is_ok_and(|found| found.nlink() <= LINKS_OF_A_LEAF),
+        Err(_) => fs::metadata(dir).is_ok_and(|found| found.nlink() <= LEAF_LINK_COUNT),
     }
 }

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::{Frozen, SUFFIX, Step, TableBatch, Tables, TablesError};
+use super::{TablesSnapshot, SUFFIX_LEN, ScanStep, TableBatch, Tables, TablesError};
 
 /// Tables in an ordered map.
 #[derive(Default, Debug)]
 pub struct MemoryTables {
-    inner: RwLock<Inner>,
+    inner: RwLock<MemoryState>,
 }
 
-type Map = BTreeMap<Box<[u8]>, Box<[u8]>>;
+type RowMap = BTreeMap<Box<[u8]>, Box<[u8]>>;
 
 #[derive(Default, Debug)]
-struct Inner {
-    map: Map,
+struct MemoryState {
+    map: RowMap,
     /// The flushed values of all keys that have changed since.
     unflushed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
     bytes: u64,
@@ -37,16 +37,16 @@ impl MemoryTables {
         }
     }
 
-    fn read_lock(&self) -> RwLockReadGuard<'_, Inner> {
+    fn read_lock(&self) -> RwLockReadGuard<'_, MemoryState> {
         self.inner.read().expect("no thread panics while it holds the lock")
     }
 
-    fn write_lock(&self) -> RwLockWriteGuard<'_, Inner> {
+    fn write_lock(&self) -> RwLockWriteGuard<'_, MemoryState> {
         self.inner.write().expect("no thread panics while it holds the lock")
     }
 }
 
-impl Inner {
+impl MemoryState {
     /// Sets or removes a key; returns the old value.
     fn set(&mut self, key: Box<[u8]>, value: Option<Box<[u8]>>) -> Option<Box<[u8]>> {
         let len = key.len() as u64;
@@ -62,7 +62,7 @@ impl Inner {
 }
 
 /// Visits the keys of a map in the range `from..to`, as `visit` directs.
-fn walk(map: &Map, from: &[u8], to: Option<&[u8]>, visit: &mut dyn FnMut(&[u8], &[u8]) -> Step) {
+fn walk(map: &RowMap, from: &[u8], to: Option<&[u8]>, visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep) {
     let end = to.map_or(Bound::Unbounded, Bound::Excluded);
     let mut from = from.to_vec();
     loop {
@@ -72,8 +72,8 @@ fn walk(map: &Map, from: &[u8], to: Option<&[u8]>, visit: &mut dyn FnMut(&[u8], 
         let mut seek = None;
         for (key, value) in map.range::<[u8], _>((Bound::Included(from.as_slice()), end)) {
             match visit(key, value) {
-                Step::Next => {}
-                Step::Seek(target) => {
+                ScanStep::Next => {}
+                ScanStep::Seek(target) => {
                     assert!(
                         target.as_slice() > &key[..],
                         "a scan goes forward: to {target:?} from {key:?}"
@@ -81,7 +81,7 @@ fn walk(map: &Map, from: &[u8], to: Option<&[u8]>, visit: &mut dyn FnMut(&[u8], 
                     seek = Some(target);
                     break;
                 }
-                Step::Stop => return,
+                ScanStep::Stop => return,
             }
         }
         match seek {
@@ -93,16 +93,16 @@ fn walk(map: &Map, from: &[u8], to: Option<&[u8]>, visit: &mut dyn FnMut(&[u8], 
 
 /// A copy of [`MemoryTables`].
 #[derive(Clone, Debug)]
-pub struct FrozenMemory {
-    map: Map,
+pub struct MemorySnapshot {
+    map: RowMap,
 }
 
-impl From<FrozenMemory> for MemoryTables {
+impl From<MemorySnapshot> for MemoryTables {
     /// New tables with this content.
-    fn from(frozen: FrozenMemory) -> MemoryTables {
+    fn from(frozen: MemorySnapshot) -> MemoryTables {
         let bytes = frozen.map.iter().map(|(key, value)| (key.len() + value.len()) as u64);
         MemoryTables {
-            inner: RwLock::new(Inner {
+            inner: RwLock::new(MemoryState {
                 bytes: bytes.sum(),
                 map: frozen.map,
                 unflushed: BTreeMap::new(),
@@ -111,12 +111,12 @@ impl From<FrozenMemory> for MemoryTables {
     }
 }
 
-impl Frozen for FrozenMemory {
+impl TablesSnapshot for MemorySnapshot {
     fn scan(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         walk(&self.map, from, to, visit);
         Ok(())
@@ -125,7 +125,7 @@ impl Frozen for FrozenMemory {
 
 impl Tables for MemoryTables {
     type Batch = MemoryBatch;
-    type Frozen<'t> = FrozenMemory;
+    type Frozen<'t> = MemorySnapshot;
 
     fn batch(&self, _bytes: usize) -> MemoryBatch {
         MemoryBatch::default()
@@ -136,7 +136,7 @@ impl Tables for MemoryTables {
     }
 
     fn first_in_group(&self, from: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError> {
-        let group = &from[..from.len() - SUFFIX];
+        let group = &from[..from.len() - SUFFIX_LEN];
         let inner = self.read_lock();
         let first = inner
             .map
@@ -155,14 +155,14 @@ impl Tables for MemoryTables {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         walk(&self.read_lock().map, from, to, visit);
         Ok(())
     }
 
-    fn freeze(&self) -> FrozenMemory {
-        FrozenMemory {
+    fn freeze(&self) -> MemorySnapshot {
+        MemorySnapshot {
             map: self.read_lock().map.clone(),
         }
     }
@@ -191,12 +191,12 @@ impl Tables for MemoryTables {
 }
 
 /// A key and its new value; `None` removes it.
-type Change = (Box<[u8]>, Option<Box<[u8]>>);
+type RowChange = (Box<[u8]>, Option<Box<[u8]>>);
 
 /// A batch of writes to [`MemoryTables`].
 #[derive(Default, Debug)]
 pub struct MemoryBatch {
-    changes: Vec<Change>,
+    changes: Vec<RowChange>,
 }
 
 impl TableBatch for MemoryBatch {

@@ -15,7 +15,7 @@
 //! A large value may be stored separately from its row. Scans still return whole rows, while [`skim`](Tables::skim) and
 //! finders read such a value only if the visitor requests it.
 //!
-//! Keys that begin with [`LOCAL`] belong to this node only (the owner and origin of the tables, the progress of background
+//! Keys that begin with [`LOCAL_PREFIX`] belong to this node only (the owner and origin of the tables, the progress of background
 //! work). All others are the state, and equal on all nodes that have applied the same slots.
 
 mod memory;
@@ -24,9 +24,9 @@ pub(crate) mod rocks;
 #[cfg(feature = "rocks")]
 mod unwritten;
 
-pub use memory::{FrozenMemory, MemoryTables};
+pub use memory::{MemorySnapshot, MemoryTables};
 #[cfg(feature = "rocks")]
-pub use rocks::{FrozenRocks, RocksBatch, RocksTables, StateSettings};
+pub use rocks::{RocksSnapshot, RocksBatch, RocksTables, StateSettings};
 
 //ALIAS pub use crate::deprecated::tables::*;
 
@@ -35,10 +35,10 @@ use paxos::Slot;
 use thiserror::Error;
 
 /// Length of the suffix that distinguishes the versions of a key. The part before it is the *group* of a table key.
-pub const SUFFIX: usize = 8;
+pub const SUFFIX_LEN: usize = 8;
 
 /// First byte of keys that are not part of the state: they differ between nodes, and are not in snapshots.
-pub const LOCAL: u8 = b'i';
+pub const LOCAL_PREFIX: u8 = b'i';
 
 /// Ordered byte keys with values. Any thread may write and read; batches are written one after the other.
 pub trait Tables: Send + Sync + 'static {
@@ -46,7 +46,7 @@ pub trait Tables: Send + Sync + 'static {
     type Batch: TableBatch;
 
     /// A snapshot of the tables, unaffected by later writes.
-    type Frozen<'t>: Frozen
+    type Frozen<'t>: TablesSnapshot
     where
         Self: 't;
 
@@ -68,7 +68,7 @@ pub trait Tables: Send + Sync + 'static {
 
     /// Returns a function like [`first_in_group`](Tables::first_in_group) for many lookups in one state of the tables.
     /// It is cheaper if a lookup needs setup.
-    fn finder(&self) -> Finder<'_> {
+    fn finder(&self) -> RowFinder<'_> {
         Box::new(|from, visit| self.first_in_group(from, &mut |key, mut row| visit(key, &mut row)))
     }
 
@@ -81,7 +81,7 @@ pub trait Tables: Send + Sync + 'static {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError>;
 
     /// Returns a snapshot of the current tables. Its data cannot be reclaimed until it is dropped.
@@ -95,8 +95,8 @@ pub trait Tables: Send + Sync + 'static {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        _caching: Caching,
-        visit: &mut dyn FnMut(&[u8], &mut dyn Stored) -> Step,
+        _caching: CachePolicy,
+        visit: &mut dyn FnMut(&[u8], &mut dyn StoredRow) -> ScanStep,
     ) -> Result<(), TablesError> {
         self.scan(from, to, &mut |key, mut row| visit(key, &mut row))
     }
@@ -110,14 +110,14 @@ pub trait Tables: Send + Sync + 'static {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         let mut result = Ok(());
-        self.skim(from, to, Caching::Once, &mut |key, row| match row.whole() {
+        self.skim(from, to, CachePolicy::Once, &mut |key, row| match row.whole() {
             Ok(row) => visit(key, row),
             Err(error) => {
                 result = Err(error);
-                Step::Stop
+                ScanStep::Stop
             }
         })?;
         result
@@ -183,7 +183,7 @@ pub trait Tables: Send + Sync + 'static {
 }
 
 /// A read-only view of the tables at one point in time.
-pub trait Frozen {
+pub trait TablesSnapshot {
     /// Like [`Tables::scan`], but reads this snapshot and does not evict cached data.
     ///
     /// # Errors
@@ -192,16 +192,16 @@ pub trait Frozen {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError>;
 }
 
 /// A function that looks up keys in one state of the tables.
-pub type Finder<'t> = Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &mut dyn Stored)) -> Result<(), TablesError> + 't>;
+pub type RowFinder<'t> = Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &mut dyn StoredRow)) -> Result<(), TablesError> + 't>;
 
 /// Whether the rows of a scan are worth caching.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Caching {
+pub enum CachePolicy {
     /// The rows may be read again soon, so they are cached.
     Again,
     /// The rows are read only once, and must not evict other data from the cache.
@@ -209,7 +209,7 @@ pub enum Caching {
 }
 
 /// A row whose large value may not have been read yet.
-pub trait Stored {
+pub trait StoredRow {
     /// Returns the part of the row before a separately stored value, or the whole row if there is no such value.
     fn head(&self) -> &[u8];
 
@@ -225,7 +225,7 @@ pub trait Stored {
     fn whole(&mut self) -> Result<&[u8], TablesError>;
 }
 
-impl Stored for &[u8] {
+impl StoredRow for &[u8] {
     fn head(&self) -> &[u8] {
         self
     }
@@ -237,7 +237,7 @@ impl Stored for &[u8] {
 
 /// The position of a value in the replicated log.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Source {
+pub struct ValueSource {
     /// The slot that is being applied.
     pub slot: Slot,
     /// The offset of the value in that slot's batch.
@@ -254,7 +254,7 @@ pub trait TableBatch: Send {
 
     /// Sets the key of a version to `head` followed by `value`, which may be stored separately. No other write in the
     /// batch may have this key.
-    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, _source: Source) {
+    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, _source: ValueSource) {
         self.put(key, &[head, value].concat());
     }
 
@@ -266,7 +266,7 @@ pub trait TableBatch: Send {
 
 /// The next step of a scan.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Step {
+pub enum ScanStep {
     /// Continues with the next key.
     Next,
     /// Continues with the first key at or after this one, which must be after the current key.

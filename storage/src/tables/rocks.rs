@@ -7,7 +7,7 @@ mod options;
 mod references;
 mod walk;
 
-pub use frozen::FrozenRocks;
+pub use frozen::RocksSnapshot;
 pub use links::RocksBatch;
 pub use options::StateSettings;
 pub(super) use options::group;
@@ -23,21 +23,21 @@ use rocksdb::{
     WriteBatch, WriteOptions,
 };
 
-use self::links::Links;
-use self::options::filter;
-use self::references::Reference;
-use super::unwritten::{Level, Row, Unwritten};
-use super::{Caching, Finder, Step, Stored, Tables, TablesError};
-use crate::manifest::StandIn;
+use self::links::ValueLogLinks;
+use self::options::filter_bytes;
+use self::references::ValueReference;
+use super::unwritten::{FillLevel, Row, WriteBuffer};
+use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
+use crate::manifest::ShadowDirectory;
 use crate::{background, manifest};
 
 /// During garbage collection, compactions rewrite the live values in this share of the blob files, from the oldest on.
-const COLLECTED: f64 = 0.5;
+const BLOB_GC_AGE_CUTOFF: f64 = 0.5;
 
 /// Garbage collection starts at this percentage of garbage in the blob files.
-const MUCH_GARBAGE: u64 = 25;
+const BLOB_GC_START_PERCENT: u64 = 25;
 /// Garbage collection stops below this percentage of garbage in the blob files.
-const LITTLE_GARBAGE: u64 = 12;
+const BLOB_GC_STOP_PERCENT: u64 = 12;
 
 /// Tables in a RocksDB folder: one column family, no write-ahead log.
 ///
@@ -45,13 +45,13 @@ const LITTLE_GARBAGE: u64 = 12;
 /// state after some batch, never a part of one.
 pub struct RocksTables {
     db: DB,
-    place: PathBuf,
+    dir: PathBuf,
     /// Keeps the shadow directory of read-only tables alive.
-    _stand_in: Option<StandIn>,
+    _shadow: Option<ShadowDirectory>,
     unlogged: WriteOptions,
     /// Bytes of a memtable's filter.
     filter: u64,
-    unwritten: Unwritten,
+    buffer: WriteBuffer,
     /// Held by the thread that writes the buffered rows. Stores the first write error, after which nothing more is
     /// written.
     writing: Mutex<Result<(), TablesError>>,
@@ -59,7 +59,7 @@ pub struct RocksTables {
     /// Whether compactions collect garbage in the blob files. Locked during a reclaim.
     collecting: Mutex<bool>,
     writes: OnceLock<Histogram>,
-    links: Links,
+    links: ValueLogLinks,
 }
 
 impl RocksTables {
@@ -70,44 +70,44 @@ impl RocksTables {
     /// of RocksDB, for example if the folder is in use.
     pub fn open(dir: &Path, create: bool, settings: StateSettings) -> Result<RocksTables, TablesError> {
         if !create {
-            manifest::mend(dir).map_err(|fault| unsound(dir, fault))?;
+            manifest::repair(dir).map_err(|fault| manifest_error(dir, fault))?;
         }
         let mut options = options(settings);
         options.create_if_missing(create);
         options.set_error_if_exists(create);
-        let db = DB::open(&options, dir).map_err(|error| refusal(dir, &error))?;
-        RocksTables::over(db, dir, None, settings)
+        let db = DB::open(&options, dir).map_err(|error| open_error(dir, &error))?;
+        RocksTables::from_db(db, dir, None, settings)
     }
 
     /// Opens the tables in `dir` for reading only; nothing in the folder is changed.
-    pub(crate) fn open_to_look(dir: &Path) -> Result<RocksTables, TablesError> {
-        let stand_in = StandIn::of(dir).map_err(|fault| unsound(dir, fault))?;
+    pub(crate) fn open_read_only(dir: &Path) -> Result<RocksTables, TablesError> {
+        let shadow = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
         let options = options(StateSettings::default());
-        let db = DB::open_for_read_only(&options, stand_in.place(), false);
-        let db = db.map_err(|error| failed(dir, "opened", &error))?;
-        RocksTables::over(db, dir, Some(stand_in), StateSettings::default())
+        let db = DB::open_for_read_only(&options, shadow.path(), false);
+        let db = db.map_err(|error| rocks_error(dir, "opened", &error))?;
+        RocksTables::from_db(db, dir, Some(shadow), StateSettings::default())
     }
 
-    fn over(
+    fn from_db(
         db: DB,
         dir: &Path,
-        stand_in: Option<StandIn>,
+        shadow: Option<ShadowDirectory>,
         settings: StateSettings,
     ) -> Result<RocksTables, TablesError> {
         let mut unlogged = WriteOptions::default();
         unlogged.disable_wal(true);
         let tables = RocksTables {
             db,
-            place: dir.to_owned(),
-            _stand_in: stand_in,
+            dir: dir.to_owned(),
+            _shadow: shadow,
             unlogged,
-            filter: filter(settings),
-            unwritten: Unwritten::default(),
+            filter: filter_bytes(settings),
+            buffer: WriteBuffer::default(),
             writing: Mutex::new(Ok(())),
             interrupted: AtomicBool::new(false),
             collecting: Mutex::new(false),
             writes: OnceLock::new(),
-            links: Links::default(),
+            links: ValueLogLinks::default(),
         };
         tables.load_links()?;
         Ok(tables)
@@ -132,16 +132,16 @@ impl RocksTables {
         &self,
         cursor: &mut DBRawIterator<'_>,
         from: &[u8],
-        unwritten: Option<Row>,
+        buffer: Option<Row>,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) -> Result<(), TablesError> {
         cursor.seek(from);
         let written = cursor.item();
         if written.is_none() {
-            cursor.status().map_err(|error| self.failed("read", &error))?;
+            cursor.status().map_err(|error| self.rocks_error("read", &error))?;
         }
         let written = written.filter(|(key, _)| key.len() == from.len() && group(key) == group(from));
-        match (written, unwritten) {
+        match (written, buffer) {
             (Some((key, value)), None) => visit(key, value),
             (Some((key, value)), Some((newer, _))) if key < &newer[..] => visit(key, value),
             (_, Some((key, value))) => visit(&key, &value),
@@ -151,23 +151,23 @@ impl RocksTables {
     }
 
     /// Returns the row with exactly this key, without resolving a value log reference.
-    fn stored(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        if let Some(value) = self.unwritten.get(key) {
+    fn get_raw(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
+        if let Some(value) = self.buffer.get(key) {
             return Ok(Some(value.to_vec()));
         }
-        self.db.get(key).map_err(|error| self.failed("read", &error))
+        self.db.get(key).map_err(|error| self.rocks_error("read", &error))
     }
 
     /// Buffers or writes the rows. Background errors are not checked here, but at each flush and periodically, because
     /// the check takes a lock that low-priority readers also hold.
     fn write_rows(&self, rows: WriteBatch) -> Result<(), TablesError> {
-        match self.unwritten.add(&rows) {
-            Some(Level::Low) => Ok(()),
-            Some(Level::Full) => match self.writing.try_lock() {
+        match self.buffer.add(&rows) {
+            Some(FillLevel::Low) => Ok(()),
+            Some(FillLevel::Full) => match self.writing.try_lock() {
                 Ok(mut writing) => self.write_all(&mut writing),
                 Err(_) => Ok(()),
             },
-            Some(Level::TooMany) => self.settle(),
+            Some(FillLevel::TooMany) => self.flush_buffer(),
             None => {
                 let mut writing = self.writing.lock().expect("no thread panics while it holds the lock");
                 self.write_all(&mut writing)?;
@@ -178,8 +178,8 @@ impl RocksTables {
     }
 
     /// Writes the buffered rows to RocksDB.
-    fn settle(&self) -> Result<(), TablesError> {
-        if self.unwritten.is_empty() {
+    fn flush_buffer(&self) -> Result<(), TablesError> {
+        if self.buffer.is_empty() {
             return Ok(());
         }
         self.write_all(&mut self.writing.lock().expect("no thread panics while it holds the lock"))
@@ -187,17 +187,17 @@ impl RocksTables {
 
     fn write_all(&self, writing: &mut Result<(), TablesError>) -> Result<(), TablesError> {
         writing.clone()?;
-        if let Some(rows) = self.unwritten.begin() {
+        if let Some(rows) = self.buffer.begin() {
             *writing = self.write_now(rows);
             writing.clone()?;
-            self.unwritten.end();
+            self.buffer.end();
         }
         Ok(())
     }
 
     fn write_now(&self, batch: WriteBatch) -> Result<(), TablesError> {
         let written = self.db.write_opt(batch, &self.unlogged);
-        written.map_err(|error| self.failed("written", &error))
+        written.map_err(|error| self.rocks_error("written", &error))
     }
 
     /// Moves files of sorted rows into the tables. The rows of all files are in ascending order, so no compaction is needed.
@@ -212,45 +212,45 @@ impl RocksTables {
         options.set_move_files(true);
         self.db
             .ingest_external_file_opts(&options, files.to_vec())
-            .map_err(|error| self.failed("filled", &error))
+            .map_err(|error| self.rocks_error("filled", &error))
     }
 
-    fn failed(&self, verb: &'static str, error: &rocksdb::Error) -> TablesError {
-        failed(&self.place, verb, error)
+    fn rocks_error(&self, verb: &'static str, error: &rocksdb::Error) -> TablesError {
+        rocks_error(&self.dir, verb, error)
     }
 
     /// A5: checks that all background writes of RocksDB have succeeded.
-    fn settled(&self) -> Result<(), TablesError> {
+    fn check_background_writes(&self) -> Result<(), TablesError> {
         let sound = self.sound();
         if sound.is_err() {
             // If RocksDB has not recovered, it returns the reason for every write, even for an empty one.
             self.db
                 .write_opt(WriteBatch::default(), &self.unlogged)
-                .map_err(|error| self.failed("written", &error))?;
+                .map_err(|error| self.rocks_error("written", &error))?;
         }
         sound
     }
 
     /// Sets the share of blob files in which compactions collect garbage.
-    fn collect_large_values(&self, share: f64) -> Result<(), TablesError> {
+    fn set_blob_gc_cutoff(&self, share: f64) -> Result<(), TablesError> {
         let share = share.to_string();
         self.db
             .set_options(&[("blob_garbage_collection_age_cutoff", &share)])
-            .map_err(|error| self.failed("set up", &error))
+            .map_err(|error| self.rocks_error("set up", &error))
     }
 
     /// Enables blob garbage collection only while there is much garbage, because compactions would otherwise rewrite
     /// large values for no gain.
-    fn mind_garbage(&self) -> Result<(), TablesError> {
+    fn adjust_blob_gc(&self) -> Result<(), TablesError> {
         let Ok(mut collecting) = self.collecting.try_lock() else {
             return Ok(());
         };
         let files = self.property("rocksdb.live-blob-file-size");
         let garbage = self.property("rocksdb.live-blob-file-garbage-size");
-        let bound = if *collecting { LITTLE_GARBAGE } else { MUCH_GARBAGE };
+        let bound = if *collecting { BLOB_GC_STOP_PERCENT } else { BLOB_GC_START_PERCENT };
         let much = garbage * 100 > files * bound;
         if much != *collecting {
-            self.collect_large_values(if much { COLLECTED } else { 0.0 })?;
+            self.set_blob_gc_cutoff(if much { BLOB_GC_AGE_CUTOFF } else { 0.0 })?;
             *collecting = much;
         }
         Ok(())
@@ -266,17 +266,17 @@ impl RocksTables {
         let active = self.property("rocksdb.cur-size-active-mem-table");
         let others = self.property("rocksdb.cur-size-all-mem-tables").saturating_sub(active);
         let filters = self.property("rocksdb.num-immutable-mem-table") * self.filter;
-        active.saturating_sub(self.filter) + others.saturating_sub(filters) + self.unwritten.bytes()
+        active.saturating_sub(self.filter) + others.saturating_sub(filters) + self.buffer.bytes()
     }
 }
 
 /// Converts a failed `MANIFEST` check into a [`TablesError`]. RocksDB might loop forever on a damaged `MANIFEST`.
-fn unsound(place: &Path, fault: manifest::Fault) -> TablesError {
+fn manifest_error(place: &Path, fault: manifest::ManifestError) -> TablesError {
     match fault {
-        manifest::Fault::Damaged(what) => TablesError::Damaged {
+        manifest::ManifestError::Damaged(what) => TablesError::Damaged {
             what: format!("{}: {what}", place.display()),
         },
-        manifest::Fault::Unreadable(error) => TablesError::Engine {
+        manifest::ManifestError::Unreadable(error) => TablesError::Engine {
             place: place.display().to_string(),
             verb: "opened",
             reason: error.to_string(),
@@ -285,7 +285,7 @@ fn unsound(place: &Path, fault: manifest::Fault) -> TablesError {
 }
 
 /// Classifies errors of opening tables: damage, which a retry cannot repair, and all others.
-fn refusal(place: &Path, error: &rocksdb::Error) -> TablesError {
+fn open_error(place: &Path, error: &rocksdb::Error) -> TablesError {
     let reason = error.to_string();
     let gone = reason.contains("No such file") || reason.contains("does not exist");
     match error.kind() {
@@ -293,11 +293,11 @@ fn refusal(place: &Path, error: &rocksdb::Error) -> TablesError {
         rocksdb::ErrorKind::IOError | rocksdb::ErrorKind::InvalidArgument if gone => {
             TablesError::Damaged { what: reason }
         }
-        _ => failed(place, "opened", error),
+        _ => rocks_error(place, "opened", error),
     }
 }
 
-pub(crate) fn failed(place: &Path, verb: &'static str, error: &rocksdb::Error) -> TablesError {
+pub(crate) fn rocks_error(place: &Path, verb: &'static str, error: &rocksdb::Error) -> TablesError {
     if error.kind() == rocksdb::ErrorKind::Corruption {
         return TablesError::Damaged {
             what: format!("{} cannot be {verb}: {error}", place.display()),
@@ -312,7 +312,7 @@ pub(crate) fn failed(place: &Path, verb: &'static str, error: &rocksdb::Error) -
 
 impl Tables for RocksTables {
     type Batch = RocksBatch;
-    type Frozen<'t> = FrozenRocks<'t>;
+    type Frozen<'t> = RocksSnapshot<'t>;
 
     fn batch(&self, bytes: usize) -> RocksBatch {
         RocksBatch::new(bytes)
@@ -320,8 +320,8 @@ impl Tables for RocksTables {
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
         let mut resolver = self.resolver();
-        let row = self.stored(key)?;
-        match row.as_deref().and_then(|row| Reference::decode(key, row)) {
+        let row = self.get_raw(key)?;
+        match row.as_deref().and_then(|row| ValueReference::decode(key, row)) {
             Some(reference) => Ok(Some(resolver.resolve(reference)?.to_vec())),
             None => Ok(row),
         }
@@ -335,16 +335,16 @@ impl Tables for RocksTables {
 
     /// Reuses one cursor, because creating a cursor costs more than moving it. A new cursor is needed after buffered
     /// rows were written, which the old one would not see.
-    fn finder(&self) -> Finder<'_> {
+    fn finder(&self) -> RowFinder<'_> {
         let (mut cursor, mut resolver) = (None, self.resolver());
         Box::new(move |from, visit| {
-            let (unwritten, moves) = self.unwritten.first_in_group(from);
+            let (buffer, moves) = self.buffer.first_in_group(from);
             let (_, cursor) = match cursor.take().filter(|(made, _)| *made == moves) {
                 Some(present) => cursor.insert(present),
                 None => cursor.insert((moves, self.group_cursor())),
             };
-            self.first_with(cursor, from, unwritten, &mut |key, row| {
-                resolver.show(key, row, |row| visit(key, row));
+            self.first_with(cursor, from, buffer, &mut |key, row| {
+                resolver.visit_row(key, row, |row| visit(key, row));
             })
         })
     }
@@ -353,22 +353,22 @@ impl Tables for RocksTables {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         self.resolver()
-            .scan(visit, |visit| self.walk_present(from, to, Caching::Again, visit))
+            .scan(visit, |visit| self.walk_current(from, to, CachePolicy::Again, visit))
     }
 
     fn skim(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        caching: Caching,
-        visit: &mut dyn FnMut(&[u8], &mut dyn Stored) -> Step,
+        caching: CachePolicy,
+        visit: &mut dyn FnMut(&[u8], &mut dyn StoredRow) -> ScanStep,
     ) -> Result<(), TablesError> {
         let mut resolver = self.resolver();
-        self.walk_present(from, to, caching, &mut |key, row| {
-            resolver.show(key, row, |row| visit(key, row))
+        self.walk_current(from, to, caching, &mut |key, row| {
+            resolver.visit_row(key, row, |row| visit(key, row))
         })
     }
 
@@ -379,8 +379,8 @@ impl Tables for RocksTables {
             .map_or(usize::MAX, |journal| journal.large_bytes)
     }
 
-    fn freeze(&self) -> FrozenRocks<'_> {
-        FrozenRocks::of(self)
+    fn freeze(&self) -> RocksSnapshot<'_> {
+        RocksSnapshot::new(self)
     }
 
     fn write(&self, batch: RocksBatch) -> Result<(), TablesError> {
@@ -393,14 +393,14 @@ impl Tables for RocksTables {
     }
 
     fn flush(&self) -> Result<(), TablesError> {
-        self.settle()?;
+        self.flush_buffer()?;
         let mut options = FlushOptions::default();
         options.set_wait(true);
         self.db
             .flush_opt(&options)
-            .map_err(|error| self.failed("flushed", &error))?;
-        self.mind_garbage()?;
-        self.settled()
+            .map_err(|error| self.rocks_error("flushed", &error))?;
+        self.adjust_blob_gc()?;
+        self.check_background_writes()
     }
 
     fn collect(&self) -> Result<bool, TablesError> {
@@ -418,29 +418,29 @@ impl Tables for RocksTables {
             .lock()
             .expect("no thread panics while it holds the lock");
         // This compaction collects garbage in blob files of any age.
-        self.collect_large_values(1.0)?;
+        self.set_blob_gc_cutoff(1.0)?;
         // RocksDB's API reports no error for a manual compaction.
         self.db.compact_range_opt(all, all, &options);
-        self.collect_large_values(0.0)?;
+        self.set_blob_gc_cutoff(0.0)?;
         *collecting = false;
         if self.interrupted.load(Ordering::Relaxed) {
             return Err(TablesError::Closing);
         }
-        self.settled()
+        self.check_background_writes()
     }
 
     fn interrupt(&self) {
         self.interrupted.store(true, Ordering::Relaxed);
         // After the next call, RocksDB accepts rows but writes no more files. An error is ignored, because the journal
         // replays lost rows.
-        let _ = self.settle();
+        let _ = self.flush_buffer();
         // Cancel any manual compaction, without waiting for it to stop.
         self.db.cancel_all_background_work(false);
     }
 
     fn sound(&self) -> Result<(), TablesError> {
-        background::sound(&self.db).map_err(|error| TablesError::Engine {
-            place: self.place.display().to_string(),
+        background::check_health(&self.db).map_err(|error| TablesError::Engine {
+            place: self.dir.display().to_string(),
             verb: "written",
             reason: error.to_string(),
         })
@@ -465,6 +465,6 @@ impl Drop for RocksTables {
     /// Writes the buffered rows. RocksDB flushes its memtables when it is closed, so the next start has less to replay.
     fn drop(&mut self) {
         // An error is ignored, because the journal replays lost rows.
-        let _ = self.settle();
+        let _ = self.flush_buffer();
     }
 }

@@ -16,27 +16,27 @@ use rocksdb::{WriteBatch, WriteBatchIterator};
 use super::rocks::group;
 
 /// The size at which the buffer is written to RocksDB.
-const FULL: usize = 1 << 20;
+const FLUSH_BYTES: usize = 1 << 20;
 
 /// The size beyond which the applier waits for the thread that is writing the buffer. Below it the applier does not
 /// wait, because that thread may have a low priority.
-const TOO_MANY: usize = 8 << 20;
+const MAX_BUFFER_BYTES: usize = 8 << 20;
 
 /// Batches with a larger average row size bypass the buffer, because copying such rows costs more than finding their
 /// positions.
-const LONG: usize = 2 << 10;
+const MAX_AVERAGE_ROW_BYTES: usize = 2 << 10;
 
 /// The approximate memory overhead of a row.
-const ROW_BYTES: usize = 64;
+const ROW_OVERHEAD: usize = 64;
 
 /// A key and its value.
 pub(super) type Row = (Arc<[u8]>, Arc<[u8]>);
 
-type Sorted = BTreeMap<Arc<[u8]>, Arc<[u8]>>;
+type SortedRows = BTreeMap<Arc<[u8]>, Arc<[u8]>>;
 
 /// How full the buffer is.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum Level {
+pub(super) enum FillLevel {
     /// The rows can stay in the buffer.
     Low,
     /// The rows should be written soon.
@@ -46,73 +46,73 @@ pub(super) enum Level {
 }
 
 #[derive(Default)]
-pub(super) struct Unwritten {
-    rows: RwLock<Rows>,
+pub(super) struct WriteBuffer {
+    rows: RwLock<BufferState>,
 }
 
 #[derive(Default)]
-struct Rows {
-    newest: Sorted,
+struct BufferState {
+    newest: SortedRows,
     bytes: usize,
     /// The older rows that are being written to RocksDB.
-    moving: Option<Arc<Sorted>>,
+    in_flight: Option<Arc<SortedRows>>,
     /// The number of completed writes to RocksDB.
-    moves: u64,
+    generation: u64,
 }
 
-impl Unwritten {
+impl WriteBuffer {
     /// Adds the rows of a batch, which become visible to readers atomically. Returns `None`, and adds nothing, unless
     /// the batch has only short puts.
-    pub(super) fn add(&self, batch: &WriteBatch) -> Option<Level> {
-        if batch.size_in_bytes() > LONG * batch.len() {
+    pub(super) fn add(&self, batch: &WriteBatch) -> Option<FillLevel> {
+        if batch.size_in_bytes() > MAX_AVERAGE_ROW_BYTES * batch.len() {
             return None;
         }
-        let mut puts = Puts {
+        let mut puts = PutCollector {
             rows: Vec::with_capacity(batch.len()),
-            only: true,
+            only_puts: true,
         };
         batch.iterate(&mut puts);
-        if !puts.only {
+        if !puts.only_puts {
             return None;
         }
-        let mut rows = self.change();
+        let mut rows = self.write();
         for (key, value) in puts.rows {
-            let beside = key.len() + ROW_BYTES;
+            let beside = key.len() + ROW_OVERHEAD;
             rows.bytes += beside + value.len();
             if let Some(before) = rows.newest.insert(key, value) {
                 rows.bytes -= beside + before.len();
             }
         }
         Some(match rows.bytes {
-            0..FULL => Level::Low,
-            FULL..TOO_MANY => Level::Full,
-            _ => Level::TooMany,
+            0..FLUSH_BYTES => FillLevel::Low,
+            FLUSH_BYTES..MAX_BUFFER_BYTES => FillLevel::Full,
+            _ => FillLevel::TooMany,
         })
     }
 
     /// Returns the value of exactly this key.
     pub(super) fn get(&self, key: &[u8]) -> Option<Arc<[u8]>> {
         let rows = self.read();
-        let moving = || rows.moving.as_ref()?.get(key);
-        rows.newest.get(key).or_else(moving).cloned()
+        let in_flight = || rows.in_flight.as_ref()?.get(key);
+        rows.newest.get(key).or_else(in_flight).cloned()
     }
 
     /// Returns the first row at or after `from` in its group, and the number of completed writes. Rows that left the
     /// buffer by then are in RocksDB.
     pub(super) fn first_in_group(&self, from: &[u8]) -> (Option<Row>, u64) {
         let rows = self.read();
-        let first = |rows: &Sorted| {
+        let first = |rows: &SortedRows| {
             let (key, value) = rows
                 .range::<[u8], _>((Bound::Included(from), Bound::Unbounded))
                 .next()?;
             (key.len() == from.len() && group(key) == group(from)).then(|| (key.clone(), value.clone()))
         };
-        let (newest, moving) = (first(&rows.newest), rows.moving.as_deref().and_then(first));
-        let found = match (newest, moving) {
-            (Some(newest), Some(moving)) if moving.0 < newest.0 => Some(moving),
-            (newest, moving) => newest.or(moving),
+        let (newest, in_flight) = (first(&rows.newest), rows.in_flight.as_deref().and_then(first));
+        let found = match (newest, in_flight) {
+            (Some(newest), Some(in_flight)) if in_flight.0 < newest.0 => Some(in_flight),
+            (newest, in_flight) => newest.or(in_flight),
         };
-        (found, rows.moves)
+        (found, rows.generation)
     }
 
     /// Returns the rows in the range `from..to`, and the number of completed writes. `to` must be above `from`. Only
@@ -120,27 +120,27 @@ impl Unwritten {
     /// priority.
     pub(super) fn between(&self, from: &[u8], to: Option<&[u8]>) -> (Vec<Row>, u64) {
         let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let within = |rows: &Sorted| {
+        let within = |rows: &SortedRows| {
             let rows = rows.range::<[u8], _>(bounds);
             rows.map(|(key, value)| (key.clone(), value.clone()))
                 .collect::<Vec<Row>>()
         };
-        let (newest, moving, moves) = {
+        let (newest, in_flight, generation) = {
             let rows = self.read();
-            (within(&rows.newest), rows.moving.clone(), rows.moves)
+            (within(&rows.newest), rows.in_flight.clone(), rows.generation)
         };
-        let older = moving.as_deref().map_or(Vec::new(), within);
+        let older = in_flight.as_deref().map_or(Vec::new(), within);
         if older.is_empty() {
-            return (newest, moves);
+            return (newest, generation);
         }
-        let mut merged = Sorted::from_iter(older);
+        let mut merged = SortedRows::from_iter(older);
         merged.extend(newest);
-        (merged.into_iter().collect(), moves)
+        (merged.into_iter().collect(), generation)
     }
 
     /// Returns the number of completed writes to RocksDB.
-    pub(super) fn moves(&self) -> u64 {
-        self.read().moves
+    pub(super) fn generation(&self) -> u64 {
+        self.read().generation
     }
 
     /// Returns the approximate size of the buffered rows, in bytes.
@@ -151,23 +151,23 @@ impl Unwritten {
     /// Returns whether there is no row.
     pub(super) fn is_empty(&self) -> bool {
         let rows = self.read();
-        rows.newest.is_empty() && rows.moving.is_none()
+        rows.newest.is_empty() && rows.in_flight.is_none()
     }
 
     /// Starts a write: returns all rows as a sorted batch, or `None` if the buffer is empty. Only one thread may write
     /// at a time.
     pub(super) fn begin(&self) -> Option<WriteBatch> {
-        let mut rows = self.change();
-        assert!(rows.moving.is_none(), "rows are written by one thread at a time");
+        let mut rows = self.write();
+        assert!(rows.in_flight.is_none(), "rows are written by one thread at a time");
         if rows.newest.is_empty() {
             return None;
         }
         let bytes = std::mem::take(&mut rows.bytes);
-        let moving = Arc::new(std::mem::take(&mut rows.newest));
-        rows.moving = Some(moving.clone());
+        let in_flight = Arc::new(std::mem::take(&mut rows.newest));
+        rows.in_flight = Some(in_flight.clone());
         drop(rows);
         let mut batch = WriteBatch::with_capacity_bytes(bytes);
-        for (key, value) in moving.iter() {
+        for (key, value) in in_flight.iter() {
             batch.put(key, value);
         }
         Some(batch)
@@ -176,37 +176,37 @@ impl Unwritten {
     /// Completes a write: drops the rows that are now in RocksDB.
     pub(super) fn end(&self) {
         let written = {
-            let mut rows = self.change();
-            rows.moves += 1;
-            rows.moving.take()
+            let mut rows = self.write();
+            rows.generation += 1;
+            rows.in_flight.take()
         };
         // Free the rows outside the lock.
         drop(written);
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Rows> {
+    fn read(&self) -> RwLockReadGuard<'_, BufferState> {
         self.rows.read().expect("no thread panics while it holds the lock")
     }
 
-    fn change(&self) -> RwLockWriteGuard<'_, Rows> {
+    fn write(&self) -> RwLockWriteGuard<'_, BufferState> {
         self.rows.write().expect("no thread panics while it holds the lock")
     }
 }
 
 /// Collects the puts of a batch.
-struct Puts {
+struct PutCollector {
     rows: Vec<Row>,
     /// Whether the batch contains only puts.
-    only: bool,
+    only_puts: bool,
 }
 
-impl WriteBatchIterator for Puts {
+impl WriteBatchIterator for PutCollector {
     fn put(&mut self, key: &[u8], value: &[u8]) {
         self.rows.push((key.into(), value.into()));
     }
 
     fn delete(&mut self, _: &[u8]) {
-        self.only = false;
+        self.only_puts = false;
     }
 }
 
@@ -216,16 +216,16 @@ mod tests {
 
     #[test]
     fn newer_rows_take_the_place_of_those_that_are_being_written() {
-        let unwritten = Unwritten::default();
+        let unwritten = WriteBuffer::default();
         let put = |rows: [(&str, &str); 3]| {
             let mut batch = WriteBatch::default();
             rows.iter().for_each(|(key, value)| batch.put(key, value));
-            assert_eq!(unwritten.add(&batch), Some(Level::Low));
+            assert_eq!(unwritten.add(&batch), Some(FillLevel::Low));
         };
         let between = || {
-            let (rows, moves) = unwritten.between(b"a", Some(b"d"));
+            let (rows, generation) = unwritten.between(b"a", Some(b"d"));
             let rows = rows.iter().map(|(key, value)| [&key[..], &value[..]].concat());
-            (rows.collect::<Vec<_>>().concat(), moves)
+            (rows.collect::<Vec<_>>().concat(), generation)
         };
         put([("a", "1"), ("b", "1"), ("d", "1")]);
         assert!(unwritten.begin().is_some());

@@ -11,19 +11,19 @@ use tempfile::TempDir;
 
 use super::mutant::{self, ValueLogMutant};
 use super::*;
-use crate::journal::{Hooks, Identity, JournalSettings, OpenError};
-use crate::machine::mutant::{Kill, assert_killed_with};
-use crate::machine::{Command, Compact, Guarded, LeaseGrant, Machine, Op, Put, Range, ReadError, Stride, Txn};
-use crate::tables::{Frozen, LOCAL, MemoryTables, Step, Tables, TablesError};
-use crate::{Inspection, Store, StoreError, StoreSettings, Survivor, Verdict};
+use crate::journal::{JournalHooks, Identity, JournalSettings, OpenError};
+use crate::machine::mutant::{KillCase, assert_killed_with};
+use crate::machine::{Command, Compact, GuardedCommand, LeaseGrant, StateMachine, Op, Put, Range, ReadError, GcLimits, Txn};
+use crate::tables::{TablesSnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, Tables, TablesError};
+use crate::{Inspection, Store, StoreError, StoreSettings, RecoveredDisk, DiskHealth};
 
-const VALUE: usize = 10_000;
+const VALUE_BYTES: usize = 10_000;
 /// The number of values in one file.
-const FILE: u64 = 10;
+const VALUES_PER_FILE: u64 = 10;
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-struct Node {
+struct TestNode {
     store: Store,
     persisted: Receiver<WriteId>,
     writes: u64,
@@ -47,7 +47,7 @@ fn ballot(round: u64) -> Ballot {
 }
 
 fn value(seed: u64) -> Bytes {
-    (!seed).to_le_bytes().repeat(VALUE / 8).into()
+    (!seed).to_le_bytes().repeat(VALUE_BYTES / 8).into()
 }
 
 fn put(key: u64, seed: u64) -> Put {
@@ -76,7 +76,7 @@ fn vote(slot: u64, round: u64) -> Record {
     }
 }
 
-fn folder() -> TempDir {
+fn directory() -> TempDir {
     tempfile::tempdir().expect("a folder")
 }
 
@@ -87,40 +87,40 @@ fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// Returns the rows of the state, without the local ones.
-fn rows(frozen: &impl Frozen) -> Result<Rows, TablesError> {
+fn rows(frozen: &impl TablesSnapshot) -> Result<Rows, TablesError> {
     let mut rows = Vec::new();
     frozen.scan(b"", None, &mut |key, row| {
-        rows.extend((key[0] != LOCAL).then(|| (key.to_vec(), row.to_vec())));
-        Step::Next
+        rows.extend((key[0] != LOCAL_PREFIX).then(|| (key.to_vec(), row.to_vec())));
+        ScanStep::Next
     })?;
     Ok(rows)
 }
 
-impl Node {
-    fn new() -> Node {
-        let dir = folder();
+impl TestNode {
+    fn new() -> TestNode {
+        let dir = directory();
         Store::create(dir.path(), &identity()).expect("an empty folder");
-        let node = Node::open(dir).expect("a fresh store");
+        let node = TestNode::open(dir).expect("a fresh store");
         node.store.journal.allow_value_files();
         node
     }
 
-    fn open(dir: TempDir) -> Result<Node, StoreError> {
+    fn open(dir: TempDir) -> Result<TestNode, StoreError> {
         let (sender, persisted) = sync_channel(1);
-        let hooks = Hooks {
+        let hooks = JournalHooks {
             release: Box::new(drop),
             persisted: Box::new(move |id| _ = sender.send(id)),
             failed: Box::new(|error| panic!("{error}")),
         };
         let settings = StoreSettings {
             journal: JournalSettings {
-                value_file_bytes: FILE as u32 * VALUE as u32,
+                value_file_bytes: VALUES_PER_FILE as u32 * VALUE_BYTES as u32,
                 ..JournalSettings::default()
             },
             ..StoreSettings::default()
         };
         let store = Store::open(dir.path(), &identity(), settings, hooks, &Registry::new())?;
-        Ok(Node {
+        Ok(TestNode {
             store,
             persisted,
             writes: 0,
@@ -165,9 +165,9 @@ impl Node {
         let flushed = self.store.machine.flusher().flush().expect("a healthy disk");
         self.store
             .journal
-            .recover_beside(flushed, flushed)
+            .recover_with_snapshot(flushed, flushed)
             .expect("an intact journal");
-        self.store.journal.rest();
+        self.store.journal.wait_until_idle();
         self.writes = 0;
     }
 
@@ -175,8 +175,8 @@ impl Node {
     fn compact(&mut self) {
         let revision = self.store.machine.progress().revision.0;
         self.run(&Command::Compact(Compact { revision }));
-        let mut sweeper = self.store.machine.sweeper().expect("a healthy disk");
-        while sweeper.step(Stride::default()).expect("a healthy disk").is_some() {}
+        let mut sweeper = self.store.machine.garbage_collector().expect("a healthy disk");
+        while sweeper.step(GcLimits::default()).expect("a healthy disk").is_some() {}
     }
 
     fn collect(&self) {
@@ -200,7 +200,7 @@ impl Node {
 
     /// Returns a copy of the directory as a killed process would leave it.
     fn killed(&self) -> TempDir {
-        let copy = folder();
+        let copy = directory();
         for part in ["journal", "state"] {
             fs::create_dir(copy.path().join(part)).expect("a folder");
             for file in fs::read_dir(self.dir.path().join(part)).expect("a folder") {
@@ -224,8 +224,8 @@ impl Node {
 
 /// Returns a journal with five votes, of which only the first has a row in RocksDB, and the value log's synced mark
 /// from before the last three.
-fn voted() -> (Node, Vec<u8>) {
-    let mut node = Node::new();
+fn voted() -> (TestNode, Vec<u8>) {
+    let mut node = TestNode::new();
     (1..=2).for_each(|slot| node.commit(vec![vote(slot, 1)]));
     let mark = fs::read(node.dir.path().join("journal/VALUES-SYNCED")).expect("the mark");
     (3..=5).for_each(|slot| node.commit(vec![vote(slot, 1), Record::Chosen(Slot(slot - 1))]));
@@ -236,10 +236,10 @@ fn first_file(dir: &TempDir, part: &str) -> PathBuf {
     dir.path().join(part).join(name(1))
 }
 
-fn refusal(dir: TempDir) -> String {
+fn damage_report(dir: TempDir) -> String {
     let verdict = Inspection::of(dir.path(), &mut |_| {}).expect("it is readable").verdict;
-    assert_eq!(verdict, Verdict::MustNotVote);
-    match Node::open(dir) {
+    assert_eq!(verdict, DiskHealth::MustNotVote);
+    match TestNode::open(dir) {
         Err(StoreError::Journal(OpenError::Damaged { what, .. })) => what,
         Err(other) => panic!("{other}"),
         Ok(node) => panic!("it opens with {:?}", node.votes()),
@@ -251,11 +251,11 @@ fn votes_without_rows_are_found_by_every_reader() {
     let dir = node.killed();
     // Simulate a power failure as well, by restoring the older mark.
     fs::write(dir.path().join("journal/VALUES-SYNCED"), mark).expect("it is writable");
-    let survivor = Survivor::open(dir.path(), &mut |_| {}).expect("an intact folder");
+    let survivor = RecoveredDisk::open(dir.path(), &mut |_| {}).expect("an intact folder");
     assert_eq!((survivor.chosen(), survivor.last()), (Slot(4), Slot(5)));
-    assert!(survivor.is_whole() && survivor.entry(Slot(5)).is_some());
+    assert!(survivor.is_journal_intact() && survivor.entry(Slot(5)).is_some());
     drop(survivor);
-    let mut node = Node::open(dir).expect("an intact folder");
+    let mut node = TestNode::open(dir).expect("an intact folder");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);
     assert_eq!(node.store.recovered.chosen, Slot(4));
     // A small vote replaces a large one, and a large vote replaces another.
@@ -263,7 +263,7 @@ fn votes_without_rows_are_found_by_every_reader() {
     node.commit(vec![Record::Voted { slot, ballot, value }]);
     node.commit(vec![vote(6, 2)]);
     node.commit(vec![vote(4, 2)]);
-    let node = Node::open(node.killed()).expect("an intact folder");
+    let node = TestNode::open(node.killed()).expect("an intact folder");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2), (6, 2)]);
 }
 
@@ -273,22 +273,22 @@ fn a_vote_counts_only_with_the_promise_that_it_raises() {
     node.commit(vec![vote(6, 2)]);
     // Simulate a crash between the two syncs.
     fs::copy(first_file(&node.dir, "journal"), first_file(&before, "journal")).expect("a copy");
-    let node = Node::open(before).expect("an intact folder");
+    let node = TestNode::open(before).expect("an intact folder");
     assert_eq!(node.store.recovered.promised, ballot(1));
     assert_eq!(node.votes().last(), Some(&(5, 1)));
 }
 
 fn a_file_that_has_lost_its_end_is_refused() {
     let (node, _) = voted();
-    for length in [0, 100, VALUE + 200, 3 * VALUE, 5 * VALUE] {
+    for length in [0, 100, VALUE_BYTES + 200, 3 * VALUE_BYTES, 5 * VALUE_BYTES] {
         let dir = node.killed();
         change(&first_file(&dir, "journal"), |bytes| bytes.truncate(length));
-        assert!(refusal(dir).contains("end"), "{length}");
+        assert!(damage_report(dir).contains("end"), "{length}");
     }
     for lost in [name(1).as_str(), "VALUES-SYNCED"] {
         let dir = node.killed();
         fs::remove_file(dir.path().join("journal").join(lost)).expect("it is there");
-        assert!(refusal(dir).contains(&format!("{lost} is missing")));
+        assert!(damage_report(dir).contains(&format!("{lost} is missing")));
     }
 }
 
@@ -298,25 +298,25 @@ fn only_the_last_commit_may_be_incomplete() {
         let dir = node.killed();
         fs::write(dir.path().join("journal/VALUES-SYNCED"), &mark).expect("it is writable");
         change(&first_file(&dir, "journal"), |bytes| {
-            bytes[(slot - 1) * VALUE + 1000..][..4096].fill(0);
+            bytes[(slot - 1) * VALUE_BYTES + 1000..][..4096].fill(0);
         });
         dir
     };
-    assert!(refusal(without_page(4)).contains("not the last one"));
-    let mut node = Node::open(without_page(5)).expect("the torn commit was never acknowledged");
+    assert!(damage_report(without_page(4)).contains("not the last one"));
+    let mut node = TestNode::open(without_page(5)).expect("the torn commit was never acknowledged");
     assert_eq!(node.votes().last(), Some(&(4, 1)));
     node.commit(vec![vote(5, 2)]);
-    let node = Node::open(node.killed()).expect("the remains do no harm");
+    let node = TestNode::open(node.killed()).expect("the remains do no harm");
     assert_eq!(node.votes().last(), Some(&(5, 2)));
 }
 
 fn a_crash_after_a_collection_loses_no_value() {
-    let mut node = Node::new();
-    node.fill((0..2 * FILE).map(|number| number % 3));
+    let mut node = TestNode::new();
+    node.fill((0..2 * VALUES_PER_FILE).map(|number| number % 3));
     node.compact();
     node.collect();
     assert_eq!(node.files("state"), [], "all were garbage, or nearly");
-    let crashed = Node::open(node.killed()).expect("an intact folder");
+    let crashed = TestNode::open(node.killed()).expect("an intact folder");
     assert!(
         !crashed.dir.path().join("state.damaged").exists(),
         "the state is damaged after the crash"
@@ -325,8 +325,8 @@ fn a_crash_after_a_collection_loses_no_value() {
 }
 
 fn a_frozen_state_keeps_its_files() {
-    let mut node = Node::new();
-    node.fill((0..2 * FILE).map(|number| number % 3));
+    let mut node = TestNode::new();
+    node.fill((0..2 * VALUES_PER_FILE).map(|number| number % 3));
     let (before, reader) = (node.rows(), node.store.machine.reader());
     let frozen = reader.freeze();
     node.compact();
@@ -338,9 +338,9 @@ fn a_frozen_state_keeps_its_files() {
 }
 
 fn a_damaged_value_is_not_served() {
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     node.fill(0..2);
-    change(&first_file(&node.dir, "state"), |bytes| bytes[VALUE / 2] ^= 1);
+    change(&first_file(&node.dir, "state"), |bytes| bytes[VALUE_BYTES / 2] ^= 1);
     let read = |range: Range| node.store.machine.reader().range(&range).map(|(reply, _)| reply.count);
     let all = Range {
         key: "key".into(),
@@ -353,17 +353,17 @@ fn a_damaged_value_is_not_served() {
         "a damaged value is served: {damaged:?}"
     );
     assert!(
-        node.store.machine.reader().examine(b"", u64::MAX).is_err(),
+        node.store.machine.reader().scrub(b"", u64::MAX).is_err(),
         "the scrub finds it"
     );
     assert_eq!(read(Range { keys_only: true, ..all }), Ok(2), "keys need no values");
     let verdict = Inspection::of(node.killed().path(), &mut |_| {}).map(|found| found.verdict);
-    assert_eq!(verdict, Ok(Verdict::FetchState));
+    assert_eq!(verdict, Ok(DiskHealth::FetchState));
 }
 
 #[test]
 fn each_rule_holds_and_its_mutant_dies() {
-    let cases: [Kill<ValueLogMutant>; ValueLogMutant::ALL.len()] = [
+    let cases: [KillCase<ValueLogMutant>; ValueLogMutant::ALL.len()] = [
         (
             ValueLogMutant::EndUnread,
             votes_without_rows_are_found_by_every_reader,
@@ -420,10 +420,10 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
         Command::Put(Put { lease: 7, ..put(2, 2) }),
         Command::Txn(in_txn(put(3, 3))),
         Command::Txn(nested),
-        Command::Guarded(Guarded { auth: 0, payload }),
+        Command::Guarded(GuardedCommand { auth: 0, payload }),
     ];
-    let mut node = Node::new();
-    let mut other = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    let mut node = TestNode::new();
+    let mut other = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     for command in &commands {
         let entry = node.run(command);
         other.apply([&entry], |_| false, |_, _| {}).expect("memory");
@@ -432,7 +432,7 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
     assert_eq!(Ok(node.rows()), rows(&other.tables().freeze()));
     node.store.machine.flusher().flush().expect("a healthy disk");
     let size = node.store.machine.tables().size() as usize;
-    assert!((6 * VALUE..7 * VALUE).contains(&size), "{size}");
+    assert!((6 * VALUE_BYTES..7 * VALUE_BYTES).contains(&size), "{size}");
     // Deleting the file shows that it held all the values.
     fs::remove_file(first_file(&node.dir, "state")).expect("it is there");
     for key in 1..=6 {
@@ -443,17 +443,17 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
         });
         assert!(read.is_err(), "{read:?}");
     }
-    let restarted = Node::open(node.killed()).expect("the journal is intact");
+    let restarted = TestNode::open(node.killed()).expect("the journal is intact");
     assert!(restarted.dir.path().join("state.damaged").exists());
 }
 
 #[test]
-fn a_file_goes_when_it_is_half_garbage_or_old_and_the_journal_has_left_it() {
-    let mut node = Node::new();
-    node.fill(0..3 * FILE);
+fn a_trimmed_file_is_deleted_when_it_is_half_garbage_or_old() {
+    let mut node = TestNode::new();
+    node.fill(0..3 * VALUES_PER_FILE);
     assert_eq!((node.files("journal"), node.files("state")), (vec![], vec![1, 2, 3]));
     // All of the first file is replaced, most of the second, and little of the third.
-    for key in (0..FILE + 7).chain([2 * FILE]) {
+    for key in (0..VALUES_PER_FILE + 7).chain([2 * VALUES_PER_FILE]) {
         node.run(&Command::Put(put(key, 100 + key)));
     }
     node.compact();
@@ -466,7 +466,7 @@ fn a_file_goes_when_it_is_half_garbage_or_old_and_the_journal_has_left_it() {
     let file = File::open(node.dir.path().join("state").join(name(3))).expect("it is there");
     file.set_modified(SystemTime::now() - Duration::from_secs(7200))
         .expect("its own file");
-    let node = Node::open(node.stopped()).expect("an intact folder");
+    let node = TestNode::open(node.stopped()).expect("an intact folder");
     node.collect();
     assert_eq!(node.files("state"), [4, 5]);
     assert_eq!(node.rows(), before);
@@ -474,8 +474,8 @@ fn a_file_goes_when_it_is_half_garbage_or_old_and_the_journal_has_left_it() {
 
 #[test]
 fn a_defragmentation_leaves_no_file_to_the_state_alone() {
-    let mut node = Node::new();
-    node.fill(0..3 * FILE);
+    let mut node = TestNode::new();
+    node.fill(0..3 * VALUES_PER_FILE);
     let before = node.rows();
     node.store.machine.reader().reclaim().expect("a healthy disk");
     assert_eq!((node.files("state"), node.rows()), (vec![], before));
@@ -483,25 +483,25 @@ fn a_defragmentation_leaves_no_file_to_the_state_alone() {
 
 #[test]
 fn without_a_link_the_state_has_whole_rows() {
-    let mut node = Node::new();
+    let mut node = TestNode::new();
     fs::write(first_file(&node.dir, "state"), "in the way").expect("it is writable");
     node.fill(0..2);
-    assert!(node.rows().iter().filter(|(_, row)| row.len() > VALUE).count() == 2);
+    assert!(node.rows().iter().filter(|(_, row)| row.len() > VALUE_BYTES).count() == 2);
 }
 
 #[test]
 fn a_journal_stays_in_the_released_format_until_files_are_allowed_and_needed() {
-    let format = |node: &Node| {
+    let format = |node: &TestNode| {
         let found = Inspection::of(node.killed().path(), &mut |_| {});
         found.expect("it is readable").journal.format
     };
-    let mut node = Node::open(Node::new().stopped()).expect("an intact folder");
+    let mut node = TestNode::open(TestNode::new().stopped()).expect("an intact folder");
     node.fill(0..2);
     node.store.journal.allow_value_files();
     node.run(&Command::Compact(Compact { revision: 2 }));
     assert_eq!((format(&node), node.files("state")), (Some(3), vec![]));
     node.fill(0..2);
     assert_eq!((format(&node), node.files("state")), (Some(4), vec![1]));
-    let node = Node::open(node.stopped()).expect("an intact folder");
+    let node = TestNode::open(node.stopped()).expect("an intact folder");
     assert!(node.store.journal.allows_value_files());
 }

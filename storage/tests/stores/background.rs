@@ -3,7 +3,7 @@
 use std::mem::ManuallyDrop;
 use std::time::{Duration, Instant};
 
-use crate::common::{Said, hooks, identity, voted, write};
+use crate::common::{JournalEvent, hooks, identity, voted, write};
 use crate::faulty_disk::FaultyDisk;
 use paxos::{Entry, Slot, Value};
 use prometheus::Registry;
@@ -12,7 +12,7 @@ use storage::tables::StateSettings;
 use storage::{Store, StoreSettings};
 
 /// Timeout until RocksDB reaches the failing write.
-const PATIENCE: Duration = Duration::from_secs(60);
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn settings() -> StoreSettings {
     StoreSettings {
@@ -32,13 +32,13 @@ fn settings() -> StoreSettings {
 
 /// The disk is full for one write only. RocksDB resumes after that, and logs that it has.
 #[test]
-fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
+fn one_failed_background_write_closes_the_journal_permanently() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
     let dir = disk.folder().join("journal");
     Journal::create(&dir, &identity()).expect("an empty folder");
-    let (hooks, heard) = hooks();
+    let (hooks, events) = hooks();
     let journal = Journal::open(&dir, &identity(), settings().journal, hooks, &Registry::new());
     // A failed node does not wait until RocksDB is closed, which may be recovering; neither does this test.
     let journal = ManuallyDrop::new(journal.expect("a fresh journal"));
@@ -46,7 +46,7 @@ fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
     let begun = Instant::now();
     let mut id = 0;
     let reason = loop {
-        assert!(begun.elapsed() < PATIENCE, "{id} writes, and nothing failed");
+        assert!(begun.elapsed() < FAILURE_TIMEOUT, "{id} writes, and nothing failed");
         id += 1;
         match journal.submit(vec![write(id, vec![voted(id, 1)])]) {
             Ok(()) => {}
@@ -54,9 +54,9 @@ fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
             Err(error) => panic!("{error}"),
         }
         loop {
-            match heard.recv().expect("the journal thread reports a result") {
-                Said::Persisted(_) | Said::Failed(_) => break,
-                Said::Released(_) => {}
+            match events.recv().expect("the journal thread reports a result") {
+                JournalEvent::Persisted(_) | JournalEvent::Failed(_) => break,
+                JournalEvent::Released(_) => {}
             }
         }
     };
@@ -66,7 +66,7 @@ fn a_journal_whose_file_could_not_be_written_once_is_closed_for_good() {
         "{reason}"
     );
     assert!(
-        heard.try_recv().is_err(),
+        events.try_recv().is_err(),
         "nothing is released or reported after the failure"
     );
     assert!(FaultyDisk::count(&disk.order("count"), "struck") > 0, "the disk failed");
@@ -79,7 +79,7 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
     };
     let dir = disk.folder().join("store");
     Store::create(&dir, &identity()).expect("an empty folder");
-    let (hooks, _heard) = hooks();
+    let (hooks, _events) = hooks();
     let store = Store::open(&dir, &identity(), settings(), hooks, &Registry::new());
     let mut store = ManuallyDrop::new(store.expect("a fresh store"));
     let entry = Entry {
@@ -104,10 +104,10 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
 
 /// The databases of a process share RocksDB's threads.
 #[test]
-fn the_journal_has_its_files_compacted_while_all_of_the_state_is() {
+fn the_journal_can_compact_during_a_full_compaction_of_the_state() {
     let dir = tempfile::tempdir().expect("a folder");
     Store::create(dir.path(), &identity()).expect("an empty folder");
-    let (hooks, _heard) = hooks();
+    let (hooks, _events) = hooks();
     let _store = Store::open(dir.path(), &identity(), settings(), hooks, &Registry::new()).expect("a fresh store");
     let threads = std::fs::read_dir("/proc/self/task").expect("Linux").flatten();
     let names = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("comm")).ok());

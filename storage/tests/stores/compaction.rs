@@ -8,21 +8,21 @@ use bytes::Bytes;
 use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Slot, Value};
 use quorum::{Epoch, NodeId};
 use storage::machine::*;
-use storage::snapshot::{MemorySink, Origin, Source, Staging};
-use storage::tables::{MemoryTables, Step, Tables, TablesError};
+use storage::snapshot::{MemorySink, SnapshotOrigin, SnapshotSource, SnapshotStager};
+use storage::tables::{MemoryTables, ScanStep, Tables, TablesError};
 
-struct Store<T: Tables> {
-    machine: Machine<T>,
+struct TestStore<T: Tables> {
+    machine: StateMachine<T>,
     slot: u64,
 }
 
-impl<T: Tables> Store<T> {
-    fn new(tables: T) -> Store<T> {
-        let machine = Machine::open(tables, HEAD_CACHE_BYTES).expect("empty tables");
-        Store { machine, slot: 0 }
+impl<T: Tables> TestStore<T> {
+    fn new(tables: T) -> TestStore<T> {
+        let machine = StateMachine::open(tables, HEAD_CACHE_BYTES).expect("empty tables");
+        TestStore { machine, slot: 0 }
     }
 
-    fn apply(&mut self, command: &Command) -> Applied {
+    fn apply(&mut self, command: &Command) -> CommandResult {
         self.slot += 1;
         let id = CommandId {
             origin: NodeId(1),
@@ -62,10 +62,10 @@ impl<T: Tables> Store<T> {
         self.apply(&Command::Compact(Compact { revision })).result
     }
 
-    fn sweep(&self) -> u64 {
-        let mut sweeper = self.machine.sweeper().expect("a healthy disk");
+    fn collect_garbage(&self) -> u64 {
+        let mut collector = self.machine.garbage_collector().expect("a healthy disk");
         let mut removed = 0;
-        while let Some(swept) = sweeper.step(Stride::default()).expect("a healthy disk") {
+        while let Some(swept) = collector.step(GcLimits::default()).expect("a healthy disk") {
             removed += swept.removed;
         }
         removed
@@ -88,7 +88,7 @@ fn values<T: Tables>(reader: &Reader<T>, revision: i64) -> Result<Vec<String>, R
 
 #[test]
 fn a_store_is_compacted_forwards_and_not_beyond_its_end() {
-    let mut store = Store::new(MemoryTables::new());
+    let mut store = TestStore::new(MemoryTables::new());
     let digest = store.machine.progress().digest;
     assert_eq!(store.compact(2), Err(KvError::FutureRevision));
     assert_eq!(store.compact(-1), Err(KvError::Compacted));
@@ -108,7 +108,7 @@ fn a_store_is_compacted_forwards_and_not_beyond_its_end() {
 
 #[test]
 fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
-    let mut store = Store::new(MemoryTables::new());
+    let mut store = TestStore::new(MemoryTables::new());
     store.put("a", "2");
     store.put("a", "3");
     store.delete("a");
@@ -130,11 +130,11 @@ fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
         assert_eq!(values(&reader, 0), Ok(vec!["6".to_owned()]));
         assert_eq!(values(&reader, -3), Ok(vec!["6".to_owned()]), "that is now");
         if round == 0 {
-            assert_eq!(store.sweep(), 3, "both values of a and its deletion");
+            assert_eq!(store.collect_garbage(), 3, "both values of a and its deletion");
         }
     }
     // A transaction is rejected as a whole, and inside it a negative revision does not mean the current one.
-    for (revision, verdict) in [
+    for (revision, expected) in [
         (4, Err(KvError::Compacted)),
         (-3, Err(KvError::Compacted)),
         (7, Err(KvError::FutureRevision)),
@@ -146,7 +146,7 @@ fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
             ..Txn::default()
         };
         let told = reader.txn(&txn).map(|_| ());
-        assert_eq!(told, verdict.map_err(ReadError::Refused), "{revision}");
+        assert_eq!(told, expected.map_err(ReadError::Refused), "{revision}");
         let put = Op::Put(Put {
             key: "c".into(),
             ..Put::default()
@@ -155,8 +155,8 @@ fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
             success: vec![read, put],
             ..Txn::default()
         });
-        if verdict.is_err() {
-            assert_eq!(store.apply(&txn).result.map(|_| ()), verdict, "{revision}");
+        if expected.is_err() {
+            assert_eq!(store.apply(&txn).result.map(|_| ()), expected, "{revision}");
         }
     }
     assert_eq!(store.machine.progress().revision, Revision(6), "nothing was put");
@@ -167,8 +167,8 @@ fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
 
 /// I21: snapshots are equal although nodes collect garbage at different times. An installed snapshot has no garbage.
 #[test]
-fn a_snapshot_shows_nothing_of_sweeps() {
-    let mut store = Store::new(MemoryTables::new());
+fn garbage_collection_does_not_affect_snapshots() {
+    let mut store = TestStore::new(MemoryTables::new());
     for number in 0..60 {
         store.put(["a", "b", "c", "d"][number % 4], number.to_string());
         if number % 7 == 6 {
@@ -176,46 +176,46 @@ fn a_snapshot_shows_nothing_of_sweeps() {
         }
     }
     store.compact(50).expect("it exists");
-    let pieces = |store: &Store<MemoryTables>| {
-        let origin = Origin {
+    let pieces = |store: &TestStore<MemoryTables>| {
+        let origin = SnapshotOrigin {
             cluster: "test".to_owned(),
             cluster_id: ClusterId(1),
             epoch: Epoch(1),
         };
         // Short pieces, so that many begin in the middle of a key's versions.
-        let mut source = Source::new(store.machine.tables().freeze(), origin, 0, 40).expect("memory does not fail");
+        let mut source = SnapshotSource::new(store.machine.tables().freeze(), origin, 0, 40).expect("memory does not fail");
         let next = |number| source.piece(number).expect("memory does not fail");
         let pieces: Vec<Bytes> = (0..).map_while(next).map(|piece| piece.payload).collect();
         pieces
     };
     let before = pieces(&store);
     assert!(before.len() > 10, "{} pieces", before.len());
-    let mut staging = Staging::new(ClusterId(1), Slot(store.slot), MemorySink::new());
+    let mut staging = SnapshotStager::new(ClusterId(1), Slot(store.slot), MemorySink::new());
     for piece in &before {
         staging.take(piece).expect("it is intact");
     }
     let (tables, summary) = staging.finish().expect("it is intact");
     assert_eq!(summary.header.progress, store.machine.progress());
-    assert!(store.sweep() > 0);
+    assert!(store.collect_garbage() > 0);
     assert_eq!(pieces(&store), before);
-    let taker = Store {
-        machine: Machine::open(tables, HEAD_CACHE_BYTES).expect("an intact state"),
+    let taker = TestStore {
+        machine: StateMachine::open(tables, HEAD_CACHE_BYTES).expect("an intact state"),
         slot: store.slot,
     };
     assert_eq!(taker.machine.progress(), store.machine.progress());
     assert_eq!(taker.machine.reader().hash(0), store.machine.reader().hash(0));
-    assert_eq!(taker.sweep(), 0);
+    assert_eq!(taker.collect_garbage(), 0);
 }
 
 thread_local! {
     /// An action to run during this thread's next read.
-    static MEDDLE: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
+    static READ_HOOK: RefCell<Option<Box<dyn FnOnce()>>> = const { RefCell::new(None) };
 }
 
 /// Tables in memory that run an action between the beginning of a read and its first row.
-struct Meddled(MemoryTables);
+struct HookedTables(MemoryTables);
 
-impl Tables for Meddled {
+impl Tables for HookedTables {
     type Batch = <MemoryTables as Tables>::Batch;
     type Frozen<'t> = <MemoryTables as Tables>::Frozen<'t>;
 
@@ -228,8 +228,8 @@ impl Tables for Meddled {
     }
 
     fn first_in_group(&self, from: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError> {
-        if let Some(meddle) = MEDDLE.take() {
-            meddle();
+        if let Some(hook) = READ_HOOK.take() {
+            hook();
         }
         self.0.first_in_group(from, visit)
     }
@@ -238,10 +238,10 @@ impl Tables for Meddled {
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
-        if let Some(meddle) = MEDDLE.take() {
-            meddle();
+        if let Some(hook) = READ_HOOK.take() {
+            hook();
         }
         self.0.scan(from, to, visit)
     }
@@ -270,7 +270,7 @@ impl Tables for Meddled {
 /// A read that a compaction and its garbage collection overtake would miss the removed versions.
 #[test]
 fn a_read_that_is_overtaken_is_read_again_or_refused() {
-    let store = Arc::new(Mutex::new(Store::new(Meddled(MemoryTables::new()))));
+    let store = Arc::new(Mutex::new(TestStore::new(HookedTables(MemoryTables::new()))));
     let reader = {
         let mut store = store.lock().expect("no panic");
         store.put("a", "2");
@@ -279,12 +279,12 @@ fn a_read_that_is_overtaken_is_read_again_or_refused() {
     };
     let overtake = |value: &'static str| {
         let store = Arc::clone(&store);
-        MEDDLE.set(Some(Box::new(move || {
+        READ_HOOK.set(Some(Box::new(move || {
             let mut store = store.lock().expect("no panic");
             store.put("a", value);
             let now = store.put("b", value);
             store.compact(now).expect("it exists");
-            assert_eq!(store.sweep(), 2);
+            assert_eq!(store.collect_garbage(), 2);
         })));
     };
     overtake("4");
@@ -316,11 +316,11 @@ fn a_read_that_is_overtaken_is_read_again_or_refused() {
 }
 
 #[test]
-fn readers_on_other_threads_see_whole_states_while_everything_is_compacted_and_swept() {
-    let mut store = Store::new(MemoryTables::new());
+fn concurrent_readers_see_consistent_states_during_compaction_and_garbage_collection() {
+    let mut store = TestStore::new(MemoryTables::new());
     store.put("a", "0");
     let reader = store.machine.reader();
-    let mut sweeper = store.machine.sweeper().expect("a healthy disk");
+    let mut collector = store.machine.garbage_collector().expect("a healthy disk");
     let (ended, swept) = (AtomicBool::new(false), AtomicBool::new(false));
     let everything = all(0);
     let one = Range {
@@ -343,9 +343,9 @@ fn readers_on_other_threads_see_whole_states_while_everything_is_compacted_and_s
             });
         }
         scope.spawn(|| {
-            let stride = Stride { rows: 3, bytes: 100 };
+            let stride = GcLimits { rows: 3, bytes: 100 };
             while !ended.load(Ordering::SeqCst) {
-                if sweeper.step(stride).expect("a healthy disk").is_some() {
+                if collector.step(stride).expect("a healthy disk").is_some() {
                     swept.store(true, Ordering::SeqCst);
                 }
             }
@@ -363,7 +363,7 @@ fn readers_on_other_threads_see_whole_states_while_everything_is_compacted_and_s
 /// The result of `HashKV` is equal for stores with the same readable versions.
 #[test]
 fn the_hash_covers_what_is_kept_and_nothing_else() {
-    let history = |store: &mut Store<MemoryTables>| {
+    let history = |store: &mut TestStore<MemoryTables>| {
         for number in 0..30 {
             store.put(["a", "b", "c"][number % 3], number.to_string());
             if number % 10 == 9 {
@@ -371,10 +371,10 @@ fn the_hash_covers_what_is_kept_and_nothing_else() {
             }
         }
     };
-    let (mut one, mut other) = (Store::new(MemoryTables::new()), Store::new(MemoryTables::new()));
+    let (mut one, mut other) = (TestStore::new(MemoryTables::new()), TestStore::new(MemoryTables::new()));
     history(&mut one);
     history(&mut other);
-    let of = |store: &Store<MemoryTables>, revision| store.machine.reader().hash(revision);
+    let of = |store: &TestStore<MemoryTables>, revision| store.machine.reader().hash(revision);
     let first = of(&one, 0).expect("now");
     assert_eq!(
         (first.revision, first.now, first.compacted),
@@ -395,7 +395,7 @@ fn the_hash_covers_what_is_kept_and_nothing_else() {
     let compacted = of(&one, 0).expect("now");
     assert_ne!(compacted.hash, first.hash, "less is kept");
     assert_eq!(compacted.compacted, 25);
-    assert!(one.sweep() > 0);
+    assert!(one.collect_garbage() > 0);
     assert_eq!(
         of(&one, 0),
         Ok(compacted),
@@ -410,8 +410,8 @@ fn the_hash_covers_what_is_kept_and_nothing_else() {
 
 /// A build without compaction stops at one in the log; so does this build at a newer build's command.
 #[test]
-fn what_a_newer_build_wrote_stops_the_machine_with_a_sentence() {
-    let mut store = Store::new(MemoryTables::new());
+fn a_command_of_a_newer_build_stops_the_state_machine() {
+    let mut store = TestStore::new(MemoryTables::new());
     let id = CommandId {
         origin: NodeId(1),
         boot: 7,
@@ -478,7 +478,7 @@ mod on_disk {
             large_value_bytes,
         };
         let tables = RocksTables::open(dir.path(), true, settings).expect("a fresh folder");
-        let mut store = Store::new(tables);
+        let mut store = TestStore::new(tables);
         let mut revision = 0;
         for number in 0..20_000u64 {
             revision = store.put(&format!("key {:03}", number % 200), noise(number));
@@ -487,9 +487,9 @@ mod on_disk {
         let before = files(dir.path());
         assert!(before > 18_000_000, "20 MB were written, {before} are there");
         assert_eq!(store.compact(revision), Ok(Reply::Compact));
-        assert_eq!(store.sweep(), 19_800);
-        let sweeper = store.machine.sweeper().expect("a healthy disk");
-        sweeper.flush().expect("a healthy disk");
+        assert_eq!(store.collect_garbage(), 19_800);
+        let collector = store.machine.garbage_collector().expect("a healthy disk");
+        collector.flush().expect("a healthy disk");
         store.machine.reader().reclaim().expect("a healthy disk");
         let after = files(dir.path());
         assert!(after < 1_000_000, "0.2 MB are left to keep, {after} are there");

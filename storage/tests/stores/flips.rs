@@ -22,8 +22,8 @@ use paxos::{Entry, DiskWatermark, JournalEntry, MemberId, Record, Slot};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use storage::journal::{Journal, JournalSettings};
-use storage::machine::Machine;
-use storage::tables::{RocksTables, StateSettings, Step, Tables};
+use storage::machine::StateMachine;
+use storage::tables::{RocksTables, StateSettings, ScanStep, Tables};
 use storage::{Store, StoreSettings};
 
 /// The total number of slots, and the number of chosen ones: few enough to flip every byte, and enough to produce every
@@ -31,25 +31,25 @@ use storage::{Store, StoreSettings};
 const SLOTS: u64 = 60;
 const CHOSEN: u64 = 56;
 /// The slots after which the state is flushed, and the first slot after the restart: earlier slots of the journal are in a sorted file.
-const FLUSHED: [u64; 2] = [20, 48];
-const RESTARTED: u64 = 31;
+const FLUSH_SLOTS: [u64; 2] = [20, 48];
+const RESTART_SLOT: u64 = 31;
 /// Values of at least this size, which every fifth slot and the last slots have, go to blob files before the restart,
 /// and to the value log after it.
-const LARGE: usize = 150;
+const LARGE_VALUE_BYTES: usize = 150;
 
 fn settings() -> StoreSettings {
     StoreSettings {
         journal: JournalSettings {
             memtable_bytes: 64 << 10,
-            large_entry_bytes: LARGE,
-            large_value_bytes: LARGE,
-            value_file_bytes: 4 * LARGE as u32,
+            large_entry_bytes: LARGE_VALUE_BYTES,
+            large_value_bytes: LARGE_VALUE_BYTES,
+            value_file_bytes: 4 * LARGE_VALUE_BYTES as u32,
             ..JournalSettings::default()
         },
         state: StateSettings {
             memtable_bytes: 1 << 20,
             block_cache_bytes: 1 << 20,
-            large_value_bytes: LARGE,
+            large_value_bytes: LARGE_VALUE_BYTES,
         },
         head_cache_bytes: 1 << 20,
         ..StoreSettings::default()
@@ -60,7 +60,7 @@ fn entry(slot: u64) -> Entry {
     // Bytes that do not compress away, so that a flip in a block is a flip in a value.
     let mut word = slot;
     let bytes = if slot.is_multiple_of(5) || slot > CHOSEN {
-        LARGE
+        LARGE_VALUE_BYTES
     } else {
         80
     };
@@ -74,12 +74,12 @@ fn entry(slot: u64) -> Entry {
 }
 
 /// Creates the data folder of a node that was killed under load.
-fn make(dir: &Path) {
+fn create_crashed_store(dir: &Path) {
     let live = tempfile::tempdir().expect("a folder");
     Store::create(live.path(), &identity()).expect("an empty folder");
     let (mut store, mut heard) = folder::open(live.path(), settings()).expect("a fresh store");
     for slot in 1..=SLOTS {
-        if slot == RESTARTED {
+        if slot == RESTART_SLOT {
             drop(store);
             (store, heard) = folder::open(live.path(), settings()).expect("its own store");
             store.journal.allow_value_files();
@@ -117,7 +117,7 @@ fn make(dir: &Path) {
                 .apply(&[entry(slot)], |_| false, |_, _| {})
                 .expect("a healthy disk");
         }
-        if FLUSHED.contains(&slot) {
+        if FLUSH_SLOTS.contains(&slot) {
             store.machine.flusher().flush().expect("a healthy disk");
         }
     }
@@ -136,12 +136,12 @@ fn scratch() -> tempfile::TempDir {
 }
 
 /// The data that is compared: the names and bytes of everything that a node could send to a peer or client.
-type Content = BTreeMap<Vec<u8>, Vec<u8>>;
+type ObservedData = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Returns all that a journal holds.
-fn of_journal(journal: &Journal, applied: Slot) -> Result<Content, String> {
+fn of_journal(journal: &Journal, applied: Slot) -> Result<ObservedData, String> {
     let recovered = journal.recover(applied).map_err(|error| error.to_string())?;
-    let mut content = Content::new();
+    let mut content = ObservedData::new();
     let marks = (recovered.promised, recovered.chosen, recovered.trimmed);
     content.insert(b"marks".to_vec(), format!("{marks:?}").into_bytes());
     let heard = format!("{:?}, and itself {}", recovered.heard, recovered.recorded);
@@ -158,34 +158,34 @@ fn of_journal(journal: &Journal, applied: Slot) -> Result<Content, String> {
 }
 
 /// Returns all that tables hold.
-fn of_tables(tables: &RocksTables) -> Result<Content, String> {
-    let mut content = Content::new();
+fn of_tables(tables: &RocksTables) -> Result<ObservedData, String> {
+    let mut content = ObservedData::new();
     tables
         .scan(b"", None, &mut |key, value| {
             content.insert(key.to_vec(), value.to_vec());
-            Step::Next
+            ScanStep::Next
         })
         .map_err(|error| error.to_string())?;
     Ok(content)
 }
 
 /// Returns the content of a journal alone.
-fn read_journal(dir: &Path) -> Result<Content, String> {
-    let (hooks, _heard) = hooks();
+fn read_journal(dir: &Path) -> Result<ObservedData, String> {
+    let (hooks, _events) = hooks();
     let place = dir.join("journal");
     let journal = Journal::open(&place, &identity(), settings().journal, hooks, &Registry::new());
     of_journal(&journal.map_err(|error| error.to_string())?, Slot(0))
 }
 
 /// Returns the content of a state alone.
-fn read_state(dir: &Path) -> Result<Content, String> {
+fn read_state(dir: &Path) -> Result<ObservedData, String> {
     let tables = RocksTables::open(&dir.join("state"), false, settings().state).map_err(|error| error.to_string())?;
     of_tables(&tables)
 }
 
 /// Returns the content of a node that starts on the folder and applies all chosen slots.
-fn read_all(dir: &Path) -> Result<Content, String> {
-    let (hooks, _heard) = hooks();
+fn read_all(dir: &Path) -> Result<ObservedData, String> {
+    let (hooks, _events) = hooks();
     let store =
         Store::open(dir, &identity(), settings(), hooks, &Registry::new()).map_err(|error| error.to_string())?;
     if dir.join("state.damaged").exists() {
@@ -202,7 +202,7 @@ fn read_all(dir: &Path) -> Result<Content, String> {
     Ok(content)
 }
 
-fn replay(machine: &mut Machine<RocksTables>, recovered: &paxos::RecoveredState) -> Result<(), String> {
+fn replay(machine: &mut StateMachine<RocksTables>, recovered: &paxos::RecoveredState) -> Result<(), String> {
     let chosen = recovered.log.iter().filter(|(slot, _)| *slot <= recovered.chosen);
     let entries: Vec<Entry> = chosen
         .map(|(slot, logged)| Entry {
@@ -216,36 +216,36 @@ fn replay(machine: &mut Machine<RocksTables>, recovered: &paxos::RecoveredState)
 }
 
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum Outcome {
+enum FlipOutcome {
     Detected,
     Harmless,
     Wrong,
 }
 
 /// The original folder, and its content.
-struct Original {
+struct Baseline {
     dir: PathBuf,
-    journal: Content,
-    state: Content,
-    all: Content,
+    journal: ObservedData,
+    state: ObservedData,
+    all: ObservedData,
 }
 
 /// One bit of one file.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct Flip {
+struct BitFlip {
     file: PathBuf,
     byte: usize,
     bit: u8,
 }
 
-impl Original {
-    fn read(dir: &Path) -> Original {
-        let fresh = |read: fn(&Path) -> Result<Content, String>| {
+impl Baseline {
+    fn read(dir: &Path) -> Baseline {
+        let fresh = |read: fn(&Path) -> Result<ObservedData, String>| {
             let scratch = scratch();
             copy(dir, scratch.path());
             read(scratch.path()).expect("the folder is whole")
         };
-        Original {
+        Baseline {
             dir: dir.to_owned(),
             journal: fresh(read_journal),
             state: fresh(read_state),
@@ -254,8 +254,8 @@ impl Original {
     }
 
     /// Flips a bit and checks the result.
-    fn judge(&self, flip: &Flip) -> Outcome {
-        let judged = |read: fn(&Path) -> Result<Content, String>, expected: &Content, part: Option<&str>| {
+    fn check(&self, flip: &BitFlip) -> FlipOutcome {
+        let check_with = |read: fn(&Path) -> Result<ObservedData, String>, expected: &ObservedData, part: Option<&str>| {
             let scratch = scratch();
             match part {
                 Some(part) => copy(&self.dir.join(part), &scratch.path().join(part)),
@@ -266,17 +266,17 @@ impl Original {
             bytes[flip.byte] ^= 1 << flip.bit;
             std::fs::write(path, bytes).expect("writable");
             match read(scratch.path()) {
-                Err(_) => Outcome::Detected,
-                Ok(content) if content == *expected => Outcome::Harmless,
-                Ok(_) => Outcome::Wrong,
+                Err(_) => FlipOutcome::Detected,
+                Ok(content) if content == *expected => FlipOutcome::Harmless,
+                Ok(_) => FlipOutcome::Wrong,
             }
         };
         if flip.file.starts_with("journal") {
-            return judged(read_journal, &self.journal, Some("journal"));
+            return check_with(read_journal, &self.journal, Some("journal"));
         }
-        match judged(read_state, &self.state, Some("state")) {
+        match check_with(read_state, &self.state, Some("state")) {
             // An older state is valid: it could remain after a crash, and the journal replays the missing slots.
-            Outcome::Wrong => judged(read_all, &self.all, None),
+            FlipOutcome::Wrong => check_with(read_all, &self.all, None),
             outcome => outcome,
         }
     }
@@ -312,7 +312,7 @@ fn kind(file: &Path) -> String {
 
 /// Returns the flips of one file: a bit of every `stride`-th byte, and all bits if other files depend on it; or a
 /// sample.
-fn flips(dir: &Path, file: &Path, stride: Option<u64>, random: &mut u64) -> Vec<Flip> {
+fn flips(dir: &Path, file: &Path, stride: Option<u64>, random: &mut u64) -> Vec<BitFlip> {
     let length = std::fs::metadata(dir.join(file)).expect("a file").len();
     let mut draw = |below: u64| {
         *random = random
@@ -339,7 +339,7 @@ fn flips(dir: &Path, file: &Path, stride: Option<u64>, random: &mut u64) -> Vec<
             let bit = draw(8) as u8;
             bit..bit + 1
         };
-        flips.extend(bits.map(|bit| Flip {
+        flips.extend(bits.map(|bit| BitFlip {
             file: file.to_owned(),
             byte,
             bit,
@@ -349,19 +349,19 @@ fn flips(dir: &Path, file: &Path, stride: Option<u64>, random: &mut u64) -> Vec<
 }
 
 #[test]
-fn no_flipped_bit_changes_what_a_node_says() {
+fn no_flipped_bit_goes_undetected_and_changes_the_content() {
     let stride = std::env::var("SYNOD_FLIPS")
         .ok()
         .map(|stride| stride.parse().expect("a number of bytes"));
     let dir = tempfile::tempdir().expect("a folder");
-    make(dir.path());
-    let original = Original::read(dir.path());
+    create_crashed_store(dir.path());
+    let original = Baseline::read(dir.path());
     let mut random = 7;
-    let flips: Vec<Flip> = files(dir.path())
+    let flips: Vec<BitFlip> = files(dir.path())
         .iter()
         .flat_map(|file| flips(dir.path(), file, stride, &mut random))
         .collect();
-    let (counts, wrong) = judge_all(&original, &flips);
+    let (counts, wrong) = check_all(&original, &flips);
     println!("{}", report(&counts));
     assert!(
         wrong.is_empty(),
@@ -379,7 +379,7 @@ fn no_flipped_bit_changes_what_a_node_says() {
         "journal/MANIFEST",
         "state/MANIFEST",
     ] {
-        let detected = counts.get(kind).and_then(|counts| counts.get(&Outcome::Detected));
+        let detected = counts.get(kind).and_then(|counts| counts.get(&FlipOutcome::Detected));
         assert!(
             detected.is_some_and(|count| *count > 0),
             "nothing was ever noticed in {kind}"
@@ -391,8 +391,8 @@ fn no_flipped_bit_changes_what_a_node_says() {
 #[test]
 fn a_record_of_another_type_in_a_manifest_is_noticed() {
     let dir = tempfile::tempdir().expect("a folder");
-    make(dir.path());
-    let original = Original::read(dir.path());
+    create_crashed_store(dir.path());
+    let original = Baseline::read(dir.path());
     for file in files(dir.path())
         .into_iter()
         .filter(|file| kind(file).ends_with("/MANIFEST"))
@@ -404,8 +404,8 @@ fn a_record_of_another_type_in_a_manifest_is_noticed() {
             for bit in 0..8 {
                 let byte = at + 6;
                 let file = file.clone();
-                let flip = Flip { file, byte, bit };
-                assert_eq!(original.judge(&flip), Outcome::Detected, "{flip:?}");
+                let flip = BitFlip { file, byte, bit };
+                assert_eq!(original.check(&flip), FlipOutcome::Detected, "{flip:?}");
             }
             at += 7 + usize::from(u16::from_le_bytes([bytes[at + 4], bytes[at + 5]]));
             records += 1;
@@ -415,28 +415,28 @@ fn a_record_of_another_type_in_a_manifest_is_noticed() {
 }
 
 /// Numbers of flips by kind of file and result.
-type Counts = BTreeMap<String, BTreeMap<Outcome, u64>>;
+type OutcomeCounts = BTreeMap<String, BTreeMap<FlipOutcome, u64>>;
 
 /// Checks all flips, on all CPUs. Returns the counts, and the flips with a wrong result.
-fn judge_all(original: &Original, flips: &[Flip]) -> (Counts, Vec<Flip>) {
-    let counts: Mutex<Counts> = Mutex::default();
-    let wrong: Mutex<Vec<Flip>> = Mutex::default();
-    let in_hand: Mutex<BTreeMap<Flip, Instant>> = Mutex::default();
+fn check_all(original: &Baseline, flips: &[BitFlip]) -> (OutcomeCounts, Vec<BitFlip>) {
+    let counts: Mutex<OutcomeCounts> = Mutex::default();
+    let wrong: Mutex<Vec<BitFlip>> = Mutex::default();
+    let running: Mutex<BTreeMap<BitFlip, Instant>> = Mutex::default();
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         let (working, ended) = sync_channel::<()>(0);
-        let in_hand = &in_hand;
-        scope.spawn(move || watch(in_hand, &ended));
+        let running = &running;
+        scope.spawn(move || report_slow_flips(running, &ended));
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             let working = working.clone();
             let (counts, wrong, next) = (&counts, &wrong, &next);
             scope.spawn(move || {
                 let _working = working;
                 while let Some(flip) = flips.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    in_hand.lock().expect("no panic").insert(flip.clone(), Instant::now());
-                    let outcome = original.judge(flip);
-                    in_hand.lock().expect("no panic").remove(flip);
-                    if outcome == Outcome::Wrong {
+                    running.lock().expect("no panic").insert(flip.clone(), Instant::now());
+                    let outcome = original.check(flip);
+                    running.lock().expect("no panic").remove(flip);
+                    if outcome == FlipOutcome::Wrong {
                         wrong.lock().expect("no panic").push(flip.clone());
                     }
                     let mut counts = counts.lock().expect("no panic");
@@ -452,10 +452,10 @@ fn judge_all(original: &Original, flips: &[Flip]) -> (Counts, Vec<Flip>) {
 }
 
 /// Reports slow flips until the test ends, so that a hanging test shows its cause.
-fn watch(in_hand: &Mutex<BTreeMap<Flip, Instant>>, ended: &Receiver<()>) {
+fn report_slow_flips(running: &Mutex<BTreeMap<BitFlip, Instant>>, ended: &Receiver<()>) {
     let minute = Duration::from_secs(60);
     while ended.recv_timeout(minute) == Err(RecvTimeoutError::Timeout) {
-        for (flip, since) in in_hand.lock().expect("no panic").iter() {
+        for (flip, since) in running.lock().expect("no panic").iter() {
             if since.elapsed() >= minute {
                 eprintln!("{flip:?} has taken {:?} so far", since.elapsed());
             }
@@ -463,10 +463,10 @@ fn watch(in_hand: &Mutex<BTreeMap<Flip, Instant>>, ended: &Receiver<()>) {
     }
 }
 
-fn report(counts: &Counts) -> String {
+fn report(counts: &OutcomeCounts) -> String {
     let mut text = String::from("file                  flips  detected  harmless  wrong\n");
-    let mut line = |name: &str, counts: &dyn Fn(Outcome) -> u64| {
-        let outcomes = [Outcome::Detected, Outcome::Harmless, Outcome::Wrong].map(counts);
+    let mut line = |name: &str, counts: &dyn Fn(FlipOutcome) -> u64| {
+        let outcomes = [FlipOutcome::Detected, FlipOutcome::Harmless, FlipOutcome::Wrong].map(counts);
         let sum: u64 = outcomes.iter().sum();
         let [detected, harmless, wrong] = outcomes;
         let _ = writeln!(text, "{name:20} {sum:6} {detected:9} {harmless:9} {wrong:6}");

@@ -2,9 +2,9 @@
 
 use paxos::{ConfigChange, ClusterId, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
-use storage::machine::{Machine, is_governance};
-use storage::snapshot::{MemorySink, Origin, Source, Staging};
-use storage::tables::{MemoryTables, Step, TableBatch, Tables};
+use storage::machine::{StateMachine, is_configurations_row};
+use storage::snapshot::{MemorySink, SnapshotOrigin, SnapshotSource, SnapshotStager};
+use storage::tables::{MemoryTables, ScanStep, TableBatch, Tables};
 
 const ALPHA: u32 = 4;
 
@@ -48,26 +48,26 @@ fn noop(slot: u64) -> Entry {
     }
 }
 
-fn machine(tables: MemoryTables) -> Machine<MemoryTables> {
-    let mut machine = Machine::open(tables, 1 << 10).expect("valid tables");
-    machine.found(configuration(1, 3));
+fn machine(tables: MemoryTables) -> StateMachine<MemoryTables> {
+    let mut machine = StateMachine::open(tables, 1 << 10).expect("valid tables");
+    machine.set_genesis(configuration(1, 3));
     machine
 }
 
 /// Returns a machine on the tables of another one.
-fn reopened(machine: &Machine<MemoryTables>) -> Machine<MemoryTables> {
+fn reopened(machine: &StateMachine<MemoryTables>) -> StateMachine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
     let copy = &mut |key: &[u8], value: &[u8]| {
         batch.put(key, value);
-        Step::Next
+        ScanStep::Next
     };
     machine.tables().scan(b"", None, copy).expect("memory");
     tables.write(batch).expect("memory");
     self::machine(tables)
 }
 
-fn apply(machine: &mut Machine<MemoryTables>, entries: &[Entry]) {
+fn apply(machine: &mut StateMachine<MemoryTables>, entries: &[Entry]) {
     machine.apply(entries, |_| false, |_, _| {}).expect("memory");
 }
 
@@ -91,7 +91,7 @@ fn log() -> Vec<Entry> {
 }
 
 #[test]
-fn a_change_takes_effect_if_the_log_before_it_says_so_however_the_log_is_cut() {
+fn changes_take_effect_regardless_of_batch_boundaries() {
     let mut digests = Vec::new();
     for batch in 1..=log().len() {
         let mut machine = machine(MemoryTables::new());
@@ -113,9 +113,9 @@ fn a_change_takes_effect_if_the_log_before_it_says_so_however_the_log_is_cut() {
 }
 
 #[test]
-fn nodes_that_judge_a_change_differently_have_different_digests() {
+fn nodes_that_disagree_on_a_change_have_different_digests() {
     let (mut one, mut other) = (machine(MemoryTables::new()), machine(MemoryTables::new()));
-    other.found(configuration(2, 3));
+    other.set_genesis(configuration(2, 3));
     apply(&mut one, &[change(1, 2, 4)]);
     apply(&mut other, &[change(1, 2, 4)]);
     assert_eq!(other.configurations(), None, "it follows epoch 1, not epoch 2");
@@ -123,17 +123,17 @@ fn nodes_that_judge_a_change_differently_have_different_digests() {
 }
 
 #[test]
-fn a_copy_of_the_state_brings_the_configurations_along() {
+fn a_snapshot_includes_the_configurations() {
     let mut machine = machine(MemoryTables::new());
     apply(&mut machine, &log());
-    let origin = Origin {
+    let origin = SnapshotOrigin {
         cluster: "test".to_owned(),
         cluster_id: ClusterId(7),
         epoch: Epoch(1),
     };
-    let mut source = Source::new(machine.tables().freeze(), origin, 1, 1 << 10).expect("memory");
+    let mut source = SnapshotSource::new(machine.tables().freeze(), origin, 1, 1 << 10).expect("memory");
     assert_eq!(source.header().origin.epoch, Epoch(2), "that of slot 7");
-    let mut staging = Staging::new(ClusterId(7), Slot(7), MemorySink::new());
+    let mut staging = SnapshotStager::new(ClusterId(7), Slot(7), MemorySink::new());
     let mut number = 0;
     while let Some(piece) = source.piece(number).expect("memory") {
         staging.take(&piece.payload).expect("whole");
@@ -142,7 +142,7 @@ fn a_copy_of_the_state_brings_the_configurations_along() {
     let (tables, _) = staging.finish().expect("whole");
     let copy = self::machine(tables);
     assert_eq!(copy.configurations(), machine.configurations());
-    assert!(is_governance(b"c") && !is_governance(b"k"));
+    assert!(is_configurations_row(b"c") && !is_configurations_row(b"k"));
 }
 
 #[test]
@@ -151,6 +151,6 @@ fn configurations_that_do_not_read_are_damage() {
     let mut batch = tables.batch(0);
     batch.put(b"c", b"rubbish");
     tables.write(batch).expect("memory");
-    let error = Machine::open(tables, 1 << 10).err().expect("refused").to_string();
+    let error = StateMachine::open(tables, 1 << 10).err().expect("refused").to_string();
     assert!(error.contains("the configurations cannot be read"), "{error}");
 }

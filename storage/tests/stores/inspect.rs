@@ -5,22 +5,22 @@ use std::sync::mpsc::Receiver;
 use std::time::SystemTime;
 
 use crate::common::folder::{self, copy, run};
-use crate::common::{Said, identity};
+use crate::common::{JournalEvent, identity};
 use paxos::Slot;
 use quorum::NodeId;
-use storage::{InspectError, Inspection, Store, StoreSettings, Verdict};
+use storage::{InspectError, Inspection, Store, StoreSettings, DiskHealth};
 
-fn open(dir: &Path) -> (Store, Receiver<Said>) {
+fn open(dir: &Path) -> (Store, Receiver<JournalEvent>) {
     folder::open(dir, StoreSettings::default()).expect("an intact store")
 }
 
 /// A data folder with `slots` slots, all chosen and applied; the state has a file for the first `flushed`.
-fn folder(dir: &Path, slots: u64, flushed: u64) {
+fn directory(dir: &Path, slots: u64, flushed: u64) {
     Store::create(dir, &identity()).expect("an empty folder");
-    let (mut store, heard) = open(dir);
-    run(&mut store, &heard, 1..=flushed);
+    let (mut store, events) = open(dir);
+    run(&mut store, &events, 1..=flushed);
     assert_eq!(store.machine.flusher().flush(), Ok(Slot(flushed)));
-    run(&mut store, &heard, flushed + 1..=slots);
+    run(&mut store, &events, flushed + 1..=slots);
 }
 
 /// Returns the name, modification time and content of everything below a directory.
@@ -64,15 +64,15 @@ fn inspect(dir: &Path) -> Inspection {
 }
 
 #[test]
-fn a_whole_folder_is_healthy_and_a_look_changes_no_byte_and_no_time() {
+fn an_intact_directory_is_healthy_and_inspection_changes_nothing() {
     let dir = tempfile::tempdir().expect("a folder");
-    folder(dir.path(), 200, 120);
+    directory(dir.path(), 200, 120);
     for _ in 0..2 {
         let inspection = inspect(dir.path());
-        assert_eq!(inspection.verdict, Verdict::Healthy, "{inspection:?}");
+        assert_eq!(inspection.verdict, DiskHealth::Healthy, "{inspection:?}");
         let journal = &inspection.journal;
         assert_eq!(
-            (journal.entries, journal.chosen, journal.last, journal.reaches(Slot(0))),
+            (journal.entries, journal.chosen, journal.last, journal.contiguous_end(Slot(0))),
             (200, Slot(200), Slot(200), Slot(200))
         );
         assert_eq!(journal.synced, Some(journal.last_change));
@@ -87,31 +87,31 @@ fn a_whole_folder_is_healthy_and_a_look_changes_no_byte_and_no_time() {
 }
 
 #[test]
-fn the_folder_of_each_keyspace_is_checked_by_itself() {
+fn the_directory_of_each_keyspace_is_checked_by_itself() {
     let dir = tempfile::tempdir().expect("a folder");
     let keyspace = dir.path().join("keyspaces/1");
-    folder(dir.path(), 10, 5);
-    folder(&keyspace, 20, 5);
+    directory(dir.path(), 10, 5);
+    directory(&keyspace, 20, 5);
     let inspection = inspect(dir.path());
     let leftovers: Vec<_> = inspection.leftovers.iter().map(|leftover| &leftover.name).collect();
     assert_eq!(leftovers, ["keyspaces"]);
     assert!(inspection.leftovers[0].what.starts_with("the other keyspaces"));
     let inspection = inspect(&keyspace);
-    assert_eq!((inspection.verdict, inspection.journal.entries), (Verdict::Healthy, 20));
+    assert_eq!((inspection.verdict, inspection.journal.entries), (DiskHealth::Healthy, 20));
 }
 
 #[test]
-fn a_folder_in_use_is_left_alone() {
+fn a_directory_in_use_is_left_alone() {
     let dir = tempfile::tempdir().expect("a folder");
     assert!(matches!(
         Inspection::of(dir.path(), &mut |_| {}),
         Err(InspectError::Missing { .. })
     ));
-    folder(dir.path(), 10, 5);
+    directory(dir.path(), 10, 5);
     // Locks belong to a process, so another process must hold this one.
     let holder = std::process::Command::new(std::env::current_exe().expect("this test"))
         .args(["--exact", "inspect::child", "--nocapture"])
-        .env(FOLDER, dir.path())
+        .env(DIRECTORY_VAR, dir.path())
         .stdin(std::process::Stdio::piped())
         .stdout(std::process::Stdio::piped())
         .spawn();
@@ -128,33 +128,33 @@ fn a_folder_in_use_is_left_alone() {
     );
     drop(holder.stdin.take());
     holder.wait().expect("it ends with its input");
-    assert_eq!(inspect(dir.path()).verdict, Verdict::Healthy);
+    assert_eq!(inspect(dir.path()).verdict, DiskHealth::Healthy);
 }
 
 /// The variable with the folder for the child to lock; without it, the child's test does nothing.
-const FOLDER: &str = "SYNOD_TEST_HOLD";
+const DIRECTORY_VAR: &str = "SYNOD_TEST_HOLD";
 
 #[test]
 fn child() {
-    let Some(dir) = std::env::var_os(FOLDER) else { return };
+    let Some(dir) = std::env::var_os(DIRECTORY_VAR) else { return };
     let _store = open(Path::new(&dir));
     println!("it is open");
     let _ = std::io::stdin().read_line(&mut String::new());
 }
 
 #[test]
-fn what_is_wrong_is_named_and_judged() {
+fn damage_is_reported_and_classified() {
     let dir = tempfile::tempdir().expect("a folder");
     let whole = dir.path().join("whole");
-    folder(&whole, 200, 120);
-    let spoilt = |name: &str, spoil: &dyn Fn(&Path)| {
+    directory(&whole, 200, 120);
+    let inspect_damaged = |name: &str, damage: &dyn Fn(&Path)| {
         let copied = dir.path().join(name);
         copy(&whole, &copied);
-        spoil(&copied);
+        damage(&copied);
         inspect(&copied)
     };
     let of_journal = |inspection: &Inspection, part: &str| {
-        assert_eq!(inspection.verdict, Verdict::MustNotVote, "{inspection:?}");
+        assert_eq!(inspection.verdict, DiskHealth::MustNotVote, "{inspection:?}");
         assert!(
             inspection.journal.faults.iter().any(|fault| fault.contains(part)),
             "{part}: {:?}",
@@ -162,7 +162,7 @@ fn what_is_wrong_is_named_and_judged() {
         );
     };
     let of_state = |inspection: &Inspection, part: &str| {
-        assert_eq!(inspection.verdict, Verdict::FetchState, "{inspection:?}");
+        assert_eq!(inspection.verdict, DiskHealth::FetchState, "{inspection:?}");
         assert!(
             inspection.state.faults.iter().any(|fault| fault.contains(part)),
             "{part}: {:?}",
@@ -171,17 +171,17 @@ fn what_is_wrong_is_named_and_judged() {
     };
     let remove = |path: &'static str| move |dir: &Path| std::fs::remove_file(dir.join(path)).expect("a file");
     let remove_all = |path: &'static str| move |dir: &Path| std::fs::remove_dir_all(dir.join(path)).expect("a folder");
-    of_journal(&spoilt("no mark", &remove("journal/SYNCED")), "SYNCED is missing");
-    of_journal(&spoilt("no current", &remove("journal/CURRENT")), "CURRENT");
-    of_journal(&spoilt("no journal", &remove_all("journal")), "holds no journal");
-    of_state(&spoilt("no state", &remove_all("state")), "the state is missing");
-    of_state(&spoilt("no state's current", &remove("state/CURRENT")), "CURRENT");
+    of_journal(&inspect_damaged("no mark", &remove("journal/SYNCED")), "SYNCED is missing");
+    of_journal(&inspect_damaged("no current", &remove("journal/CURRENT")), "CURRENT");
+    of_journal(&inspect_damaged("no journal", &remove_all("journal")), "holds no journal");
+    of_state(&inspect_damaged("no state", &remove_all("state")), "the state is missing");
+    of_state(&inspect_damaged("no state's current", &remove("state/CURRENT")), "CURRENT");
     let short = |dir: &Path| {
         let log = crate::common::log_file(&dir.join("journal"));
         let bytes = std::fs::read(&log).expect("the log file");
         std::fs::write(log, &bytes[..bytes.len() - 700]).expect("a shorter file");
     };
-    of_journal(&spoilt("short", &short), "the end of the journal is missing");
+    of_journal(&inspect_damaged("short", &short), "the end of the journal is missing");
     let flipped = |dir: &Path| {
         let log = crate::common::log_file(&dir.join("journal"));
         let mut bytes = std::fs::read(&log).expect("the log file");
@@ -189,7 +189,7 @@ fn what_is_wrong_is_named_and_judged() {
         bytes[middle] ^= 1;
         std::fs::write(log, bytes).expect("a damaged file");
     };
-    of_journal(&spoilt("flipped", &flipped), "bad record");
+    of_journal(&inspect_damaged("flipped", &flipped), "bad record");
     let rotten = |dir: &Path| {
         let sorted = std::fs::read_dir(dir.join("state")).expect("the folder");
         let sorted = sorted
@@ -201,9 +201,9 @@ fn what_is_wrong_is_named_and_judged() {
         bytes[100] ^= 1;
         std::fs::write(sorted, bytes).expect("a damaged file");
     };
-    of_state(&spoilt("rotten", &rotten), "checksum");
-    let condemned = |dir: &Path| Store::condemn_state(dir, "a test says so").expect("writable");
-    of_state(&spoilt("condemned", &condemned), "a test says so");
+    of_state(&inspect_damaged("rotten", &rotten), "checksum");
+    let condemned = |dir: &Path| Store::mark_state_damaged(dir, "a test says so").expect("writable");
+    of_state(&inspect_damaged("condemned", &condemned), "a test says so");
 
     // Another node's state, and a leftover.
     let theirs = dir.path().join("theirs");
@@ -216,7 +216,7 @@ fn what_is_wrong_is_named_and_judged() {
         std::fs::rename(dir.join("state"), dir.join("state.damaged")).expect("a folder");
         copy(&theirs.join("state"), &dir.join("state"));
     };
-    let inspection = spoilt("foreign", &foreign);
+    let inspection = inspect_damaged("foreign", &foreign);
     of_state(&inspection, "its node is 9, not 2");
     assert!(inspection.foreign);
     assert_eq!(inspection.leftovers[0].name, "state.damaged");

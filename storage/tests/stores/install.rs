@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::mpsc::Receiver;
 
 use crate::common::folder::{self, copy, entry, run};
-use crate::common::{Said, await_write, ballot, identity, voted, write};
+use crate::common::{JournalEvent, await_write, ballot, identity, voted, write};
 use paxos::{ClusterId, Entry, JournalEntry, Record, Slot};
 use quorum::{Epoch, NodeId};
-use storage::machine::{Machine, Progress};
-use storage::snapshot::{Origin, RocksSink, RocksSinkOptions, Source, Staging};
+use storage::machine::{StateMachine, ApplyProgress};
+use storage::snapshot::{SnapshotOrigin, RocksSink, RocksSinkOptions, SnapshotSource, SnapshotStager};
 use storage::tables::{MemoryTables, RocksTables, StateSettings, TableBatch, Tables};
 use storage::{Store, StoreError, StoreSettings};
 
@@ -21,10 +21,10 @@ const SETTINGS: StateSettings = StateSettings {
 };
 
 fn open(dir: &Path) -> Result<Store, StoreError> {
-    open_and_hear(dir).map(|(store, _)| store)
+    open_with_events(dir).map(|(store, _)| store)
 }
 
-fn open_and_hear(dir: &Path) -> Result<(Store, Receiver<Said>), StoreError> {
+fn open_with_events(dir: &Path) -> Result<(Store, Receiver<JournalEvent>), StoreError> {
     let settings = StoreSettings {
         state: SETTINGS,
         ..StoreSettings::default()
@@ -33,25 +33,25 @@ fn open_and_hear(dir: &Path) -> Result<(Store, Receiver<Said>), StoreError> {
 }
 
 /// Returns a peer that has applied this many slots.
-fn peer(slots: u64) -> Machine<MemoryTables> {
-    let mut machine = Machine::open(MemoryTables::new(), 1 << 10).expect("empty tables");
+fn peer(slots: u64) -> StateMachine<MemoryTables> {
+    let mut machine = StateMachine::open(MemoryTables::new(), 1 << 10).expect("empty tables");
     let entries: Vec<Entry> = (1..=slots).map(entry).collect();
     machine.apply(&entries, |_| false, |_, _| {}).expect("memory");
     machine
 }
 
 /// Stages the peer's state in `dir`: the first `pieces` of it, or all.
-fn stage(dir: &Path, peer: &Machine<MemoryTables>, pieces: Option<u64>) {
-    let origin = Origin {
+fn stage(dir: &Path, peer: &StateMachine<MemoryTables>, pieces: Option<u64>) {
+    let origin = SnapshotOrigin {
         cluster: "test".to_owned(),
         cluster_id: ClusterId(0xabc),
         epoch: Epoch(1),
     };
     let tables = peer.tables();
-    let mut source = Source::new(tables.freeze(), origin, tables.rows(), 500).expect("memory");
+    let mut source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), 500).expect("memory");
     let options = RocksSinkOptions::new(SETTINGS);
     let sink = RocksSink::begin(dir, &identity(), &options).expect("a healthy disk");
-    let mut staging = Staging::new(ClusterId(0xabc), peer.progress().applied, sink);
+    let mut staging = SnapshotStager::new(ClusterId(0xabc), peer.progress().applied, sink);
     for number in 0..pieces.unwrap_or(u64::MAX) {
         let piece = source.piece(number).expect("memory").expect("it has so many");
         staging.take(&piece.payload).expect("it is intact");
@@ -65,13 +65,13 @@ fn stage(dir: &Path, peer: &Machine<MemoryTables>, pieces: Option<u64>) {
 
 /// Creates the lagging node that all tests use. It has applied 20 slots, promised ballot 3.1, and voted in slots 30 and
 /// 130.
-fn learner(dir: &Path) {
+fn create_lagging_node(dir: &Path) {
     Store::create(dir, &identity()).expect("an empty folder");
-    let (mut store, heard) = open_and_hear(dir).expect("a fresh store");
-    run(&mut store, &heard, 1..=20);
+    let (mut store, events) = open_with_events(dir).expect("a fresh store");
+    run(&mut store, &events, 1..=20);
     let records = vec![voted(30, 2), voted(130, 2), Record::Promised(ballot(3))];
     store.journal.submit(vec![write(21, records)]).expect("a short queue");
-    await_write(&heard, 21);
+    await_write(&events, 21);
 }
 
 /// The store has the peer's state of slot 100 and continues from there like the peer.
@@ -121,12 +121,12 @@ fn assert_old(dir: &Path) {
 
 /// A learner with the peer's state of slot 100 staged and verified.
 fn staged(dir: &Path) {
-    learner(dir);
+    create_lagging_node(dir);
     stage(dir, &peer(100), None);
 }
 
 #[test]
-fn a_fetched_state_is_installed_and_the_journal_keeps_its_word() {
+fn a_snapshot_is_installed_and_promises_are_kept() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
     staged(&live);
@@ -138,16 +138,16 @@ fn a_fetched_state_is_installed_and_the_journal_keeps_its_word() {
 fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
-    learner(&live);
-    let (store, heard) = open_and_hear(&live).expect("an intact store");
+    create_lagging_node(&live);
+    let (store, events) = open_with_events(&live).expect("an intact store");
     let Store { journal, machine, .. } = store;
     stage(&live, &peer(100), None);
     journal
         .submit(vec![write(7, vec![voted(131, 4)])])
         .expect("a short queue");
     drop(machine);
-    journal.rest();
-    await_write(&heard, 7);
+    journal.wait_until_idle();
+    await_write(&events, 7);
     let settings = StoreSettings {
         state: SETTINGS,
         ..StoreSettings::default()
@@ -156,14 +156,14 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
     assert_eq!(machine.progress(), peer(100).progress());
     assert_eq!((recovered.applied, recovered.promised), (Slot(100), ballot(4)));
     // Writes of another replica, numbered from the beginning.
-    journal.rest();
+    journal.wait_until_idle();
     assert_eq!(journal.trimmed(), Ok(Slot(100)), "at once");
     let slots: Vec<u64> = recovered.log.iter().map(|(slot, _)| slot.0).collect();
     assert_eq!(slots, [130, 131]);
     journal
         .submit(vec![write(1, vec![voted(132, 5)])])
         .expect("a short queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     drop((journal, machine));
     let store = open(&live).expect("an intact store");
     assert_eq!(
@@ -176,7 +176,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
 fn what_was_not_staged_to_its_end_is_removed() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
-    learner(&live);
+    create_lagging_node(&live);
     for pieces in [0, 1, 5] {
         stage(&live, &peer(100), Some(pieces));
         assert!(live.join("incoming").exists());
@@ -193,7 +193,7 @@ fn what_was_not_staged_to_its_end_is_removed() {
 }
 
 #[test]
-fn a_crash_behind_the_exchange_leaves_the_new_state() {
+fn a_crash_after_the_exchange_leaves_the_new_state() {
     let dir = tempfile::tempdir().expect("a folder");
     let exchanged = dir.path().join("exchanged");
     staged(&exchanged);
@@ -234,7 +234,7 @@ fn a_crash_between_two_renames_leaves_the_new_state() {
 fn an_old_snapshot_is_not_installed() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
-    learner(&live);
+    create_lagging_node(&live);
     for slots in [5, 20] {
         stage(&live, &peer(slots), None);
         assert_old(&live);
@@ -272,9 +272,9 @@ fn another_nodes_staged_state_is_removed() {
 fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
     let dir = tempfile::tempdir().expect("a folder");
     let (live, old) = (dir.path().join("live"), dir.path().join("old"));
-    learner(&live);
+    create_lagging_node(&live);
     copy(&live.join("journal"), &old);
-    let (mut store, heard) = open_and_hear(&live).expect("an intact store");
+    let (mut store, events) = open_with_events(&live).expect("an intact store");
     let entries: Vec<Entry> = (21..=25).map(entry).collect();
     let records = |slot| Record::Learned {
         slot: Slot(slot),
@@ -284,7 +284,7 @@ fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
         .journal
         .submit(vec![write(1, (21..=25).map(records).collect())])
         .expect("a short queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     store
         .machine
         .apply(&entries, |_| false, |_, _| {})
@@ -301,7 +301,7 @@ fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
 }
 
 /// Asserts the result of any damage to the state: the state is moved aside and starts empty, and the votes are kept.
-fn assert_anew(dir: &Path, kept: bool) {
+fn assert_reset(dir: &Path, kept: bool) {
     let store = open(dir).expect("the journal is intact");
     assert_eq!(store.machine.progress(), peer(0).progress());
     let recovered = &store.recovered;
@@ -312,7 +312,7 @@ fn assert_anew(dir: &Path, kept: bool) {
     assert_eq!(recovered.promised, ballot(3));
     assert_eq!(recovered.log.len(), 22, "everything is applied again from the journal");
     assert_eq!(dir.join("state.damaged").exists(), kept);
-    let again: Progress = {
+    let again: ApplyProgress = {
         drop(store);
         open(dir).expect("the journal is intact").machine.progress()
     };
@@ -323,9 +323,9 @@ fn assert_anew(dir: &Path, kept: bool) {
 fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
-    learner(&live);
-    type Harm = fn(&Path);
-    let harms: [(&str, bool, Harm); 8] = [
+    create_lagging_node(&live);
+    type DamageFn = fn(&Path);
+    let harms: [(&str, bool, DamageFn); 8] = [
         ("a row that only the state machine reads", true, |dir| {
             let tables = RocksTables::open(&dir.join("state"), false, SETTINGS).expect("it is intact");
             let mut batch = tables.batch(0);
@@ -371,7 +371,7 @@ fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote()
         let harmed = dir.path().join("harmed");
         copy(&live, &harmed);
         harm(&harmed);
-        assert_anew(&harmed, kept);
+        assert_reset(&harmed, kept);
         fs::remove_dir_all(&harmed).expect("a folder");
     }
 }
@@ -392,14 +392,14 @@ fn each_file(dir: &Path, part: &str, harm: impl Fn(&Path)) {
 }
 
 #[test]
-fn a_condemned_state_is_fetched_again_at_the_next_start() {
+fn a_state_marked_as_damaged_is_replaced_at_the_next_start() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
-    learner(&live);
-    Store::condemn_state(&live, "a block's checksum is wrong").expect("a healthy disk");
-    assert_anew(&live, true);
+    create_lagging_node(&live);
+    Store::mark_state_damaged(&live, "a block's checksum is wrong").expect("a healthy disk");
+    assert_reset(&live, true);
     // The damage marker does not apply to a snapshot that was fetched in the meantime.
-    Store::condemn_state(&live, "a block's checksum is wrong").expect("a healthy disk");
+    Store::mark_state_damaged(&live, "a block's checksum is wrong").expect("a healthy disk");
     fs::remove_dir_all(live.join("state.damaged")).expect("a folder");
     stage(&live, &peer(100), None);
     assert_installed(&live);
@@ -409,7 +409,7 @@ fn a_condemned_state_is_fetched_again_at_the_next_start() {
 fn the_only_copy_of_a_state_stays_in_its_place() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
-    learner(&live);
+    create_lagging_node(&live);
     let open_as = |alone: bool| {
         let settings = StoreSettings {
             state: SETTINGS,
@@ -419,7 +419,7 @@ fn the_only_copy_of_a_state_stays_in_its_place() {
         folder::open(&live, settings).map(|(store, _)| store)
     };
     drop(open_as(true).expect("an intact store"));
-    Store::condemn_state(&live, "a block's checksum is wrong").expect("a healthy disk");
+    Store::mark_state_damaged(&live, "a block's checksum is wrong").expect("a healthy disk");
     drop(open_as(true).expect("the journal has every slot"));
     fs::remove_dir_all(live.join("state.damaged")).expect("it was set aside");
 

@@ -9,7 +9,7 @@ use storage::journal::{Identity, Journal, JournalError, JournalSettings, LoadErr
 #[test]
 fn what_was_written_is_recovered() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     assert_eq!(journal.recover(Slot(0)), Ok(RecoveredState::default()));
     let learned = Record::Learned {
         slot: Slot(3),
@@ -22,7 +22,7 @@ fn what_was_written_is_recovered() {
         write(4, vec![voted(2, 6)]),
     ];
     journal.submit(writes).expect("an empty queue");
-    let released = await_write(&heard, 4);
+    let released = await_write(&events, 4);
     assert_eq!(
         released,
         (1..=4).map(accepted).collect::<Vec<_>>(),
@@ -49,7 +49,7 @@ fn what_was_written_is_recovered() {
     };
     assert_eq!(recovered, expected);
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    let (journal, _events) = open(dir.path()).expect("an intact journal");
     assert_eq!(journal.recover(Slot(1)), Ok(expected));
 }
 
@@ -78,7 +78,7 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
     let entries = |first| vec![(Slot(1), configuration(1, 3)), (Slot(first), configuration(2, 4))];
     let known = |first| Configurations::from_entries(entries(first)).expect("they follow each other");
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     let votes = (1..=9).map(|slot| voted(slot, 1)).chain([Record::Chosen(Slot(9))]);
     let writes = vec![
         write(1, vec![Record::Configurations(known(6))]),
@@ -86,10 +86,10 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
         write(3, votes.collect()),
     ];
     journal.submit(writes).expect("an empty queue");
-    await_write(&heard, 3);
+    await_write(&events, 3);
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("an intact journal");
-    let recovered = journal.recover_beside(Slot(9), Slot(9)).expect("an intact journal");
+    let (journal, _events) = open(dir.path()).expect("an intact journal");
+    let recovered = journal.recover_with_snapshot(Slot(9), Slot(9)).expect("an intact journal");
     assert_eq!((recovered.trimmed, recovered.configurations), (Slot(9), Some(known(7))));
 }
 
@@ -98,19 +98,19 @@ fn a_write_without_records_waits_for_those_before_it_and_costs_no_sync() {
     let dir = tempfile::tempdir().expect("a folder");
     Journal::create(dir.path(), &identity()).expect("an empty folder");
     let registry = prometheus::Registry::new();
-    let (hooks, heard) = hooks();
+    let (hooks, events) = hooks();
     let journal =
         Journal::open(dir.path(), &identity(), JournalSettings::default(), hooks, &registry).expect("a fresh journal");
     journal
         .submit(vec![write(1, vec![voted(1, 1)])])
         .expect("an empty queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     // Compare only the log file, because the journal may change other files after it has reported a write.
     let log = || std::fs::read(log_file(dir.path())).expect("the log file");
     let before = log();
     for id in 2..10 {
         journal.submit(vec![write(id, vec![])]).expect("a short queue");
-        assert_eq!(await_write(&heard, id), vec![accepted(id)]);
+        assert_eq!(await_write(&events, id), vec![accepted(id)]);
     }
     assert_eq!(log(), before);
     let families = registry.gather();
@@ -130,7 +130,7 @@ fn a_full_queue_gives_the_writes_back() {
         sync_delay: std::time::Duration::from_millis(20),
         ..JournalSettings::default()
     };
-    let (journal, heard) = open_with(dir.path(), settings).expect("a fresh journal");
+    let (journal, events) = open_with(dir.path(), settings).expect("a fresh journal");
     let mut id = 0;
     let refused = loop {
         id += 1;
@@ -149,58 +149,58 @@ fn a_full_queue_gives_the_writes_back() {
     };
     assert_eq!(writes, vec![write(id, vec![voted(id, 1)])]);
     assert!(queued_bytes > 200);
-    await_write(&heard, id - 1);
+    await_write(&events, id - 1);
     assert_eq!(journal.queued_bytes(), 0);
     journal.submit(writes).expect("an empty queue");
-    await_write(&heard, id);
+    await_write(&events, id);
 }
 
 #[test]
 fn dropping_completes_what_is_queued() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     for id in 1..=100 {
         journal
             .submit(vec![write(id, vec![voted(id, 1)])])
             .expect("a short queue");
     }
     drop(journal);
-    assert_eq!(await_write(&heard, 100).len(), 100);
-    assert!(heard.recv().is_err(), "nothing is reported afterwards");
-    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    assert_eq!(await_write(&events, 100).len(), 100);
+    assert!(events.recv().is_err(), "nothing is reported afterwards");
+    let (journal, _events) = open(dir.path()).expect("an intact journal");
     assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 100);
 }
 
 #[test]
-fn the_first_failure_is_the_last() {
+fn the_first_failure_is_fatal() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     journal
         .submit(vec![write(2, vec![voted(1, 1)])])
         .expect("an empty queue");
-    await_write(&heard, 2);
+    await_write(&events, 2);
     // Violate A4 deliberately: the thread must exit, and report no later write.
     journal
         .submit(vec![write(1, vec![voted(2, 1)]), write(3, vec![voted(3, 1)])])
         .expect("an empty queue");
-    assert_eq!(heard.recv(), Ok(Said::Failed(JournalError::Panicked)));
+    assert_eq!(events.recv(), Ok(JournalEvent::Failed(JournalError::Panicked)));
     let refused = journal.submit(vec![write(4, vec![voted(4, 1)])]);
     assert_eq!(refused, Err(SubmitError::Failed(JournalError::Panicked)));
-    assert!(heard.recv().is_err(), "nothing is reported afterwards");
+    assert!(events.recv().is_err(), "nothing is reported afterwards");
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    let (journal, _events) = open(dir.path()).expect("an intact journal");
     assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 1);
 }
 
 #[test]
 fn chosen_values_are_loaded_and_a_gap_is_named() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     let slots = (1..=20).filter(|slot| *slot != 15);
     journal
         .submit(vec![write(1, slots.map(|slot| voted(slot, 1)).collect())])
         .expect("an empty queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     let values = |slots: std::ops::RangeInclusive<u64>| slots.map(|slot| value(slot, 100)).collect::<Vec<Value>>();
     assert_eq!(journal.load(Slot(3), Slot(9), usize::MAX), Ok(values(3..=9)));
     assert_eq!(journal.load(Slot(3), Slot(9), 1), Ok(values(3..=3)), "at least one");
@@ -224,7 +224,7 @@ fn chosen_values_are_loaded_and_a_gap_is_named() {
 #[test]
 fn trimmed_slots_are_gone_and_stay_gone() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     let mut id = 0;
     for from in (1..=50_000).step_by(500) {
         id += 1;
@@ -232,15 +232,15 @@ fn trimmed_slots_are_gone_and_stay_gone() {
         records.push(Record::Chosen(Slot(from + 499)));
         journal.submit(vec![write(id, records)]).expect("a short queue");
     }
-    await_write(&heard, id);
+    await_write(&events, id);
     journal.trim(Slot(9_000));
     journal.trim(Slot(30_000));
     journal
         .submit(vec![write(id + 1, vec![Record::Promised(ballot(2))])])
         .expect("a short queue");
-    await_write(&heard, id + 1);
+    await_write(&events, id + 1);
     drop(journal);
-    let (journal, _heard) = open(dir.path()).expect("an intact journal");
+    let (journal, _events) = open(dir.path()).expect("an intact journal");
     assert_eq!(
         journal.load(Slot(30_000), Slot(30_001), 1),
         Err(LoadError::Missing { slot: Slot(30_000) })
@@ -266,7 +266,7 @@ fn trimmed_slots_are_gone_and_stay_gone() {
 fn trimmed_entries_of_any_size_leave_the_disk() {
     for bytes in [1 << 10, 64 << 10] {
         let dir = tempfile::tempdir().expect("a folder");
-        let (journal, heard) = fresh(dir.path());
+        let (journal, events) = fresh(dir.path());
         let slots = (4 << 20) / bytes as u64;
         for id in 1..=60 {
             let last = id * slots;
@@ -278,7 +278,7 @@ fn trimmed_entries_of_any_size_leave_the_disk() {
             let mut records: Vec<Record> = (last - slots + 1..=last).map(vote).collect();
             records.push(Record::Chosen(Slot(last)));
             journal.submit(vec![write(id, records)]).expect("a short queue");
-            await_write(&heard, id);
+            await_write(&events, id);
             journal.trim(Slot(last));
         }
         drop(journal);
@@ -296,11 +296,11 @@ fn trimmed_entries_of_any_size_leave_the_disk() {
 #[test]
 fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     journal
         .submit(vec![write(1, vec![voted(1, 1), voted(2, 1), voted(4, 1)])])
         .expect("an empty queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     assert_eq!(
         journal
             .recover(Slot(2))
@@ -318,17 +318,17 @@ fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
     journal
         .submit(vec![write(2, vec![voted(3, 1), Record::Chosen(Slot(4))])])
         .expect("an empty queue");
-    await_write(&heard, 2);
+    await_write(&events, 2);
     assert_eq!(journal.recover(Slot(4)).expect("an intact journal").log, vec![]);
     assert!(missing(5).contains("slot 5 is missing"), "{}", missing(5));
 }
 
 #[test]
-fn opening_says_what_is_wrong() {
+fn open_errors_name_their_cause() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("journal");
     assert_eq!(open(&path).err(), Some(OpenError::Missing { dir: path.clone() }));
-    let (journal, _heard) = fresh(&path);
+    let (journal, _events) = fresh(&path);
     assert_eq!(
         Journal::create(&path, &identity()),
         Err(OpenError::NotEmpty { dir: path.clone() })
@@ -343,7 +343,7 @@ fn opening_says_what_is_wrong() {
         incarnation: Incarnation(2),
         ..identity()
     };
-    let (hooks, _heard) = hooks();
+    let (hooks, _events) = hooks();
     let settings = JournalSettings::default();
     let refused = Journal::open(&path, &other, settings, hooks, &prometheus::Registry::new());
     let Err(OpenError::Foreign { differences, .. }) = refused else {
@@ -362,14 +362,14 @@ fn opening_says_what_is_wrong() {
 /// the last write is on the disk but not in the synced mark.
 fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
     let original = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(original.path());
+    let (journal, events) = fresh(original.path());
     let mut mark = Vec::new();
     for id in 1..=writes {
         mark = std::fs::read(original.path().join("SYNCED")).expect("the mark");
         journal
             .submit(vec![write(id, vec![voted(id, 1)])])
             .expect("a short queue");
-        await_write(&heard, id);
+        await_write(&events, id);
     }
     copy(original.path(), dir);
     without_zeros(dir);
@@ -400,7 +400,7 @@ fn a_torn_end_is_tolerated() {
     assert!(bytes.len() > 40_000, "the log file has two blocks");
     for (cut, zeros) in [1, 10, 100].into_iter().flat_map(|cut| [(cut, false), (cut, true)]) {
         let copy = shortened(dir.path(), cut, zeros);
-        let (journal, _heard) = open(copy.path()).expect("a torn end");
+        let (journal, _events) = open(copy.path()).expect("a torn end");
         assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 299);
         // A6: a state that has applied the lost slots proves that they were acknowledged, so this is not a torn write.
         assert!(matches!(journal.recover(Slot(300)), Err(OpenError::Damaged { .. })));
@@ -449,23 +449,23 @@ fn an_end_that_was_acknowledged_and_is_missing_is_noticed_even_at_a_border_of_re
     // Without the mark this loss could not be detected.
     let copy = shortened(dir.path(), 1, false);
     reformat(copy.path(), 1);
-    let (journal, _heard) = open(copy.path()).expect("a journal of the old format, which looks whole");
+    let (journal, _events) = open(copy.path()).expect("a journal of the old format, which looks whole");
     assert_eq!(journal.recover(Slot(0)).expect("it looks whole").log.len(), 99);
 }
 
 #[test]
-fn a_journal_of_the_first_format_is_taken_over_and_then_has_a_mark() {
+fn a_journal_in_format_1_is_upgraded_and_gets_a_synced_mark() {
     let dir = tempfile::tempdir().expect("a folder");
     crashed(dir.path(), 20, true);
     reformat(dir.path(), 1);
     for _ in 0..2 {
-        let (journal, heard) = open(dir.path()).expect("an older journal");
+        let (journal, events) = open(dir.path()).expect("an older journal");
         assert_eq!(journal.recover(Slot(0)).expect("an intact journal").log.len(), 20);
         assert!(dir.path().join("SYNCED").exists());
         journal
             .submit(vec![write(1, vec![voted(20, 2)])])
             .expect("an empty queue");
-        await_write(&heard, 1);
+        await_write(&events, 1);
     }
     std::fs::remove_file(dir.path().join("SYNCED")).expect("the mark");
     let Err(OpenError::Damaged { what, .. }) = open(dir.path()) else {
@@ -521,11 +521,11 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
         let copied = tempfile::tempdir().expect("a folder");
         copy(dir.path(), copied.path());
         std::fs::write(copied.path().join("SYNCED"), flipped).expect("a writable file");
-        let (journal, heard) = open(copied.path()).expect("the other cell is whole");
+        let (journal, events) = open(copied.path()).expect("the other cell is whole");
         journal
             .submit(vec![write(1, vec![voted(21, 2)])])
             .expect("an empty queue");
-        await_write(&heard, 1);
+        await_write(&events, 1);
         drop(journal);
         drop(open(copied.path()).expect("both cells are written again"));
     }
@@ -561,7 +561,7 @@ fn damage_is_refused_and_left_as_it_is() {
     std::fs::write(&log, &zeros).expect("a damaged file");
     assert!(matches!(open(dir.path()), Err(OpenError::Damaged { .. })));
     std::fs::write(&log, &bytes).expect("the file as it was");
-    let (journal, _heard) = open(dir.path()).expect("the journal as it was");
+    let (journal, _events) = open(dir.path()).expect("the journal as it was");
     assert_eq!(journal.recover(Slot(300)).expect("an intact journal").chosen, Slot(300));
 }
 
@@ -569,7 +569,7 @@ fn damage_is_refused_and_left_as_it_is() {
 fn missing_and_damaged_files_are_refused() {
     let dir = tempfile::tempdir().expect("a folder");
     {
-        let (journal, heard) = fresh(dir.path());
+        let (journal, events) = fresh(dir.path());
         // Enough to fill memtables, so that there are sorted files.
         for id in 1..=300 {
             let vote = Record::Voted {
@@ -579,7 +579,7 @@ fn missing_and_damaged_files_are_refused() {
             };
             journal.submit(vec![write(id, vec![vote])]).expect("a short queue");
         }
-        await_write(&heard, 300);
+        await_write(&events, 300);
     }
     // Opening and closing once more leaves only files that are needed.
     drop(open(dir.path()).expect("an intact journal"));
@@ -596,7 +596,7 @@ fn missing_and_damaged_files_are_refused() {
     let needed = |name: &&String| *name != "IDENTITY" && !name.starts_with("OPTIONS");
     for name in files.iter().map(|(name, _)| name).filter(needed) {
         let copy = copy(name);
-        let refused = open(copy.path()).and_then(|(journal, _heard)| journal.recover(Slot(300)));
+        let refused = open(copy.path()).and_then(|(journal, _events)| journal.recover(Slot(300)));
         assert!(refused.is_err(), "{name} is missing unnoticed");
     }
     let dir = copy("nothing");
@@ -604,7 +604,7 @@ fn missing_and_damaged_files_are_refused() {
     let mut flipped = content.clone();
     flipped[content.len() / 2] ^= 1;
     std::fs::write(dir.path().join(name), flipped).expect("a damaged file");
-    let refused = open(dir.path()).and_then(|(journal, _heard)| journal.recover(Slot(0)));
+    let refused = open(dir.path()).and_then(|(journal, _events)| journal.recover(Slot(0)));
     let refused = refused.expect_err("a flipped bit in a sorted file").to_string();
     assert!(
         refused.contains(name.as_str()),
@@ -621,26 +621,26 @@ fn a_slow_disk_is_emulated() {
         sync_delay: delay,
         ..JournalSettings::default()
     };
-    let (journal, heard) = open_with(dir.path(), settings).expect("a fresh journal");
+    let (journal, events) = open_with(dir.path(), settings).expect("a fresh journal");
     let begun = std::time::Instant::now();
     journal
         .submit(vec![write(1, vec![voted(1, 1)])])
         .expect("an empty queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     assert!(begun.elapsed() >= delay, "nothing is durable before the delay");
 }
 
 #[test]
 fn the_applied_mark_counts_only_for_the_last_process_and_for_slots_that_are_there() {
     let dir = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(dir.path());
+    let (journal, events) = fresh(dir.path());
     let process = journal.begin_process(1).expect("written");
     let votes = vec![voted(1, 4), voted(2, 4), voted(3, 4), voted(5, 4)];
     journal.submit(vec![write(1, votes)]).expect("an empty queue");
-    await_write(&heard, 1);
+    await_write(&events, 1);
     let recalled = || {
         let mut recovered = journal.recover(Slot(0)).expect("an intact journal");
-        journal.recall_applied(&mut recovered).expect("an intact journal");
+        journal.restore_applied_mark(&mut recovered).expect("an intact journal");
         assert_eq!(recovered.recorded, Slot(0), "A10: the disk's watermark is unchanged");
         recovered.chosen.0
     };

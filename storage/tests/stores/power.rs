@@ -8,9 +8,9 @@ use crate::common::*;
 use crate::faulty_disk::FaultyDisk;
 use paxos::{Record, Slot};
 use storage::journal::{Journal, OpenError};
-use storage::{Inspection, StoreSettings, Verdict};
+use storage::{Inspection, StoreSettings, DiskHealth};
 
-const PAGE: usize = 4096;
+const PAGE_SIZE: usize = 4096;
 
 /// Returns a vote for a value that takes many pages.
 fn large(slot: u64) -> Record {
@@ -25,19 +25,19 @@ fn large(slot: u64) -> Record {
 /// mark of the sync before it.
 fn written(dir: &Path) -> (usize, Vec<u8>) {
     let original = tempfile::tempdir().expect("a folder");
-    let (journal, heard) = fresh(original.path());
+    let (journal, events) = fresh(original.path());
     for id in 1..=5 {
         journal
             .submit(vec![write(id, vec![voted(id, 2)])])
             .expect("a short queue");
-        await_write(&heard, id);
+        await_write(&events, id);
     }
     copy(original.path(), dir);
     without_zeros(dir);
     let begin = fs::read(log_file(dir)).expect("the log file").len();
     let mark = fs::read(original.path().join("SYNCED")).expect("the mark");
     journal.submit(vec![write(6, vec![large(6)])]).expect("a short queue");
-    await_write(&heard, 6);
+    await_write(&events, 6);
     copy(original.path(), dir);
     without_zeros(dir);
     (begin, mark)
@@ -48,8 +48,8 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
     let dir = tempfile::tempdir().expect("a folder");
     let (begin, mark) = written(dir.path());
     let whole = fs::read(log_file(dir.path())).expect("the log file");
-    let first = begin / PAGE;
-    let pages = whole.len().div_ceil(PAGE) - first;
+    let first = begin / PAGE_SIZE;
+    let pages = whole.len().div_ceil(PAGE_SIZE) - first;
     assert!(pages > 20, "the last write has many pages");
     // Test each single page, each suffix of pages, and some other subsets.
     let single = (0..pages).map(|page| 1u64 << page);
@@ -58,8 +58,8 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
     for missing in single.chain(tails).chain(others) {
         let mut torn = whole.clone();
         for page in (0..pages).filter(|page| missing >> page & 1 == 1) {
-            let from = (first + page) * PAGE;
-            torn[from.max(begin)..(from + PAGE).min(whole.len())].fill(0);
+            let from = (first + page) * PAGE_SIZE;
+            torn[from.max(begin)..(from + PAGE_SIZE).min(whole.len())].fill(0);
         }
         let crashed = tempfile::tempdir().expect("a folder");
         copy(dir.path(), crashed.path());
@@ -77,7 +77,7 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
         );
         // With the older mark, the last write was never acknowledged.
         fs::write(crashed.path().join("SYNCED"), &mark).expect("a writable file");
-        let (journal, _heard) = open(crashed.path()).unwrap_or_else(|error| panic!("{missing:b}: {error}"));
+        let (journal, _events) = open(crashed.path()).unwrap_or_else(|error| panic!("{missing:b}: {error}"));
         let recovered = journal.recover(Slot(0)).expect("an intact journal");
         assert_eq!((recovered.log.len(), recovered.promised), (5, ballot(2)), "{missing:b}");
     }
@@ -92,20 +92,20 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
     for seed in 0..40 {
         let dir = disk.folder().join(format!("journal-{seed}"));
         Journal::create(&dir, &identity()).expect("an empty folder");
-        let (journal, heard) = open(&dir).expect("a fresh journal");
+        let (journal, events) = open(&dir).expect("a fresh journal");
         for id in 1..=3 {
             journal
                 .submit(vec![write(id, vec![voted(id, 2)])])
                 .expect("a short queue");
-            await_write(&heard, id);
+            await_write(&events, id);
         }
         disk.order("fail sync .log 0 * 5");
         journal.submit(vec![write(4, vec![large(4)])]).expect("a short queue");
-        assert!(matches!(heard.recv(), Ok(Said::Failed(_))), "the sync failed");
+        assert!(matches!(events.recv(), Ok(JournalEvent::Failed(_))), "the sync failed");
         drop(journal);
         disk.order("heal");
         lost += FaultyDisk::count(&disk.order(&format!("forget scattered {seed}")), "writes");
-        let (journal, _heard) = open(&dir).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
+        let (journal, _events) = open(&dir).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let there = journal.recover(Slot(0)).expect("an intact journal").log.len();
         assert!((3..=4).contains(&there), "seed {seed}: {there} votes are there");
         drop(journal);
@@ -115,18 +115,18 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
 }
 
 #[test]
-fn a_state_whose_last_list_of_files_lacks_a_page_is_the_one_before() {
+fn a_state_with_a_torn_manifest_reverts_to_the_previous_flush() {
     let original = tempfile::tempdir().expect("a folder");
     storage::Store::create(original.path(), &identity()).expect("an empty folder");
-    let (mut store, heard) = open_store(original.path(), StoreSettings::default()).expect("a fresh store");
+    let (mut store, events) = open_store(original.path(), StoreSettings::default()).expect("a fresh store");
     let manifest = |dir: &Path| {
         let current = fs::read_to_string(dir.join("state/CURRENT")).expect("the file");
         dir.join("state").join(current.trim_end())
     };
-    run(&mut store, &heard, 1..=10);
+    run(&mut store, &events, 1..=10);
     store.machine.flusher().flush().expect("a healthy disk");
     let begin = fs::read(manifest(original.path())).expect("the list").len();
-    run(&mut store, &heard, 11..=20);
+    run(&mut store, &events, 11..=20);
     store.machine.flusher().flush().expect("a healthy disk");
     let crashed = tempfile::tempdir().expect("a folder");
     copy(original.path(), crashed.path());
@@ -140,9 +140,9 @@ fn a_state_whose_last_list_of_files_lacks_a_page_is_the_one_before() {
     fs::write(&manifest, &torn).expect("a writable file");
 
     let inspection = Inspection::of(crashed.path(), &mut |_| {}).expect("a data folder");
-    assert_eq!(inspection.verdict, Verdict::Healthy, "{:?}", inspection.state.faults);
+    assert_eq!(inspection.verdict, DiskHealth::Healthy, "{:?}", inspection.state.faults);
     assert_eq!(fs::read(&manifest).ok(), Some(torn), "an inspection changes nothing");
-    let (store, _heard) = open_store(crashed.path(), StoreSettings::default()).expect("an intact store");
+    let (store, _events) = open_store(crashed.path(), StoreSettings::default()).expect("an intact store");
     assert_eq!(store.machine.progress().applied, Slot(10));
     assert_eq!(store.recovered.log.len(), 10, "the journal has the rest");
 }

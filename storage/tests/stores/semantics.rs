@@ -6,18 +6,18 @@ use quorum::NodeId;
 use storage::machine::*;
 use storage::tables::MemoryTables;
 
-struct Store {
-    machine: Machine<MemoryTables>,
+struct TestStore {
+    machine: StateMachine<MemoryTables>,
     slot: u64,
 }
 
-impl Store {
-    fn new() -> Store {
-        let machine = Machine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
-        Store { machine, slot: 0 }
+impl TestStore {
+    fn new() -> TestStore {
+        let machine = StateMachine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
+        TestStore { machine, slot: 0 }
     }
 
-    fn payload(&mut self, payload: Bytes) -> Applied {
+    fn payload(&mut self, payload: Bytes) -> CommandResult {
         self.slot += 1;
         let id = CommandId {
             origin: NodeId(1),
@@ -39,7 +39,7 @@ impl Store {
         answer.expect("one command, one answer")
     }
 
-    fn apply(&mut self, command: Command) -> Applied {
+    fn apply(&mut self, command: Command) -> CommandResult {
         self.payload(command.encode())
     }
 
@@ -130,7 +130,7 @@ fn compare(result: CompareResult, target: CompareTarget, key: &'static str, rang
 
 #[test]
 fn revisions_count_commands_that_change_something() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     assert_eq!(store.machine.reader().revision(), Revision(1));
     assert_eq!(store.delete("a", ""), (1, 0), "deleting nothing changes nothing");
     assert_eq!(store.put("a", "1"), 2);
@@ -158,8 +158,8 @@ fn revisions_count_commands_that_change_something() {
 }
 
 #[test]
-fn a_key_that_was_deleted_begins_anew() {
-    let mut store = Store::new();
+fn a_deleted_key_starts_again_at_version_1() {
+    let mut store = TestStore::new();
     store.put("a", "1");
     store.put("a", "2");
     let before = store.kv("a");
@@ -188,7 +188,7 @@ fn a_key_that_was_deleted_begins_anew() {
 
 #[test]
 fn range_ends_mean_one_key_all_from_a_key_on_or_everything() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     for key in ["\0", "a", "a\0", "ab", "b"] {
         store.put(key, "v");
     }
@@ -203,7 +203,7 @@ fn range_ends_mean_one_key_all_from_a_key_on_or_everything() {
 
 #[test]
 fn the_count_ignores_limit_and_filters_and_the_limit_comes_after_them() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     for key in ["a", "b", "c", "d"] {
         store.put(key, key);
     }
@@ -261,7 +261,7 @@ fn the_count_ignores_limit_and_filters_and_the_limit_comes_after_them() {
 
 #[test]
 fn a_key_that_does_not_exist_compares_as_zeros_but_has_no_value() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     let mut holds = |compare| store.holds(compare);
     use CompareResult::*;
     assert!(holds(compare(Equal, CompareTarget::Version(0), "a", "")));
@@ -276,7 +276,7 @@ fn a_key_that_does_not_exist_compares_as_zeros_but_has_no_value() {
 
 #[test]
 fn every_key_of_a_compared_range_must_hold() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     store.put("a", "x");
     store.put("b", "y");
     let mut holds = |compare| store.holds(compare);
@@ -288,7 +288,7 @@ fn every_key_of_a_compared_range_must_hold() {
 
 #[test]
 fn operations_of_a_transaction_see_the_earlier_ones_but_comparisons_do_not() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     store.put("a", "old");
     let nested = Txn {
         compare: vec![compare(
@@ -325,7 +325,7 @@ fn operations_of_a_transaction_see_the_earlier_ones_but_comparisons_do_not() {
 
 #[test]
 fn a_transaction_that_fails_changes_nothing() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     store.put("a", "1");
     let late = |op| Txn {
         success: vec![put("a", "2"), op],
@@ -354,7 +354,7 @@ fn a_transaction_that_fails_changes_nothing() {
         let applied = store.apply(Command::Txn(late(op.clone())));
         assert_eq!(
             applied,
-            Applied {
+            CommandResult {
                 revision: Revision(2),
                 result: Err(error)
             }
@@ -370,7 +370,7 @@ fn a_transaction_that_fails_changes_nothing() {
 
 #[test]
 fn a_put_may_keep_the_value_and_leases_are_unknown() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     let keep = Put {
         key: "a".into(),
         ignore_value: true,
@@ -401,7 +401,7 @@ fn a_put_may_keep_the_value_and_leases_are_unknown() {
 
 #[test]
 fn the_future_is_an_error_and_the_past_is_not() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     store.put("a", "1");
     let at = |revision| {
         store.machine.reader().range(&Range {
@@ -417,12 +417,12 @@ fn the_future_is_an_error_and_the_past_is_not() {
 }
 
 #[test]
-fn what_is_no_command_is_an_error_for_its_sender_alone_and_a_newer_one_stops_the_node() {
-    let mut store = Store::new();
+fn a_malformed_command_fails_alone_and_a_newer_one_stops_the_node() {
+    let mut store = TestStore::new();
     let rubbish = store.payload(Bytes::from_static(&[1, 99, 3]));
     assert_eq!(
         rubbish,
-        Applied {
+        CommandResult {
             revision: Revision(1),
             result: Err(KvError::Malformed)
         }
@@ -456,7 +456,7 @@ fn what_is_no_command_is_an_error_for_its_sender_alone_and_a_newer_one_stops_the
 #[test]
 #[should_panic(expected = "C2: slots are applied in order, each once: slot 3 came after slot 1")]
 fn a_slot_that_is_left_out_is_a_broken_invariant() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     store.put("a", "1");
     store.slot += 1;
     store.put("a", "2");
@@ -465,7 +465,7 @@ fn a_slot_that_is_left_out_is_a_broken_invariant() {
 /// A reader on another thread never sees part of a transaction, or a state older than an acknowledged write.
 #[test]
 fn readers_see_whole_transactions_and_everything_that_was_answered() {
-    let mut store = Store::new();
+    let mut store = TestStore::new();
     let reader = store.machine.reader();
     let answered = std::sync::atomic::AtomicI64::new(1);
     std::thread::scope(|scope| {

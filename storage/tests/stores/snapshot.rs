@@ -3,9 +3,9 @@
 use paxos::{ClusterId, Entry, Slot};
 use proptest::prelude::*;
 use quorum::{Epoch, NodeId};
-use storage::machine::{Command, DeleteRange, KvError, Machine, Progress, Put};
-use storage::snapshot::{FORMAT, MemorySink, Origin, Piece, SnapshotError, Source, Staging, Summary, Verifier};
-use storage::tables::{FrozenMemory, LOCAL, MemoryTables, Step, TableBatch, Tables};
+use storage::machine::{Command, DeleteRange, KvError, StateMachine, ApplyProgress, Put};
+use storage::snapshot::{FORMAT, MemorySink, SnapshotOrigin, Piece, SnapshotError, SnapshotSource, SnapshotStager, SnapshotSummary, SnapshotVerifier};
+use storage::tables::{MemorySnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, TableBatch, Tables};
 
 use crate::common::folder::entry_with;
 
@@ -13,8 +13,8 @@ const CLUSTER: ClusterId = ClusterId(7);
 
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
-fn origin() -> Origin {
-    Origin {
+fn origin() -> SnapshotOrigin {
+    SnapshotOrigin {
         cluster: "test".to_owned(),
         cluster_id: CLUSTER,
         epoch: Epoch(1),
@@ -40,14 +40,14 @@ fn entry(slot: u64, (key, length): (u8, usize)) -> Entry {
 }
 
 /// Returns a state machine that has applied these commands in batches of `batch`, on tables with some local keys.
-fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> Machine<MemoryTables> {
+fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> StateMachine<MemoryTables> {
     let tables = MemoryTables::new();
     let mut own = tables.batch(0);
-    for name in [&[LOCAL][..], &[LOCAL, 0], &[LOCAL, 0xff, 0xff]] {
+    for name in [&[LOCAL_PREFIX][..], &[LOCAL_PREFIX, 0], &[LOCAL_PREFIX, 0xff, 0xff]] {
         own.put(name, local);
     }
     tables.write(own).expect("memory");
-    let mut machine = Machine::open(tables, 1 << 10).expect("empty tables");
+    let mut machine = StateMachine::open(tables, 1 << 10).expect("empty tables");
     let entries: Vec<Entry> = (1..).zip(changes).map(|(slot, change)| entry(slot, *change)).collect();
     for entries in entries.chunks(batch) {
         machine.apply(entries, |_| false, |_, _| {}).expect("memory");
@@ -55,12 +55,12 @@ fn machine(changes: &[(u8, usize)], batch: usize, local: &[u8]) -> Machine<Memor
     machine
 }
 
-fn source(machine: &Machine<MemoryTables>, piece_bytes: usize) -> Source<FrozenMemory> {
+fn source(machine: &StateMachine<MemoryTables>, piece_bytes: usize) -> SnapshotSource<MemorySnapshot> {
     let tables = machine.tables();
-    Source::new(tables.freeze(), origin(), 42, piece_bytes).expect("memory")
+    SnapshotSource::new(tables.freeze(), origin(), 42, piece_bytes).expect("memory")
 }
 
-fn pieces(source: &mut Source<FrozenMemory>) -> Vec<Piece> {
+fn pieces(source: &mut SnapshotSource<MemorySnapshot>) -> Vec<Piece> {
     (0..)
         .map_while(|number| source.piece(number).expect("memory"))
         .collect()
@@ -70,18 +70,18 @@ fn state(tables: &MemoryTables) -> Rows {
     let mut rows = Vec::new();
     tables
         .scan(b"", None, &mut |key, value| {
-            if key[0] != LOCAL {
+            if key[0] != LOCAL_PREFIX {
                 rows.push((key.to_vec(), value.to_vec()));
             }
-            Step::Next
+            ScanStep::Next
         })
         .expect("memory");
     rows
 }
 
 /// Verifies these payloads as a whole snapshot.
-fn verify<'p>(payloads: impl IntoIterator<Item = &'p [u8]>) -> Result<(Summary, Rows), SnapshotError> {
-    let mut verifier = Verifier::new();
+fn verify<'p>(payloads: impl IntoIterator<Item = &'p [u8]>) -> Result<(SnapshotSummary, Rows), SnapshotError> {
+    let mut verifier = SnapshotVerifier::new();
     let mut rows = Vec::new();
     for payload in payloads {
         verifier.take(payload, &mut |key, value| {
@@ -95,12 +95,12 @@ fn verify<'p>(payloads: impl IntoIterator<Item = &'p [u8]>) -> Result<(Summary, 
         .ok_or(SnapshotError::Misplaced { expected: 0, found: 0 })
 }
 
-fn verify_all(pieces: &[Piece]) -> Result<(Summary, Rows), SnapshotError> {
+fn verify_all(pieces: &[Piece]) -> Result<(SnapshotSummary, Rows), SnapshotError> {
     verify(pieces.iter().map(|piece| &piece.payload[..]))
 }
 
-fn stage(pieces: &[Piece], slot: Slot) -> Result<(MemoryTables, Summary), SnapshotError> {
-    let mut staging = Staging::new(CLUSTER, slot, MemorySink::new());
+fn stage(pieces: &[Piece], slot: Slot) -> Result<(MemoryTables, SnapshotSummary), SnapshotError> {
+    let mut staging = SnapshotStager::new(CLUSTER, slot, MemorySink::new());
     for piece in pieces {
         let taken = staging.take(&piece.payload)?;
         assert_eq!((taken.number, taken.complete), (piece.number, piece.last));
@@ -113,7 +113,7 @@ fn changes() -> impl Strategy<Value = Vec<(u8, usize)>> {
 }
 
 /// Returns a snapshot of several pieces.
-fn sample() -> (Progress, Vec<Piece>) {
+fn sample() -> (ApplyProgress, Vec<Piece>) {
     let changes: Vec<_> = (0..40u8).map(|n| (n % 7, usize::from(n) % 5 * 9)).collect();
     let machine = machine(&changes, 5, b"own");
     let pieces = pieces(&mut source(&machine, 400));
@@ -134,10 +134,10 @@ proptest! {
         let pieces = pieces(&mut source(&machine, piece_bytes));
         let (tables, summary) = stage(&pieces, Slot(changes.len() as u64)).expect("it is intact");
         prop_assert_eq!(state(&tables), state(machine.tables()));
-        prop_assert_eq!(tables.get(&[LOCAL]).expect("memory"), None, "local keys stay where they are");
+        prop_assert_eq!(tables.get(&[LOCAL_PREFIX]).expect("memory"), None, "local keys stay where they are");
         prop_assert_eq!(summary.header.progress, machine.progress());
         prop_assert_eq!(summary.rows, state(&tables).len() as u64);
-        let mut copy = Machine::open(tables, 1 << 10).expect("a state");
+        let mut copy = StateMachine::open(tables, 1 << 10).expect("a state");
         prop_assert_eq!(copy.progress(), machine.progress());
         // The copy continues like the original.
         let mut machine = machine;
@@ -253,9 +253,9 @@ fn pieces_are_taken_whole_in_order_and_once() {
 }
 
 #[test]
-fn a_refused_piece_is_the_last() {
+fn no_piece_is_accepted_after_a_rejected_one() {
     let (_, pieces) = sample();
-    let mut verifier = Verifier::new();
+    let mut verifier = SnapshotVerifier::new();
     let mut take = |payload: &[u8]| verifier.take(payload, &mut |_, _| Ok(()));
     take(&pieces[0].payload).expect("the first");
     let error = take(&pieces[2].payload).expect_err("the third is not the second");
@@ -263,7 +263,7 @@ fn a_refused_piece_is_the_last() {
 }
 
 #[test]
-fn a_newer_format_is_refused_with_a_sentence() {
+fn a_newer_format_is_rejected_with_advice() {
     let (_, pieces) = sample();
     let mut newer = pieces[0].payload.to_vec();
     newer[4..6].copy_from_slice(&(FORMAT + 1).to_le_bytes());
@@ -281,7 +281,7 @@ fn another_clusters_or_slots_snapshot_is_refused() {
         stage(&pieces, progress.applied.next()),
         Err(SnapshotError::Foreign { .. })
     ));
-    let mut staging = Staging::new(ClusterId(8), progress.applied, MemorySink::new());
+    let mut staging = SnapshotStager::new(ClusterId(8), progress.applied, MemorySink::new());
     assert!(matches!(
         staging.take(&pieces[0].payload),
         Err(SnapshotError::Foreign { .. })
@@ -312,10 +312,10 @@ fn a_row_longer_than_a_piece_is_a_piece_of_its_own() {
 
 /// X1: the finished commands of each node are part of the state, so a node with a snapshot executes none twice.
 #[test]
-fn a_command_that_is_chosen_again_behind_a_copy_does_nothing() {
+fn a_command_that_is_chosen_again_after_a_snapshot_has_no_effect() {
     let mut original = machine(&[(1, 5), (2, 5), (3, 5)], 2, b"");
     let (tables, _) = stage(&pieces(&mut source(&original, 100)), Slot(3)).expect("an intact snapshot");
-    let mut copy = Machine::open(tables, 1 << 10).expect("an intact snapshot");
+    let mut copy = StateMachine::open(tables, 1 << 10).expect("an intact snapshot");
     assert_eq!(copy.newest_process(NodeId(1)), 1);
     let again = Entry {
         slot: Slot(4),

@@ -4,19 +4,19 @@ use std::path::Path;
 use std::sync::mpsc::Receiver;
 
 use crate::common::folder::{copy, open, run};
-use crate::common::{Said, identity};
+use crate::common::{JournalEvent, identity};
 use paxos::{Entry, Slot};
 use quorum::NodeId;
 use storage::journal::OpenError;
-use storage::machine::Progress;
-use storage::{Content, InspectError, Inspection, Store, StoreError, StoreSettings};
+use storage::machine::ApplyProgress;
+use storage::{DirectoryStatus, InspectError, Inspection, Store, StoreError, StoreSettings};
 
-fn open_store(dir: &Path) -> Result<(Store, Receiver<Said>), StoreError> {
+fn open_store(dir: &Path) -> Result<(Store, Receiver<JournalEvent>), StoreError> {
     open(dir, StoreSettings::default())
 }
 
 /// Applies the recovered entries up to the last chosen slot, as the core would.
-fn replay(store: &mut Store) -> Progress {
+fn replay(store: &mut Store) -> ApplyProgress {
     let entries: Vec<Entry> = store
         .recovered
         .log
@@ -38,16 +38,16 @@ fn replay(store: &mut Store) -> Progress {
 fn the_journal_replays_what_the_state_missed() {
     let dir = tempfile::tempdir().expect("a folder");
     let (live, crashed) = (dir.path().join("live"), dir.path().join("crashed"));
-    assert_eq!(Store::found(&live), Content::Nothing);
+    assert_eq!(Store::directory_status(&live), DirectoryStatus::Nothing);
     Store::create(&live, &identity()).expect("an empty folder");
-    assert_eq!(Store::found(&live), Content::Something);
-    let (mut store, heard) = open_store(&live).expect("a fresh store");
-    run(&mut store, &heard, 1..=50);
+    assert_eq!(Store::directory_status(&live), DirectoryStatus::Something);
+    let (mut store, events) = open_store(&live).expect("a fresh store");
+    run(&mut store, &events, 1..=50);
     assert_eq!(store.machine.flusher().flush(), Ok(Slot(50)));
-    run(&mut store, &heard, 51..=80);
+    run(&mut store, &events, 51..=80);
     let before = store.machine.progress();
     copy(&live, &crashed);
-    let (mut store, _heard) = open_store(&crashed).expect("what a crash leaves");
+    let (mut store, _events) = open_store(&crashed).expect("what a crash leaves");
     assert_eq!((store.recovered.applied, store.recovered.chosen), (Slot(50), Slot(80)));
     assert_eq!(replay(&mut store), before);
 }
@@ -57,14 +57,14 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
     let dir = tempfile::tempdir().expect("a folder");
     let live = dir.path().join("live");
     Store::create(&live, &identity()).expect("an empty folder");
-    let (mut store, heard) = open_store(&live).expect("a fresh store");
-    run(&mut store, &heard, 1..=20);
+    let (mut store, events) = open_store(&live).expect("a fresh store");
+    run(&mut store, &events, 1..=20);
     drop(store);
     let old = dir.path().join("old");
     copy(&live, &old);
-    let (mut store, heard) = open_store(&live).expect("an intact store");
+    let (mut store, events) = open_store(&live).expect("an intact store");
     replay(&mut store);
-    run(&mut store, &heard, 21..=40);
+    run(&mut store, &events, 21..=40);
     store.machine.flusher().flush().expect("a healthy disk");
     drop(store);
 
@@ -104,7 +104,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
+fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() {
     let dir = tempfile::tempdir().expect("a folder");
     let whole = dir.path().join("whole");
     Store::create(&whole, &identity()).expect("an empty folder");
@@ -127,7 +127,7 @@ fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
         ("one name", &["journal"], &["state"]),
     ] {
         let half = half(name, made, named);
-        assert_eq!(Store::found(&half), Content::HalfMade, "{name}");
+        assert_eq!(Store::directory_status(&half), DirectoryStatus::HalfMade, "{name}");
         let Err(error) = open_store(&half) else {
             panic!("{name}: it was opened")
         };
@@ -148,7 +148,7 @@ fn a_half_made_folder_is_told_from_one_that_lost_its_journal() {
     assert!(!half.join("making").exists());
     // A6: a node that has lost its journal must not create another.
     std::fs::remove_dir_all(half.join("journal")).expect("a folder");
-    assert_eq!(Store::found(&half), Content::Something);
+    assert_eq!(Store::directory_status(&half), DirectoryStatus::Something);
     assert!(matches!(
         Store::create(&half, &identity()),
         Err(StoreError::NotEmpty { .. })
@@ -161,9 +161,9 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
     let dir = tempfile::tempdir().expect("a folder");
     let dir = dir.path();
     Store::create(dir, &identity()).expect("an empty folder");
-    let (mut store, heard) = open_store(dir).expect("a fresh store");
-    run(&mut store, &heard, 1..=20);
-    Store::condemn_journal(dir, "slot 7 of the journal is damaged").expect("a healthy disk");
+    let (mut store, events) = open_store(dir).expect("a fresh store");
+    run(&mut store, &events, 1..=20);
+    Store::mark_journal_unusable(dir, "slot 7 of the journal is damaged").expect("a healthy disk");
     drop(store);
     let refused = open_store(dir).err().expect("it is remembered").to_string();
     for part in [
@@ -175,7 +175,7 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
         assert!(refused.contains(part), "{part}: {refused}");
     }
     let inspection = Inspection::of(dir, &mut |_| {}).expect("a data folder");
-    assert_eq!(inspection.verdict, storage::Verdict::MustNotVote);
+    assert_eq!(inspection.verdict, storage::DiskHealth::MustNotVote);
     assert!(
         inspection.journal.faults.len() == 1 && inspection.journal.faults[0].contains("no other journal error"),
         "{:?}",
@@ -183,7 +183,7 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
     );
     // The whole journal is readable again, and the administrator has repaired the cause.
     std::fs::remove_file(dir.join("journal.condemned")).expect("it is there");
-    let (store, _heard) = open_store(dir).expect("an intact journal");
+    let (store, _events) = open_store(dir).expect("an intact journal");
     assert_eq!(store.recovered.chosen, Slot(20));
 }
 
@@ -197,23 +197,23 @@ fn a_store_that_cannot_be_given_its_state_is_not_made() {
         Err("the file ends early".to_owned())
     });
     assert_eq!(refused, Err(StoreError::Staging("the file ends early".to_owned())));
-    assert_eq!(Store::found(dir), Content::Nothing);
+    assert_eq!(Store::directory_status(dir), DirectoryStatus::Nothing);
     Store::create(dir, &identity()).expect("the folder is free");
 }
 
 /// A new volume is not empty: ext4 puts `lost+found` there, and others show their snapshots.
 #[test]
-fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
+fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
     let dir = tempfile::tempdir().expect("a folder");
     let volume = dir.path().join("volume");
     for own in ["lost+found", ".snapshot"] {
         std::fs::create_dir_all(volume.join(own)).expect("a folder");
     }
-    assert_eq!(Store::found(&volume), Content::Nothing);
+    assert_eq!(Store::directory_status(&volume), DirectoryStatus::Nothing);
     Store::create(&volume, &identity()).expect("the folder is empty");
     open_store(&volume).expect("a fresh store");
     let inspection = Inspection::of(&volume, &mut |_| {}).expect("a data folder");
-    assert_eq!(inspection.verdict, storage::Verdict::Healthy);
+    assert_eq!(inspection.verdict, storage::DiskHealth::Healthy);
     assert_eq!(inspection.leftovers[1].what, "created by the file system");
 
     // A file system check may have put the lost journal of this folder there.
@@ -222,9 +222,9 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     let strange = dir.path().join("strange");
     std::fs::create_dir(&strange).expect("a folder");
     std::fs::write(strange.join("holiday.jpg"), "x").expect("written");
-    for (folder, named) in [(&checked, "lost+found"), (&strange, "holiday.jpg")] {
-        assert_eq!(Store::found(folder), Content::Strangers);
-        let refused = Store::create(folder, &identity()).expect_err("it has unrelated files");
+    for (directory, named) in [(&checked, "lost+found"), (&strange, "holiday.jpg")] {
+        assert_eq!(Store::directory_status(directory), DirectoryStatus::Strangers);
+        let refused = Store::create(directory, &identity()).expect_err("it has unrelated files");
         assert!(
             matches!(&refused, StoreError::Strangers { names, .. } if names == named),
             "{refused}"
@@ -232,5 +232,5 @@ fn a_store_begins_on_a_new_volume_and_not_among_strangers() {
     }
     // Files that only a data folder has prove that there was a journal.
     std::fs::write(strange.join("join.toml"), "x").expect("written");
-    assert_eq!(Store::found(&strange), Content::Something);
+    assert_eq!(Store::directory_status(&strange), DirectoryStatus::Something);
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use storage::tables::{Caching, Frozen, MemoryTables, RocksTables, StateSettings, Step, TableBatch, Tables};
+use storage::tables::{CachePolicy, TablesSnapshot, MemoryTables, RocksTables, StateSettings, ScanStep, TableBatch, Tables};
 
 use crate::common::folder::copy;
 
@@ -17,16 +17,16 @@ fn rocks(dir: &std::path::Path) -> RocksTables {
 }
 
 /// Runs a check over each kind of tables.
-fn each(check: impl Fn(&dyn Check)) {
+fn each(check: impl Fn(&dyn TablesUnderTest)) {
     check(&MemoryTables::new());
     let dir = tempfile::tempdir().expect("a folder");
     check(&rocks(dir.path()));
 }
 
 /// A dyn-compatible wrapper of the table operations, so that one check serves all implementations.
-trait Check {
+trait TablesUnderTest {
     fn apply(&self, changes: &[(Vec<u8>, Option<Vec<u8>>)]);
-    fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> Step) -> Vec<(Vec<u8>, Vec<u8>)>;
+    fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> ScanStep) -> Vec<(Vec<u8>, Vec<u8>)>;
     fn first(&self, from: &[u8]) -> Option<Vec<u8>>;
     /// Returns the first row from each of several keys, with one finder; `meanwhile` is called after each.
     fn firsts(&self, from: &[Vec<u8>], meanwhile: &mut dyn FnMut()) -> Vec<Option<Vec<u8>>>;
@@ -38,7 +38,7 @@ trait Check {
     fn rewritten(&self);
 }
 
-impl<T: Tables> Check for T {
+impl<T: Tables> TablesUnderTest for T {
     fn apply(&self, changes: &[(Vec<u8>, Option<Vec<u8>>)]) {
         let mut batch = self.batch(100);
         for (key, value) in changes {
@@ -50,7 +50,7 @@ impl<T: Tables> Check for T {
         self.write(batch).expect("a healthy disk");
     }
 
-    fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> Step) -> Vec<(Vec<u8>, Vec<u8>)> {
+    fn all(&self, from: &[u8], to: Option<&[u8]>, step: &mut dyn FnMut(&[u8]) -> ScanStep) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut seen = Vec::new();
         self.scan(from, to, &mut |key, value| {
             seen.push((key.to_vec(), value.to_vec()));
@@ -93,7 +93,7 @@ impl<T: Tables> Check for T {
         frozen
             .scan(b"", None, &mut |key, value| {
                 seen.push((key.to_vec(), value.to_vec()));
-                Step::Next
+                ScanStep::Next
             })
             .expect("a healthy disk");
         seen
@@ -101,9 +101,9 @@ impl<T: Tables> Check for T {
 
     fn through(&self, from: &[u8], to: Option<&[u8]>) -> Vec<(Vec<u8>, Vec<u8>)> {
         let mut seen = Vec::new();
-        self.skim(from, to, Caching::Once, &mut |key, row| {
+        self.skim(from, to, CachePolicy::Once, &mut |key, row| {
             seen.push((key.to_vec(), row.whole().expect("a healthy disk").to_vec()));
-            Step::Next
+            ScanStep::Next
         })
         .expect("a healthy disk");
         seen
@@ -116,12 +116,12 @@ impl<T: Tables> Check for T {
 }
 
 #[test]
-fn what_is_frozen_stays_as_it_was() {
+fn a_snapshot_is_unaffected_by_later_writes() {
     each(|tables| {
         for version in 0..50 {
             tables.apply(&[(key("a", version), Some(vec![1]))]);
         }
-        let before = tables.all(b"", None, &mut |_| Step::Next);
+        let before = tables.all(b"", None, &mut |_| ScanStep::Next);
         let after = tables.frozen(&mut || {
             tables.apply(&[
                 (key("a", 7), None),
@@ -131,7 +131,7 @@ fn what_is_frozen_stays_as_it_was() {
             tables.durable();
         });
         assert_eq!(after, before);
-        assert_ne!(tables.all(b"", None, &mut |_| Step::Next), before);
+        assert_ne!(tables.all(b"", None, &mut |_| ScanStep::Next), before);
     });
 }
 
@@ -188,7 +188,7 @@ fn a_finder_misses_no_row_while_others_read_and_write() {
         let found = tables.firsts(&rows, &mut || {
             next += 1;
             if next % 3 == 0 {
-                assert!(tables.all(b"", None, &mut |_| Step::Next).len() >= rows.len());
+                assert!(tables.all(b"", None, &mut |_| ScanStep::Next).len() >= rows.len());
             }
             // Some of these rows are too long for the write buffer.
             tables.apply(&[(key("b", next), Some(vec![0; (next as usize % 2) * 10_000]))]);
@@ -206,24 +206,24 @@ fn a_scan_stops_seeks_and_ends_where_it_is_told() {
         let mut left = 3;
         let seen = tables.all(&key("a", 10), None, &mut |_| {
             left -= 1;
-            if left == 0 { Step::Stop } else { Step::Next }
+            if left == 0 { ScanStep::Stop } else { ScanStep::Next }
         });
         assert_eq!(seen.len(), 3);
         let seen = tables.all(&key("a", 10), Some(&key("b", 2)), &mut |at| {
             if at == key("a", 11) {
-                Step::Seek(key("b", 0))
+                ScanStep::Seek(key("b", 0))
             } else {
-                Step::Next
+                ScanStep::Next
             }
         });
         let keys: Vec<_> = seen.into_iter().map(|(key, _)| key).collect();
         assert_eq!(keys, [key("a", 10), key("a", 11), key("b", 0), key("b", 1)]);
         assert!(
             tables
-                .all(&key("b", 1), Some(&key("a", 1)), &mut |_| Step::Next)
+                .all(&key("b", 1), Some(&key("a", 1)), &mut |_| ScanStep::Next)
                 .is_empty()
         );
-        let seen = tables.all(&key("a", 98), Some(&key("b", 0)), &mut |_| Step::Seek(key("c", 0)));
+        let seen = tables.all(&key("a", 98), Some(&key("b", 0)), &mut |_| ScanStep::Seek(key("c", 0)));
         assert_eq!(seen.len(), 1, "a seek beyond the end ends the scan");
     });
 }
@@ -241,10 +241,10 @@ fn a_scan_sees_one_state_while_others_write() {
             // RocksDB allows the write from within; the contract only promises it from other threads.
             tables.apply(&[(key("a", 500), None), (key("a", 2000), Some(vec![1]))]);
         }
-        Step::Next
+        ScanStep::Next
     });
     assert_eq!(seen.len(), 1000);
-    assert_eq!(tables.all(&key("a", 0), None, &mut |_| Step::Next).len(), 1000);
+    assert_eq!(tables.all(&key("a", 0), None, &mut |_| ScanStep::Next).len(), 1000);
 }
 
 #[test]
@@ -252,7 +252,7 @@ fn what_was_flushed_survives_and_what_was_not_may_not() {
     let memory = MemoryTables::new();
     let dir = tempfile::tempdir().expect("a folder");
     let on_disk = rocks(dir.path());
-    for tables in [&memory as &dyn Check, &on_disk] {
+    for tables in [&memory as &dyn TablesUnderTest, &on_disk] {
         tables.apply(&[(key("a", 1), Some(b"flushed".into()))]);
         tables.durable();
         tables.apply(&[(key("a", 1), Some(b"not".into())), (key("a", 2), Some(b"not".into()))]);
@@ -298,7 +298,7 @@ fn the_size_is_that_of_the_rows_wherever_they_are() {
     }
     let size = || (tables.size(), tables.live_size());
     let waiting = size();
-    tables.all(&key("a", 0), None, &mut |_| Step::Next);
+    tables.all(&key("a", 0), None, &mut |_| ScanStep::Next);
     let in_a_memtable = size();
     tables.durable();
     let in_a_file = size();
@@ -311,7 +311,7 @@ fn the_size_is_that_of_the_rows_wherever_they_are() {
 }
 
 #[test]
-fn a_folder_is_opened_once_and_made_once() {
+fn a_directory_is_opened_once_and_made_once() {
     let dir = tempfile::tempdir().expect("a folder");
     let missing = dir.path().join("missing");
     let settings = StateSettings::default();
@@ -328,7 +328,7 @@ fn a_folder_is_opened_once_and_made_once() {
 
 /// This build's RocksDB uses the CPU's CRC instruction. Without it, checksums take a fifth of the total time.
 #[test]
-fn checksums_are_computed_by_the_processor() {
+fn checksums_use_the_cpu_instruction() {
     let dir = tempfile::tempdir().expect("a folder");
     drop(rocks(dir.path()));
     let log = std::fs::read_to_string(dir.path().join("LOG")).expect("RocksDB's log");
@@ -388,7 +388,7 @@ proptest! {
                 assert_eq!(tables.first(&from).as_ref(), first);
                 let value = map.get(&from);
                 assert_eq!(tables.value(&from).as_ref(), value);
-                let seen = tables.all(&from, Some(&to), &mut |_| Step::Next);
+                let seen = tables.all(&from, Some(&to), &mut |_| ScanStep::Next);
                 let expected: Vec<_> = map
                     .iter()
                     .filter(|(key, _)| **key >= from && **key < to)

@@ -1,7 +1,7 @@
 //! Compares the state machine with a naive reference implementation, which keeps all versions in a list.
 
 use crate::common::folder::copy;
-use crate::naive::Naive;
+use crate::naive::ReferenceStore;
 use bytes::Bytes;
 use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
 use proptest::prelude::*;
@@ -214,10 +214,10 @@ fn rocks(dir: &std::path::Path, create: bool) -> RocksTables {
 
 /// Applies the entries in batches of `step`, and returns all results. After each batch, the garbage collector runs one
 /// step.
-fn apply<T: Tables>(machine: &mut Machine<T>, entries: &[Entry], step: usize) -> Vec<(u64, Applied)> {
+fn apply<T: Tables>(machine: &mut StateMachine<T>, entries: &[Entry], step: usize) -> Vec<(u64, CommandResult)> {
     let mut answers = Vec::new();
-    let mut sweeper = machine.sweeper().expect("a healthy disk");
-    let stride = Stride {
+    let mut collector = machine.garbage_collector().expect("a healthy disk");
+    let stride = GcLimits {
         rows: step as u64,
         bytes: u64::MAX,
     };
@@ -225,50 +225,50 @@ fn apply<T: Tables>(machine: &mut Machine<T>, entries: &[Entry], step: usize) ->
         machine
             .apply(some, |_| true, |id, applied| answers.push((id.sequence, applied)))
             .expect("a healthy disk");
-        sweeper.step(stride).expect("a healthy disk");
+        collector.step(stride).expect("a healthy disk");
     }
     answers
 }
 
 /// Compares every kind of answer with the naive implementation, with a machine whose cache may be empty.
 fn check<T: Tables>(
-    mut machine: Machine<T>,
+    mut machine: StateMachine<T>,
     commands: &[Command],
     entries: &[Entry],
     step: usize,
     queries: &[Range],
-) -> Result<Progress, TestCaseError> {
-    let mut twin = Naive::new();
+) -> Result<ApplyProgress, TestCaseError> {
+    let mut reference = ReferenceStore::new();
     let slots = entries.iter().flat_map(|entry| match &entry.value {
         Value::Commands(batch) => vec![entry.slot.0; batch.iter().count()],
         _ => Vec::new(),
     });
-    let expected: Vec<(u64, Applied)> = commands
+    let expected: Vec<(u64, CommandResult)> = commands
         .iter()
         .zip(slots)
-        .map(|(command, slot)| twin.apply(command, slot))
+        .map(|(command, slot)| reference.apply(command, slot))
         .enumerate()
         .map(|(n, a)| (n as u64 + 1, a))
         .collect();
     prop_assert_eq!(apply(&mut machine, entries, step), expected);
     let reader = machine.reader();
-    prop_assert_eq!(reader.revision(), twin.revision());
+    prop_assert_eq!(reader.revision(), reference.revision());
     for lease in 1..4 {
-        prop_assert_eq!(reader.lease_keys(lease).expect("a healthy disk"), twin.keys_of(lease));
+        prop_assert_eq!(reader.lease_keys(lease).expect("a healthy disk"), reference.keys_of(lease));
     }
     for query in queries {
-        let expected = twin
+        let expected = reference
             .range(query)
-            .map(|reply| (reply, twin.revision()))
+            .map(|reply| (reply, reference.revision()))
             .map_err(ReadError::Refused);
         prop_assert_eq!(reader.range(query), expected, "{:?}", query);
     }
     for command in commands {
         if let Command::Txn(txn) = command {
             let txn = read_only(txn);
-            let expected = twin
+            let expected = reference
                 .read(&txn)
-                .map(|reply| (reply, twin.revision()))
+                .map(|reply| (reply, reference.revision()))
                 .map_err(ReadError::Refused);
             prop_assert_eq!(reader.txn(&txn), expected, "{:?}", txn);
         }
@@ -281,7 +281,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, max_shrink_iters: 20_000, ..ProptestConfig::default() })]
 
     #[test]
-    fn machine_and_twin_answer_alike(
+    fn state_machine_matches_the_reference(
         commands in prop::collection::vec(commands(), 0..25),
         sizes in prop::collection::vec(1..5usize, 1..4),
         step in 1..10usize,
@@ -289,12 +289,12 @@ proptest! {
     ) {
         let entries = entries(&commands, &sizes);
         // A cache for one key drops nearly everything at once.
-        let forgetful = Machine::open(MemoryTables::new(), 150).expect("empty tables");
+        let forgetful = StateMachine::open(MemoryTables::new(), 150).expect("empty tables");
         let progress = check(forgetful, &commands, &entries, step, &queries)?;
-        let sane = Machine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
+        let sane = StateMachine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
         prop_assert_eq!(check(sane, &commands, &entries, entries.len().max(1), &queries)?, progress);
         // Without replies there is less work, and the same result.
-        let mut silent = Machine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
+        let mut silent = StateMachine::open(MemoryTables::new(), HEAD_CACHE_BYTES).expect("empty tables");
         silent.apply(&entries, |_| false, |_, _| unreachable!("no answer is wanted")).expect("a healthy disk");
         prop_assert_eq!(silent.progress(), progress);
     }
@@ -304,7 +304,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn machine_and_twin_answer_alike_on_disk_across_restarts(
+    fn state_machine_matches_the_reference_on_disk_across_restarts(
         commands in prop::collection::vec(commands(), 1..40),
         sizes in prop::collection::vec(1..5usize, 1..4),
         step in 1..10usize,
@@ -313,20 +313,20 @@ proptest! {
     ) {
         let entries = entries(&commands, &sizes);
         let dir = tempfile::tempdir().expect("a folder");
-        let machine = Machine::open(rocks(dir.path(), true), 150).expect("empty tables");
+        let machine = StateMachine::open(rocks(dir.path(), true), 150).expect("empty tables");
         let progress = check(machine, &commands, &entries, step, &queries)?;
 
         // The same entries with a restart in between: flushed entries stay, others are applied again.
         let dir = tempfile::tempdir().expect("a folder");
         let (before, after) = entries.split_at(cut.index(entries.len()));
-        let mut machine = Machine::open(rocks(dir.path(), true), HEAD_CACHE_BYTES).expect("empty tables");
+        let mut machine = StateMachine::open(rocks(dir.path(), true), HEAD_CACHE_BYTES).expect("empty tables");
         apply(&mut machine, before, step);
         prop_assert_eq!(machine.flusher().flush().expect("a healthy disk"), Slot(before.len() as u64));
         let flushed = machine.progress();
         apply(&mut machine, after, step);
         let crashed = tempfile::tempdir().expect("a folder");
         copy(dir.path(), crashed.path());
-        let mut machine = Machine::open(rocks(crashed.path(), false), HEAD_CACHE_BYTES).expect("what was flushed");
+        let mut machine = StateMachine::open(rocks(crashed.path(), false), HEAD_CACHE_BYTES).expect("what was flushed");
         prop_assert_eq!(machine.progress(), flushed);
         prop_assert_eq!(machine.flusher().flushed(), flushed.applied);
         apply(&mut machine, after, 1);

@@ -11,7 +11,7 @@ use proto::etcdserverpb::maintenance_server::{Maintenance, MaintenanceServer};
 use proto::etcdserverpb::watch_server::{Watch, WatchServer};
 use proto::v3electionpb::election_server::{Election, ElectionServer};
 use proto::v3lockpb::lock_server::{Lock, LockServer};
-use storage::machine::Limits;
+use storage::machine::RequestLimits;
 use tonic::body::Body;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::codegen::{BoxFuture, Service as _, StdError};
@@ -34,7 +34,7 @@ const OVERHEAD: usize = 512 << 10;
 const OTHERS: usize = 4 << 20;
 
 /// Returns the size of the largest message that any service accepts.
-pub(crate) fn longest(limits: Limits) -> usize {
+pub(crate) fn longest(limits: RequestLimits) -> usize {
     (limits.max_request_bytes + OVERHEAD).max(OTHERS)
 }
 

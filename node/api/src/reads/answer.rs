@@ -14,7 +14,7 @@ use hyper::body::{Body, Frame};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use proto::etcdserverpb::{RangeResponse, ResponseHeader};
-use storage::machine::{Found, Page, Summary};
+use storage::machine::{KeyValueRef, Page, RangeSummary};
 use tonic::{Response, Status};
 
 use super::budget::{GivenUp, ResponseBudget, Unsent};
@@ -93,7 +93,7 @@ impl Keys {
     pub(crate) fn send(
         mut self,
         header: &ResponseHeader,
-        summary: Summary,
+        summary: RangeSummary,
         budget: &Arc<ResponseBudget>,
     ) -> Result<Response<RangeResponse>, Status> {
         self.reserve(0);
@@ -135,7 +135,7 @@ impl Keys {
 }
 
 impl Page for Keys {
-    fn take(&mut self, found: &Found<'_>) -> bool {
+    fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
         let numbers = [
             (2, found.create_revision),
             (3, found.mod_revision),

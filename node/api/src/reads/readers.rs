@@ -13,7 +13,7 @@ use std::time::Instant;
 
 use base::worker::yield_to_others;
 use engine::metrics::ApiMetrics;
-use storage::machine::Wanted;
+use storage::machine::StillWanted;
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use tracing::error;
@@ -72,7 +72,7 @@ impl Readers {
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         until: Option<Instant>,
-        read: impl FnOnce(Wanted<'_>) -> Option<T> + Send + 'static,
+        read: impl FnOnce(StillWanted<'_>) -> Option<T> + Send + 'static,
     ) -> Result<T, Unserved> {
         let (sender, answer) = oneshot::channel();
         let mut place = self.metrics.reads().enter();
@@ -187,7 +187,7 @@ mod tests {
             let (begun, began) = oneshot::channel();
             let readers = readers.clone();
             tokio::spawn(async move {
-                let read = move |_: Wanted<'_>| {
+                let read = move |_: StillWanted<'_>| {
                     begun.send(()).expect("the test waits for it");
                     let _ = released.recv();
                     Some(())
@@ -203,7 +203,7 @@ mod tests {
     #[tokio::test]
     async fn reads_are_cancelled_by_deadline_and_by_disconnect() {
         let readers = Arc::new(readers());
-        let endless = |wanted: Wanted<'_>| {
+        let endless = |wanted: StillWanted<'_>| {
             while wanted() {
                 std::thread::yield_now();
             }
@@ -215,7 +215,7 @@ mod tests {
         let asking = readers.clone();
         let (begun, began) = oneshot::channel();
         let client = tokio::spawn(async move {
-            let read = move |wanted: Wanted<'_>| {
+            let read = move |wanted: StillWanted<'_>| {
                 begun.send(()).expect("the test waits");
                 let found = endless(wanted);
                 done.send(()).expect("the test waits");

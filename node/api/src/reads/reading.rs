@@ -18,7 +18,7 @@ use std::time::Instant;
 use engine::requests::Failure;
 use paxos::{UnknownOutcome, RejectionReason};
 use proto::etcdserverpb::RangeResponse;
-use storage::machine::{Range, Revision, Summary, Wanted};
+use storage::machine::{Range, Revision, RangeSummary, StillWanted};
 use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
@@ -66,7 +66,7 @@ impl Api {
         // would be read twice.
         if range.range_end.is_empty() || range.limit <= SHORT && budget.has_room() {
             let range = range.clone();
-            let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
+            let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
                 let mut answer = Keys::new(LARGE);
                 let found = store.range(&range, &mut answer, wanted)?;
                 Ok(found.map(|(summary, revision)| (answer, summary, revision)))
@@ -95,9 +95,9 @@ impl Api {
         range: &Arc<Range>,
         most: usize,
         until: Option<Instant>,
-    ) -> Result<Option<(Keys, Summary, Revision)>, Status> {
+    ) -> Result<Option<(Keys, RangeSummary, Revision)>, Status> {
         let range = range.clone();
-        let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
+        let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
             let mut answer = Keys::new(most);
             let found = store.range(&range, &mut answer, wanted)?;
             Ok(match found {
@@ -113,7 +113,7 @@ impl Api {
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         until: Option<Instant>,
-        read: impl Fn(&dyn AppliedState, Wanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
+        read: impl Fn(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
     ) -> Result<T, Status> {
         let (result, read) = self.glance(until, read).await?;
         match result.map_err(|unread| self.unread(unread))? {
@@ -127,7 +127,7 @@ impl Api {
     async fn glance<T, R>(&self, until: Option<Instant>, read: R) -> Result<(Result<Option<T>, Unread>, R), Status>
     where
         T: Send + 'static,
-        R: Fn(&dyn AppliedState, Wanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
+        R: Fn(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
     {
         let short_reads = &self.inner.short_reads;
         if short_reads.are_quick() {
@@ -143,10 +143,10 @@ impl Api {
     pub(crate) async fn read_much<T: Send + 'static>(
         &self,
         until: Option<Instant>,
-        read: impl FnOnce(&dyn AppliedState, Wanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
+        read: impl FnOnce(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
     ) -> Result<T, Status> {
         let store = self.inner.store.clone();
-        let read = move |wanted: Wanted<'_>| read(&*store, wanted).transpose();
+        let read = move |wanted: StillWanted<'_>| read(&*store, wanted).transpose();
         match self.inner.readers.read(until, read).await {
             Ok(found) => found.map_err(|unread| self.unread(unread)),
             Err(Unserved::Full) => Err(self.full()),

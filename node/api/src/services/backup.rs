@@ -12,7 +12,7 @@ use etcd_backup::PreparedBackup;
 use proto::etcdserverpb::{ResponseHeader, SnapshotResponse};
 use status::NodeStatus;
 use storage::machine::Revision;
-use storage::snapshot::Verifier;
+use storage::snapshot::SnapshotVerifier;
 use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
@@ -61,7 +61,7 @@ impl Api {
         // assumes.
         let reserve = Reserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
         let mut exporter = Exporter::new(reserve.dir(), MEMORY).keeping(&reserve);
-        let (mut verifier, mut failure) = (Verifier::new(), None);
+        let (mut verifier, mut failure) = (SnapshotVerifier::new(), None);
         let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {
             let taken = verifier.take(&piece, &mut |key, value| exporter.row(key, value));
             failure = taken.err();

@@ -18,7 +18,7 @@ impl Api {
         let store = &self.inner.store;
         let copied = self.further.as_ref().and_then(|_| store.copied());
         match copied {
-            Some(copied) if copied.is_handed_back(&store.alarms()) => Err(Status::unavailable(ELSEWHERE)),
+            Some(copied) if copied.is_rolled_back(&store.alarms()) => Err(Status::unavailable(ELSEWHERE)),
             _ => Ok(()),
         }
     }

@@ -13,7 +13,7 @@ use proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse,
 };
-use storage::machine::{Compact, Wanted, validate_range, validate_txn};
+use storage::machine::{Compact, StillWanted, validate_range, validate_txn};
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
@@ -139,7 +139,7 @@ impl Api {
             timer.enter(Stage::Consensus);
             self.see(serializable, asked, turn.left).await?;
             timer.enter(Stage::Read);
-            let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| store.read_txn(&txn, wanted);
+            let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.read_txn(&txn, wanted);
             let (reply, revision) = self.read(until, read).await?;
             self.may_tell()?;
             (revision, reply)

@@ -18,8 +18,8 @@ use proto::etcdserverpb::{
 };
 use quorum::{Epoch, NodeId};
 use status::NodeStatus;
-use storage::machine::{Alarm, AlarmChange, Hash, Revision};
-use storage::snapshot::Origin;
+use storage::machine::{Alarm, AlarmChange, StoreHash, Revision};
+use storage::snapshot::SnapshotOrigin;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -187,8 +187,8 @@ impl Maintenance for Api {
 }
 
 /// Returns the origin that is recorded in this member's snapshots.
-pub(crate) fn origin(status: &NodeStatus) -> Origin {
-    Origin {
+pub(crate) fn origin(status: &NodeStatus) -> SnapshotOrigin {
+    SnapshotOrigin {
         cluster: status.cluster.clone(),
         cluster_id: ClusterId(status.cluster_id),
         epoch: Epoch(status.epoch),
@@ -301,7 +301,7 @@ impl Api {
         }
     }
 
-    async fn hash_at(&self, revision: i64, until: Option<Instant>) -> Result<Hash, Status> {
+    async fn hash_at(&self, revision: i64, until: Option<Instant>) -> Result<StoreHash, Status> {
         self.state_is_whole()?;
         self.read_much(until, move |store, wanted| store.hash(revision, wanted))
             .await

@@ -3,7 +3,7 @@
 
 use futures_util::stream::{BoxStream, Stream, StreamExt, unfold};
 use http::HeaderMap;
-use storage::machine::watch::Closed;
+use storage::machine::watch::CloseReason;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -35,10 +35,10 @@ impl Api {
         let mut removed = inner.removed.subscribe();
         let closed = async move {
             tokio::select! {
-                _ = removed.wait_for(|removed| *removed) => Closed::Stopping,
-                () = stopped(inner.leases.stopping.clone()) => Closed::Stopping,
-                () = inner.handed_back.notified() => Closed::Stopping,
-                () = inner.leaderless.notified(), if needs_leader => Closed::NoLeader,
+                _ = removed.wait_for(|removed| *removed) => CloseReason::Stopping,
+                () = stopped(inner.leases.stopping.clone()) => CloseReason::Stopping,
+                () = inner.handed_back.notified() => CloseReason::Stopping,
+                () = inner.leaderless.notified(), if needs_leader => CloseReason::NoLeader,
             }
         };
         until(responses, closed).boxed()
@@ -47,7 +47,7 @@ impl Api {
 
 fn until<T: Send>(
     responses: impl Stream<Item = Result<T, Status>> + Send,
-    closed: impl Future<Output = Closed> + Send,
+    closed: impl Future<Output = CloseReason> + Send,
 ) -> impl Stream<Item = Result<T, Status>> + Send {
     let open = Some((Box::pin(responses), Box::pin(closed)));
     unfold(open, |open| async move {
@@ -73,10 +73,10 @@ mod tests {
     #[tokio::test]
     async fn a_stream_ends_with_an_error_only_if_this_node_ends_it() {
         let responses = || iter([Ok(1), Ok(2)]);
-        let by_client: Vec<_> = until(responses(), ready(Closed::Stopping)).collect().await;
+        let by_client: Vec<_> = until(responses(), ready(CloseReason::Stopping)).collect().await;
         assert!(matches!(by_client.as_slice(), [Ok(1), Ok(2)]), "{by_client:?}");
         let open = responses().chain(pending());
-        let by_node: Vec<_> = until(open, ready(Closed::Stopping)).collect().await;
+        let by_node: Vec<_> = until(open, ready(CloseReason::Stopping)).collect().await;
         let [Ok(1), Ok(2), Err(reason)] = by_node.as_slice() else {
             panic!("{by_node:?}")
         };

@@ -8,7 +8,7 @@ use engine::shares::Cost;
 use engine::slow_requests::Stage;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
-    AlarmChange, Applied, Command, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
+    AlarmChange, CommandResult, Command, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
     PutReply, Reply, Revision, Txn, TxnReply, validate,
 };
 use tonic::Status;
@@ -99,8 +99,8 @@ impl Api {
         self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
     }
 
-    fn read_reply<P: Proposal>(&self, answer: Result<Applied, Failure>) -> Result<(Revision, P::Reply), Status> {
-        let Applied { revision, result } = answer.map_err(|failure| of_failure(failure, &self.status()))?;
+    fn read_reply<P: Proposal>(&self, answer: Result<CommandResult, Failure>) -> Result<(Revision, P::Reply), Status> {
+        let CommandResult { revision, result } = answer.map_err(|failure| of_failure(failure, &self.status()))?;
         if matches!(result, Err(KvError::Corrupt)) {
             self.check_not_handed_back()?;
         }

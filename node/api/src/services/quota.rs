@@ -23,11 +23,11 @@ impl Api {
     /// raises the alarm.
     pub(crate) async fn has_room_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
         let status = self.status();
-        if command.adds() && (!status.disk.enough || needs_full_disks(&status, Phase::Two)) {
+        if command.adds_data() && (!status.disk.enough || needs_full_disks(&status, Phase::Two)) {
             return Err(of_kv(KvError::NoSpace));
         }
         let quota = status.store_quota_bytes;
-        if quota == 0 || !command.adds() || status.store_bytes.saturating_add(command.size() as u64) < quota {
+        if quota == 0 || !command.adds_data() || status.store_bytes.saturating_add(command.size() as u64) < quota {
             return Ok(());
         }
         self.raise_no_space(deadline).await;

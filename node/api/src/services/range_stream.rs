@@ -18,7 +18,7 @@ use engine::shares::Cost;
 use futures_util::stream::{Stream, StreamExt, empty, try_unfold};
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use proto::mvccpb::KeyValue;
-use storage::machine::{Found, Page, Range, Revision, SortOrder, SortTarget, Wanted, validate_range};
+use storage::machine::{KeyValueRef, Page, Range, Revision, SortOrder, SortTarget, StillWanted, validate_range};
 use tonic::{Request, Response, Status};
 
 use super::auth::Standing;
@@ -62,7 +62,7 @@ impl Api {
             ..range.clone()
         };
         let count =
-            move |store: &dyn AppliedState, wanted: Wanted<'_>| store.range(&counted, &mut Piece::default(), wanted);
+            move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.range(&counted, &mut Piece::default(), wanted);
         let (whole, now) = self.read(until, count).await?;
         self.may_tell()?;
         let rest = Rest {
@@ -123,7 +123,7 @@ impl Rest {
             return Err(of_failure(Failure::Stopping, &self.api.status()));
         }
         let range = self.range.clone();
-        let read = move |store: &dyn AppliedState, wanted: Wanted<'_>| {
+        let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
             let mut piece = Piece::default();
             let read = store.range(&range, &mut piece, wanted)?;
             Ok((read.is_some() || piece.is_full).then_some(piece))
@@ -176,7 +176,7 @@ struct Piece {
 }
 
 impl Page for Piece {
-    fn take(&mut self, found: &Found<'_>) -> bool {
+    fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
         let bytes = found.key.len() + found.value.len();
         self.is_full = !self.kvs.is_empty() && self.bytes + bytes > PIECE;
         if !self.is_full {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use paxos::{Configurations, Slot};
 use quorum::{Configuration, Epoch, NodeSet, Phase, QuorumSystem as _};
-use storage::Survivor;
+use storage::RecoveredDisk;
 
 use super::place;
 
@@ -66,7 +66,7 @@ impl Governing {
         &self,
         phase: Phase,
         slot: Slot,
-        survivors: impl Iterator<Item = &'s Survivor> + Clone,
+        survivors: impl Iterator<Item = &'s RecoveredDisk> + Clone,
     ) -> bool {
         self.since(slot).all(|(_, configuration)| {
             let mut set = NodeSet::default();

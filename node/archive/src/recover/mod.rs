@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 use paxos::Slot;
 use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
-use storage::{InspectError, Looked, Survivor, SurvivorError};
+use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
 use crate::{ArchiveError, Facts, RecoverError};
 use governing::Governing;
@@ -63,7 +63,7 @@ pub struct Recovered {
 
 /// Writes the recovered state to the file `to`, which must not exist, using `to.recovering` as a temporary directory.
 /// The data directories are never changed, and after an error `to` is not created.
-pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Recovered, RecoverError> {
+pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<Recovered, RecoverError> {
     if to.exists() {
         return Err(ArchiveError::AlreadyExists(to.to_owned()).into());
     }
@@ -73,8 +73,8 @@ pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looke
         let known = survivor.configurations()?;
         known.iter().for_each(|known| governing.learn(known));
     }
-    let chosen = survivors.iter().map(Survivor::chosen).max().unwrap_or_default();
-    let whole = survivors.iter().filter(|survivor| survivor.is_whole());
+    let chosen = survivors.iter().map(RecoveredDisk::chosen).max().unwrap_or_default();
+    let whole = survivors.iter().filter(|survivor| survivor.is_journal_intact());
     let hold = |governing: &Governing, phase| governing.have_quorum(phase, chosen.next(), whole.clone());
     if hold(&governing, Phase::One) && hold(&governing, Phase::Two) {
         return Err(RecoverError::NothingLost);
@@ -86,14 +86,14 @@ pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, Looke
     Ok(Recovered { facts, report })
 }
 
-fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, Looked)) -> Result<Vec<Survivor>, RecoverError> {
-    let mut survivors: Vec<Survivor> = Vec::new();
+fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<Vec<RecoveredDisk>, RecoverError> {
+    let mut survivors: Vec<RecoveredDisk> = Vec::new();
     for folder in wreck.folders {
         let survivor = open(folder, wreck.keyspace, &mut |so_far| looked(folder, so_far))?;
         let identity = survivor.identity();
         belongs(wreck, identity, folder)?;
         let whose = (identity.node, identity.incarnation);
-        let same = |other: &Survivor| (other.identity().node, other.identity().incarnation) == whose;
+        let same = |other: &RecoveredDisk| (other.identity().node, other.identity().incarnation) == whose;
         if survivors.iter().any(same) {
             return Err(RecoverError::DuplicateDisk {
                 dir: folder.clone(),
@@ -108,14 +108,14 @@ fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, Looked)) -> Result<
 
 /// Opens a data directory. For a keyspace other than `default` it retries for a while, because a node closes the
 /// directory shortly after the keyspace is deleted.
-fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(Looked)) -> Result<Survivor, RecoverError> {
+fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(InspectionProgress)) -> Result<RecoveredDisk, RecoverError> {
     let begun = Instant::now();
     loop {
-        match (Survivor::open(folder, looked), keyspace) {
-            (Err(SurvivorError::Inspect(InspectError::InUse { .. })), Some(_)) if begun.elapsed() < CLOSING => {
+        match (RecoveredDisk::open(folder, looked), keyspace) {
+            (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(_)) if begun.elapsed() < CLOSING => {
                 std::thread::sleep(NAP)
             }
-            (Err(SurvivorError::Inspect(InspectError::InUse { .. })), Some(name)) => {
+            (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(name)) => {
                 return Err(RecoverError::InUse {
                     dir: folder.to_owned(),
                     keyspace: name.to_owned(),
@@ -144,8 +144,8 @@ fn place(configuration: &Configuration, identity: &Identity) -> Option<u8> {
 }
 
 /// Returns the entry of `slot` on each disk.
-fn witnesses(configuration: Option<&Configuration>, survivors: &[Survivor], slot: Slot) -> Vec<decide::Witness> {
-    let say = |survivor: &Survivor| decide::Witness {
+fn witnesses(configuration: Option<&Configuration>, survivors: &[RecoveredDisk], slot: Slot) -> Vec<decide::Witness> {
+    let say = |survivor: &RecoveredDisk| decide::Witness {
         node: survivor.identity().node,
         index: configuration.and_then(|configuration| place(configuration, survivor.identity())),
         knows_chosen: slot <= survivor.chosen(),

@@ -5,10 +5,10 @@ use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use paxos::{ClusterId, Entry, Slot, Value};
-use storage::Survivor;
+use storage::RecoveredDisk;
 use storage::journal::Identity;
-use storage::machine::Machine;
-use storage::snapshot::{Origin, PIECE_BYTES, RocksSink, RocksSinkOptions, Source, Staging};
+use storage::machine::StateMachine;
+use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, RocksSink, RocksSinkOptions, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables};
 
 use super::decide::{Contradiction, Fate, decide};
@@ -22,7 +22,7 @@ const AT_ONCE: usize = 64;
 /// Writes the file, and adds each slot to the report.
 pub(super) fn rebuild(
     wreck: &Wreck<'_>,
-    survivors: &[Survivor],
+    survivors: &[RecoveredDisk],
     governing: &mut Governing,
     to: &Path,
     report: &mut Report,
@@ -39,8 +39,8 @@ pub(super) fn rebuild(
     part.require(states.min().unwrap_or_default())?;
     fs::create_dir_all(&building).map_err(named)?;
     let written = copy_best(wreck, survivors, governing, &building, &part, report).and_then(|tables| {
-        let mut machine = Machine::open(tables, 1 << 20).map_err(state_error(&building))?;
-        machine.found(wreck.genesis.clone());
+        let mut machine = StateMachine::open(tables, 1 << 20).map_err(state_error(&building))?;
+        machine.set_genesis(wreck.genesis.clone());
         apply_rest(survivors, governing, &mut machine, &part, report)?;
         machine.flusher().flush().map_err(state_error(&building))?;
         save(origin(wreck, governing), machine.tables(), part, file)
@@ -68,8 +68,8 @@ fn beside(path: &Path, end: &str) -> PathBuf {
     name.into()
 }
 
-fn origin(wreck: &Wreck<'_>, governing: &Governing) -> Origin {
-    Origin {
+fn origin(wreck: &Wreck<'_>, governing: &Governing) -> SnapshotOrigin {
+    SnapshotOrigin {
         cluster: wreck.cluster.to_owned(),
         cluster_id: ClusterId(wreck.cluster_id),
         epoch: governing.newest().epoch(),
@@ -79,7 +79,7 @@ fn origin(wreck: &Wreck<'_>, governing: &Governing) -> Origin {
 /// Copies the most advanced state. Creates an empty state if no disk has an undamaged one.
 fn copy_best(
     wreck: &Wreck<'_>,
-    survivors: &[Survivor],
+    survivors: &[RecoveredDisk],
     governing: &Governing,
     building: &Path,
     part: &Part,
@@ -98,7 +98,7 @@ fn copy_best(
     report.state_of(identity.node, best.applied());
     let options = RocksSinkOptions::new(settings);
     let sink = RocksSink::begin(building, identity, &options).map_err(state_error(building))?;
-    let mut staging = Staging::new(ClusterId(wreck.cluster_id), best.applied(), sink);
+    let mut staging = SnapshotStager::new(ClusterId(wreck.cluster_id), best.applied(), sink);
     let mut number = 0;
     while let Some(piece) = source.piece(number).map_err(state_error(building))? {
         part.require(piece.payload.len() as u64)?;
@@ -111,13 +111,13 @@ fn copy_best(
 
 /// Decides and applies every slot after the state, up to the last slot on any disk.
 fn apply_rest(
-    survivors: &[Survivor],
+    survivors: &[RecoveredDisk],
     governing: &mut Governing,
-    machine: &mut Machine<RocksTables>,
+    machine: &mut StateMachine<RocksTables>,
     part: &Part,
     report: &mut Report,
 ) -> Result<(), RecoverError> {
-    let last = survivors.iter().map(Survivor::last).max().unwrap_or_default();
+    let last = survivors.iter().map(RecoveredDisk::last).max().unwrap_or_default();
     let mut slot = machine.progress().applied.next();
     let mut batch = Vec::with_capacity(AT_ONCE);
     while slot <= last {
@@ -156,14 +156,14 @@ fn apply_rest(
 /// Writes the state to the output file. As in `synod snapshot save`, the file gets its name only once it is verified
 /// and durable.
 fn save(
-    origin: Origin,
+    origin: SnapshotOrigin,
     tables: &RocksTables,
     part: Part,
     mut file: BufWriter<PartWriter>,
 ) -> Result<Facts, RecoverError> {
     let named = |error: std::io::Error| part.explain(error);
-    let source = Source::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES)?;
-    let mut source = source.for_a_file(seal);
+    let source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES)?;
+    let mut source = source.for_backup(seal);
     let (mut encoder, mut number) = (Encoder::default(), 0);
     while let Some(piece) = source.piece(number)? {
         file.write_all(&encoder.piece(&piece.payload)).map_err(named)?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use base::clock::since_1970;
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
-use storage::Survivor;
+use storage::RecoveredDisk;
 use storage::machine::{Command, Op};
 
 use super::decide::Fate;
@@ -39,9 +39,9 @@ pub struct Report {
 
 impl Report {
     /// Starts the report with the configurations and the disks. Every slot up to `chosen` is known to be chosen.
-    pub(super) fn begin(wreck: &Wreck<'_>, survivors: &[Survivor], governing: &Governing, chosen: Slot) -> Report {
+    pub(super) fn begin(wreck: &Wreck<'_>, survivors: &[RecoveredDisk], governing: &Governing, chosen: Slot) -> Report {
         let mut report = Report {
-            highest: survivors.iter().map(Survivor::promised).max().unwrap_or_default(),
+            highest: survivors.iter().map(RecoveredDisk::promised).max().unwrap_or_default(),
             ..Report::default()
         };
         let now = since_1970().as_secs();
@@ -56,7 +56,7 @@ impl Report {
         });
         for (from, configuration) in governing.since(chosen.next()) {
             let here = |node: NodeId, incarnation| {
-                let is = |survivor: &Survivor| {
+                let is = |survivor: &RecoveredDisk| {
                     (survivor.identity().node, survivor.identity().incarnation) == (node, incarnation)
                 };
                 survivors.iter().any(is)
@@ -83,7 +83,7 @@ impl Report {
         self.text.push('\n');
     }
 
-    fn disk(&mut self, survivor: &Survivor, is_member: bool) {
+    fn disk(&mut self, survivor: &RecoveredDisk, is_member: bool) {
         let (identity, looked) = (survivor.identity(), survivor.inspection());
         self.line(format!(
             "  node {} (incarnation {}) in {}: promised {}, slots known to be chosen up to {}, state applied up to {}, journal \

@@ -29,7 +29,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use indicatif::{ProgressBar, ProgressStyle};
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -248,7 +248,7 @@ impl Folder {
         let context = || format!("cannot use the directory {}", path.display());
         match fs::create_dir(path) {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
-                if Store::found(path) != Content::Nothing {
+                if Store::directory_status(path) != DirectoryStatus::Nothing {
                     bail!(
                         "the folder {} is not empty; empty it or choose another --dir",
                         path.display()

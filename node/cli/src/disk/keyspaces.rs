@@ -8,7 +8,7 @@ use quorum::NodeId;
 use serde_json::{Value, json};
 use server::keyspaces::Roster;
 use settings::keyspace::{FOLDER, Record};
-use storage::{InspectError, Inspection, Looked, Verdict};
+use storage::{InspectError, Inspection, InspectionProgress, DiskHealth};
 
 use super::{faults, word};
 
@@ -18,7 +18,7 @@ pub(super) struct Checked {
     /// The name from the keyspace's record, if the record is readable.
     name: Option<String>,
     dir: PathBuf,
-    pub(super) verdict: Verdict,
+    pub(super) verdict: DiskHealth,
     pub(super) faults: Vec<String>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Checked {
 pub(super) fn check(
     data_dir: &Path,
     node: Option<NodeId>,
-    looked: &mut dyn FnMut(Looked),
+    looked: &mut dyn FnMut(InspectionProgress),
 ) -> Result<Vec<Checked>, InspectError> {
     let mut all = Vec::new();
     let enrolled = Roster::numbers_in(data_dir);
@@ -41,7 +41,7 @@ pub(super) fn check(
                     continue;
                 }
                 let fault = format!("its folder {} is missing, or empty", dir.display());
-                (Verdict::MustNotVote, vec![fault])
+                (DiskHealth::MustNotVote, vec![fault])
             }
             Err(error) => return Err(error),
         };
@@ -56,11 +56,11 @@ pub(super) fn check(
     Ok(all)
 }
 
-fn judge(inspection: &Inspection, node: Option<NodeId>) -> (Verdict, Vec<String>) {
+fn judge(inspection: &Inspection, node: Option<NodeId>) -> (DiskHealth, Vec<String>) {
     let owner = inspection.journal.identity.as_ref().map(|identity| identity.node);
     match owner.zip(node) {
         Some((owner, node)) if owner != node => {
-            (Verdict::MustNotVote, vec![format!("journal: belongs to node {owner}")])
+            (DiskHealth::MustNotVote, vec![format!("journal: belongs to node {owner}")])
         }
         _ => (inspection.verdict, faults(inspection)),
     }
@@ -92,10 +92,10 @@ impl Checked {
     /// Returns a one-line summary of the result.
     pub(super) fn summary(&self) -> String {
         let verdict = match self.verdict {
-            Verdict::Healthy => "healthy",
-            Verdict::FetchState => "its state must be fetched again",
-            Verdict::MustNotVote => "the node must not vote in it",
-            Verdict::NewerBuild => "a newer build wrote it",
+            DiskHealth::Healthy => "healthy",
+            DiskHealth::FetchState => "its state must be fetched again",
+            DiskHealth::MustNotVote => "the node must not vote in it",
+            DiskHealth::NewerBuild => "a newer build wrote it",
         };
         format!("{} ({FOLDER}/{}): {verdict}", self.title(), self.number)
     }
@@ -104,17 +104,17 @@ impl Checked {
     pub(super) fn next(&self, node: Option<NodeId>) -> Option<String> {
         let (title, dir) = (self.title(), self.dir.display());
         match self.verdict {
-            Verdict::Healthy => None,
-            Verdict::FetchState => Some(format!(
+            DiskHealth::Healthy => None,
+            DiskHealth::FetchState => Some(format!(
                 "For {title}, before the start: mv {dir}/state {dir}/state.damaged; the node fetches the state from a peer."
             )),
-            Verdict::MustNotVote => Some(format!(
+            DiskHealth::MustNotVote => Some(format!(
                 "For {title}: mount its volume if that is missing. Otherwise replace the node in this keyspace: `synod \
                  member replace {} --keyspace {}`.",
                 node.map_or_else(|| "NODE".to_owned(), |node| node.to_string()),
                 self.name.as_deref().unwrap_or("NAME")
             )),
-            Verdict::NewerBuild => Some(format!("Check {title} with the newer build.")),
+            DiskHealth::NewerBuild => Some(format!("Check {title} with the newer build.")),
         }
     }
 

@@ -8,7 +8,7 @@ use client::survey::get::{Operator, request};
 use serde_json::Value;
 use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
 use status::NodeStatus;
-use storage::machine::LeaveKind;
+use storage::machine::PermitKind;
 
 use super::shutdown::ShutdownWatch;
 use super::{GRACE, unrecorded};
@@ -43,7 +43,7 @@ pub(super) enum Verdict {
 impl Departure<'_> {
     /// Retries until the node holds a permit of this kind. Returns false, after printing why, if the node must stop
     /// without one.
-    pub(super) fn wait_for(&self, kind: LeaveKind, watch: &mut ShutdownWatch) -> bool {
+    pub(super) fn wait_for(&self, kind: PermitKind, watch: &mut ShutdownWatch) -> bool {
         let (mut last_reason, mut silences) = (String::new(), 0);
         loop {
             match self.ask(kind) {
@@ -78,10 +78,10 @@ impl Departure<'_> {
 
     /// Records a forced permit, so that other nodes do not count on this one. This has no effect without a quorum.
     pub(super) fn record_forced_leave(&self) {
-        let _ = self.ask(LeaveKind::Forced);
+        let _ = self.ask(PermitKind::Forced);
     }
 
-    fn ask(&self, kind: LeaveKind) -> Result<Verdict> {
+    fn ask(&self, kind: PermitKind) -> Result<Verdict> {
         let status = self.status("")?;
         if status.may_stop.is_some() {
             return Ok(Verdict::Go);
@@ -89,8 +89,8 @@ impl Departure<'_> {
         let asked = LeaveRequest {
             node: status.node.to_string(),
             seconds: self.length_of_leave(&status).as_secs(),
-            anyway: kind == LeaveKind::Forced,
-            taken: kind == LeaveKind::Taken,
+            anyway: kind == PermitKind::Forced,
+            taken: kind == PermitKind::Taken,
         };
         let json = serde_json::to_string(&asked)?;
         let (code, body) = request(

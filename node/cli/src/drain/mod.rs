@@ -23,7 +23,7 @@ use client::survey::get::{Operator, post};
 use engine::drain::Drained;
 use server::http::drain::{DrainRequest, StopIntent};
 use settings::{Layers, Settings, parse_duration};
-use storage::machine::LeaveKind;
+use storage::machine::PermitKind;
 
 use super::environment::environment;
 use super::output::exit_code;
@@ -122,11 +122,11 @@ fn depart(arguments: &Arguments) -> Result<&'static str> {
         return drain(arguments, &endpoint, &operator);
     }
     let mut watch = ShutdownWatch::new(Supervisor::detect(), arguments.cluster_stop_after);
-    let has_leave = departure.wait_for(LeaveKind::Granted, &mut watch);
+    let has_leave = departure.wait_for(PermitKind::Granted, &mut watch);
     let drained = drain(arguments, &endpoint, &operator);
     if has_leave {
         // V5: check again, because other nodes may have failed during the drain.
-        departure.wait_for(LeaveKind::Taken, &mut watch);
+        departure.wait_for(PermitKind::Taken, &mut watch);
     }
     drained
 }

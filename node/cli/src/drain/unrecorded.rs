@@ -13,7 +13,7 @@ use client::survey::live::Live;
 use quorum::NodeId;
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, NodeStatus};
-use storage::machine::{Hearing, LeaveKind, Leaves};
+use storage::machine::{LogAvailability, PermitKind, MaintenancePermits};
 
 use super::leave::{Departure, Verdict};
 
@@ -21,13 +21,13 @@ use super::leave::{Departure, Verdict};
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Decides whether the node may stop now. `own` is its status in the keyspace `default`.
-pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind) -> Result<Verdict> {
+pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind) -> Result<Verdict> {
     let me = own.node;
     let mut live = Live::of(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
     live.look_around(PATIENCE);
     let is_away = |(endpoint, other): &&(String, NodeStatus)| {
         // If several nodes start draining at the same time, the one with the lowest number goes first.
-        let gives_way = kind == LeaveKind::Taken && other.draining && other.node > me;
+        let gives_way = kind == PermitKind::Taken && other.draining && other.node > me;
         !gives_way && !matches!(fetch(endpoint, "/readyz", PATIENCE), Ok((200, _)))
     };
     let away: BTreeSet<u64> = live.nodes[1..]
@@ -54,13 +54,13 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: LeaveKind)
         let view = leaders_view(&live, &own, &pages).unwrap_or(own);
         let members = view.members.iter().map(|member| member.node);
         let heard = members.filter(|node| view.votes(*node) && !away.contains(node));
-        hearings.push(Hearing {
+        hearings.push(LogAvailability {
             log: log.to_owned(),
             configurations: view.governing(),
             heard: view.commits().then(|| heard.map(NodeId).collect()),
         });
     }
-    Ok(match Leaves::default().judge(NodeId(me), &hearings) {
+    Ok(match MaintenancePermits::default().check(NodeId(me), &hearings) {
         Ok(()) => Verdict::Go,
         Err(reason) => Verdict::Wait(reason.to_string()),
     })

@@ -10,7 +10,7 @@ use client::survey::get::parted;
 use engine::capacity::{Capacity, CapacityError, KEYSPACE_BYTES};
 use server::http::copy::Terms;
 use settings::keyspace::{DEFAULT, check_name};
-use storage::machine::{Copied, CopyStep};
+use storage::machine::{CopyProgress, CopyStep};
 
 use super::bar;
 use crate::Format;
@@ -86,7 +86,7 @@ fn check_capacity(steps: &Steps, capacity: &Capacity, present: Option<Terms>) ->
 
 fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<()> {
     let name = sender.name;
-    let mut send = |step: CopyStep| -> Result<Copied> {
+    let mut send = |step: CopyStep| -> Result<CopyProgress> {
         let sent = until(Instant::now() + PATIENCE, || {
             sender.send(steps.source, step.clone(), ANSWER)
         });

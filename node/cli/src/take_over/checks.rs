@@ -7,7 +7,7 @@ use bytes::Bytes;
 use client::survey::get::get;
 use indicatif::{DecimalBytes, HumanCount};
 use server::http::copy::{ADDRESS, CHECK};
-use storage::machine::{Copied, Objection};
+use storage::machine::{CopyProgress, MirrorRejection};
 
 use super::arguments::Risk;
 use super::etcd::Etcd;
@@ -54,7 +54,7 @@ impl Findings {
 
 impl Move<'_> {
     /// Runs the checks that do not need to read keys.
-    pub(super) fn check(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Findings {
+    pub(super) fn check(&self, etcd: &Etcd, look: &Look, copied: Option<&CopyProgress>) -> Findings {
         let (arguments, name) = (self.arguments, self.name);
         let mut findings = Findings {
             obstacles: look.obstacles(copied.and_then(|copied| copied.mirror.as_ref()), &self.live),
@@ -129,7 +129,7 @@ impl Move<'_> {
     }
 
     /// Runs `--dry-run`: everything that the real run does before the fence, but without writing.
-    pub(super) fn rehearse(&self, etcd: &Etcd, copied: Option<&Copied>, mut findings: Findings) -> Result<(), Trouble> {
+    pub(super) fn rehearse(&self, etcd: &Etcd, copied: Option<&CopyProgress>, mut findings: Findings) -> Result<(), Trouble> {
         let nodes_check = (self.live.nodes.iter()).all(|(endpoint, _)| self.has_address(endpoint).is_some());
         let mut results = vec![self.rehearse_source(etcd, &mut findings), feed::probe(etcd)];
         if copied.is_none() {
@@ -178,7 +178,7 @@ impl Move<'_> {
     fn rehearse_steps(&self) -> Result<(), Trouble> {
         let mut sender = Sender::new(self.name, self.admin).map_err(Trouble::fatal)?;
         let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK, "", ANSWER))?;
-        is_usable.then_some(()).ok_or(Trouble::Refused(Objection::NotEmpty))
+        is_usable.then_some(()).ok_or(Trouble::Refused(MirrorRejection::NotEmpty))
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, anyhow, bail};
 use indicatif::HumanCount;
 use server::http::copy::BACK;
-use storage::machine::{Copied, MirrorStep, Objection};
+use storage::machine::{CopyProgress, MirrorStep, MirrorRejection};
 
 use super::etcd::Etcd;
 use super::follower::{CHECK, Follower};
@@ -18,7 +18,7 @@ use crate::keyspace::seen_by;
 
 impl Move<'_> {
     /// Runs `--abort`. The abort is recorded in the log before the fences are lifted (B11).
-    pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&Copied>) -> Result<()> {
+    pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&CopyProgress>) -> Result<()> {
         let name = self.name;
         if copied.is_none() && self.keyspace().is_none_or(|keyspace| !keyspace.restoring) {
             bail!("{name} is not being migrated, so there is nothing to abort");
@@ -30,7 +30,7 @@ impl Move<'_> {
                 .map_err(|trouble| self.explain(trouble))?;
         }
         match follower.end_turn(&MirrorStep::Abandon) {
-            Ok(()) | Err(Trouble::Refused(Objection::Abandoned)) => follower.mirror.abandoned = true,
+            Ok(()) | Err(Trouble::Refused(MirrorRejection::Abandoned)) => follower.mirror.abandoned = true,
             Err(trouble) => return Err(self.explain(trouble)),
         }
         let lifted = until(Instant::now() + PATIENCE, || follower.lift_fences());
@@ -144,7 +144,7 @@ impl Move<'_> {
             return Ok(());
         }
         if matches!(aim, Aim::GiveUp | Aim::Trial) {
-            return Err(self.explain(Trouble::Refused(Objection::Open)));
+            return Err(self.explain(Trouble::Refused(MirrorRejection::Open)));
         }
         let pause = opened
             .as_ref()
@@ -178,21 +178,21 @@ impl Move<'_> {
     pub(super) fn explain(&self, trouble: Trouble) -> anyhow::Error {
         let name = self.name;
         let message = match trouble {
-            Trouble::Refused(Objection::NotEmpty) => {
+            Trouble::Refused(MirrorRejection::NotEmpty) => {
                 format!("{name} has data, and a migration needs an empty keyspace: choose another name")
             }
-            Trouble::Refused(Objection::OtherSource) => format!(
+            Trouble::Refused(MirrorRejection::OtherSource) => format!(
                 "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
             ),
-            Trouble::Refused(Objection::Open) => format!(
+            Trouble::Refused(MirrorRejection::Open) => format!(
                 "{name} is open, and may have writes that the old etcd lacks: keep the old etcd fenced. To return to etcd, use --rollback"
             ),
-            Trouble::Refused(Objection::Abandoned) => {
+            Trouble::Refused(MirrorRejection::Abandoned) => {
                 format!(
                     "the migration into {name} was aborted: run the command with --abort to delete the copy, and then start again"
                 )
             }
-            Trouble::Refused(Objection::Diverged) => format!(
+            Trouble::Refused(MirrorRejection::Diverged) => format!(
                 "the old etcd contradicts the history that {name} has of it: it was recreated or restored, or its members differ \
                  (`etcdctl endpoint hashkv --cluster`). Run the command with --abort to delete the copy, and then start again"
             ),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail};
 use archive::shown;
 use status::TakeOver;
-use storage::machine::{CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorStep, Objection, Origin, Sighting};
+use storage::machine::{CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorStep, MirrorRejection, MirrorOrigin, SourceObservation};
 use storage::snapshot::PIECE_BYTES;
 
 use super::etcd::Etcd;
@@ -85,11 +85,11 @@ impl<'a> Follower<'a> {
     /// Proposes a step in this turn.
     pub(super) fn send(&mut self, step: MirrorStep) -> Result<(), Trouble> {
         let (time, revision, turn) = (TakeOver::now(), self.seen, self.mirror.turn);
-        let sighting = Sighting { time, revision };
+        let sighting = SourceObservation { time, revision };
         let step = CopyStep::Mirror(Box::new(MirrorChange { turn, sighting, step }));
         let copied = self.sender.send(self.etcd.cluster, step, self.timeout)?;
         self.revision = copied.revision;
-        self.mirror = copied.mirror.ok_or(Trouble::Refused(Objection::OtherSource))?;
+        self.mirror = copied.mirror.ok_or(Trouble::Refused(MirrorRejection::OtherSource))?;
         Ok(())
     }
 
@@ -104,7 +104,7 @@ impl<'a> Follower<'a> {
                 self.send(step.clone())
             });
             match ended {
-                Err(Trouble::Passing(_) | Trouble::Refused(Objection::OtherTurn))
+                Err(Trouble::Passing(_) | Trouble::Refused(MirrorRejection::OtherTurn))
                     if started_at.elapsed() < PATIENCE => {}
                 ended => return ended,
             }
@@ -113,7 +113,7 @@ impl<'a> Follower<'a> {
     }
 
     /// Starts a new turn that this command holds.
-    pub(super) fn claim(&mut self, origin: &Origin) -> Result<(), Trouble> {
+    pub(super) fn claim(&mut self, origin: &MirrorOrigin) -> Result<(), Trouble> {
         self.end_turn(&MirrorStep::Claim(origin.clone()))
     }
 
@@ -140,7 +140,7 @@ impl<'a> Follower<'a> {
         match result {
             Ok(()) => return Ok(true),
             // An earlier step took effect although its response was lost.
-            Err(Trouble::Refused(Objection::Misplaced)) => {}
+            Err(Trouble::Refused(MirrorRejection::Misplaced)) => {}
             Err(Trouble::Passing(reason)) => {
                 let since = self.trouble.take().map_or_else(Instant::now, |(_, since)| since);
                 self.trouble = Some((reason, since));
@@ -193,7 +193,7 @@ impl<'a> Follower<'a> {
         };
         self.seen = self.etcd.revision()?;
         if self.seen < self.revision {
-            return Err(Trouble::Refused(Objection::Diverged));
+            return Err(Trouble::Refused(MirrorRejection::Diverged));
         }
         self.report()?;
         self.lift_fences()?;
@@ -206,7 +206,7 @@ impl<'a> Follower<'a> {
 
     /// Lifts the fences of turns that have ended (B11).
     pub(super) fn lift_fences(&self) -> Result<(), Trouble> {
-        if self.etcd.disarm(|alarm| self.mirror.has_outlived(alarm))? {
+        if self.etcd.disarm(|alarm| self.mirror.is_obsolete_fence(alarm))? {
             eprintln!("removed the fence of an unfinished switch from the old etcd");
         }
         Ok(())

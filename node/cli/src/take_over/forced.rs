@@ -11,7 +11,7 @@ use archive::Accounts;
 use indicatif::HumanCount;
 use server::http::copy::PAGE;
 use status::TakeOver;
-use storage::machine::{Copied, Inventory, Mirror, MirrorPage, MirrorStep, Objection};
+use storage::machine::{CopyProgress, CopyTotals, Mirror, MirrorPage, MirrorStep, MirrorRejection};
 
 use super::Move;
 use super::arguments::Risk;
@@ -33,7 +33,7 @@ pub(super) const FORCE_HINT: &str = "If the old etcd is permanently lost, stop w
 
 impl Move<'_> {
     /// Runs `--switch` after every given address has failed with `error`.
-    pub(super) fn open_without_etcd(&self, copied: &Copied, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
+    pub(super) fn open_without_etcd(&self, copied: &CopyProgress, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
         let (arguments, name) = (self.arguments, self.name);
         if let Some(reason) = self.mismatch(copied, copied.revision) {
             return Err(Trouble::Final(reason));
@@ -83,7 +83,7 @@ impl Move<'_> {
         follower.send_accounts(&accounts)?;
         follower.send_lease_times(&leases, Instant::now() + PATIENCE)?;
         let (at, auth_enabled) = (follower.revision, accounts.inventory.auth_enabled);
-        let inventory = Inventory {
+        let inventory = CopyTotals {
             versions: follower.mirror.keys,
             leases: leases.len() as u64,
             ..accounts.inventory
@@ -91,8 +91,8 @@ impl Move<'_> {
         match until(Instant::now() + PATIENCE, || {
             follower.send(MirrorStep::Open { at, inventory })
         }) {
-            // `Objection::Open` means that an earlier attempt succeeded and its response was lost.
-            Ok(()) | Err(Trouble::Refused(Objection::Open)) => {}
+            // `MirrorRejection::Open` means that an earlier attempt succeeded and its response was lost.
+            Ok(()) | Err(Trouble::Refused(MirrorRejection::Open)) => {}
             Err(trouble) => return Err(trouble),
         }
         let copy = format!(
@@ -106,7 +106,7 @@ impl Move<'_> {
     }
 
     /// Fails unless the administrator has explicitly accepted each risk.
-    fn check_risks(&self, copied: &Copied, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
+    fn check_risks(&self, copied: &CopyProgress, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
         let arguments = self.arguments;
         let mut state = format!(
             "{} has revision {}, and last had contact with the old etcd {} ago",
@@ -163,7 +163,7 @@ impl Follower<'_> {
     /// Proposes a step. If the step has already taken effect, refreshes the mirror's state instead.
     fn send_once(&mut self, step: &MirrorStep) -> Result<(), Trouble> {
         until(Instant::now() + PATIENCE, || match self.send(step.clone()) {
-            Err(Trouble::Refused(Objection::Misplaced)) => self.send(MirrorStep::Report),
+            Err(Trouble::Refused(MirrorRejection::Misplaced)) => self.send(MirrorStep::Report),
             sent => sent,
         })
     }

@@ -37,7 +37,7 @@ use client::reach::login::Credentials;
 use client::survey::get::{in_keyspace, parted};
 use client::survey::live::Live;
 use status::KeyspaceStatus;
-use storage::machine::{Copied, Objection, Origin};
+use storage::machine::{CopyProgress, MirrorRejection, MirrorOrigin};
 
 pub(crate) use arguments::Arguments;
 
@@ -129,7 +129,7 @@ impl<'a> Move<'a> {
                 );
             }
             if greeting.is_ok() && etcd.cluster != copied.source {
-                return Err(self.explain(Trouble::Refused(Objection::OtherSource)));
+                return Err(self.explain(Trouble::Refused(MirrorRejection::OtherSource)));
             }
             if copied.open {
                 // The old etcd should be stopped by now, so ignore errors.
@@ -163,7 +163,7 @@ impl<'a> Move<'a> {
     }
 
     /// Continues the migration, given a working old etcd and a keyspace that is not open yet.
-    fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&Copied>) -> Result<()> {
+    fn migrate(&self, etcd: &Etcd, look: &Look, copied: Option<&CopyProgress>) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.aim());
         let explain = |trouble| self.explain(trouble);
         let mut follower = Follower::new(etcd, Sender::new(self.name, self.admin)?, self.largest, self.rounds());
@@ -182,7 +182,7 @@ impl<'a> Move<'a> {
         if mirror.is_some_and(|mirror| look.alarms.has(|alarm| mirror.has_fence(alarm))) {
             match follower.claim(&self.origin()) {
                 // The switch that raised the fence has just finished.
-                Err(Trouble::Refused(Objection::Open)) => return self.run(),
+                Err(Trouble::Refused(MirrorRejection::Open)) => return self.run(),
                 claimed => claimed.map_err(explain)?,
             }
             until(Instant::now() + PATIENCE, || follower.lift_fences()).map_err(explain)?;
@@ -218,8 +218,8 @@ impl<'a> Move<'a> {
         Rounds::new(self.arguments.rate)
     }
 
-    fn origin(&self) -> Origin {
-        Origin {
+    fn origin(&self) -> MirrorOrigin {
+        MirrorOrigin {
             address: self.arguments.urls[0].clone(),
             mark: (RandomState::new().hash_one(self.name) as u32).max(1),
             trial: self.arguments.aim() == Aim::Trial,
@@ -249,7 +249,7 @@ impl<'a> Move<'a> {
     }
 
     /// Returns the state of the keyspace's mirror if it has one. Fails if the keyspace can never be a migration target.
-    fn copied(&self) -> Result<Option<Copied>> {
+    fn copied(&self) -> Result<Option<CopyProgress>> {
         let (name, Some(keyspace)) = (self.name, self.keyspace()) else {
             return Ok(None);
         };
@@ -266,16 +266,16 @@ impl<'a> Move<'a> {
         match terms.copied {
             Some(copied) if copied.mirror.is_some() => Ok(Some(copied)),
             None if keyspace.revision <= 1 => Ok(None),
-            _ => Err(self.explain(Trouble::Refused(Objection::NotEmpty))),
+            _ => Err(self.explain(Trouble::Refused(MirrorRejection::NotEmpty))),
         }
     }
 
     /// Returns the reason why this command cannot continue with the existing mirror, if there is one.
-    fn mismatch(&self, copied: &Copied, revision: i64) -> Option<String> {
+    fn mismatch(&self, copied: &CopyProgress, revision: i64) -> Option<String> {
         let (name, mirror) = (self.name, copied.mirror.as_ref()?);
         match (mirror.origin.trial, self.arguments.aim() == Aim::Trial) {
-            _ if mirror.abandoned => Some(self.explain(Trouble::Refused(Objection::Abandoned)).to_string()),
-            _ if revision < copied.revision => Some(self.explain(Trouble::Refused(Objection::Diverged)).to_string()),
+            _ if mirror.abandoned => Some(self.explain(Trouble::Refused(MirrorRejection::Abandoned)).to_string()),
+            _ if revision < copied.revision => Some(self.explain(Trouble::Refused(MirrorRejection::Diverged)).to_string()),
             (true, false) => Some(format!("{name} is for a trial: add --trial, or name another keyspace")),
             (false, true) => Some(format!(
                 "{name} is for the real switch, and clients may have its address: name another keyspace for --trial"

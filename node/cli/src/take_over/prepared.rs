@@ -7,7 +7,7 @@ use anyhow::Context;
 use archive::{Accounts, shown};
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
-use storage::machine::{Command, CopyChange, CopyStep, Inventory, MirrorStep};
+use storage::machine::{Command, CopyChange, CopyStep, CopyTotals, MirrorStep};
 
 use super::error::{EtcdError, retry};
 use super::etcd::{Etcd, Stamp};
@@ -43,7 +43,7 @@ pub(super) struct Prepared {
 #[derive(Default)]
 pub(super) struct AccountSteps {
     pub(super) steps: Vec<MirrorStep>,
-    pub(super) inventory: Inventory,
+    pub(super) inventory: CopyTotals,
 }
 
 impl Prepared {
@@ -94,11 +94,11 @@ impl Prepared {
 impl AccountSteps {
     /// Packs the users and roles into steps of at most `largest` bytes.
     pub(super) fn of(accounts: Accounts, largest: usize) -> Result<AccountSteps, Trouble> {
-        let inventory = Inventory {
+        let inventory = CopyTotals {
             accounts: (accounts.users.len() + accounts.roles.len()) as u64,
             auth_enabled: accounts.enabled,
             auth_revision: accounts.revision,
-            ..Inventory::default()
+            ..CopyTotals::default()
         };
         let users = (accounts.users.into_iter()).map(|user| (format!("user {}", user.0), vec![user], Vec::new()));
         let roles = (accounts.roles.into_iter()).map(|role| (format!("role {}", role.0), Vec::new(), vec![role]));

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
 use status::TakeOver;
-use storage::machine::{CopiedVersion, Extent, Fingerprint, MirrorStep, Objection};
+use storage::machine::{CopiedVersion, MirrorRange, Fingerprint, MirrorStep, MirrorRejection};
 
 use super::bound::Bound;
 use super::etcd::{Etcd, all_keys};
@@ -154,7 +154,7 @@ impl Follower<'_> {
             let first = self.mirror.round.next.clone();
             let end = page.versions.front().map(|next| next.key.clone()).or(page.end.clone());
             let begins = first.is_empty();
-            self.pass(Extent { at, first, end }, versions)?;
+            self.pass(MirrorRange { at, first, end }, versions)?;
             self.rounds.is_wanted &= !begins;
             if page.versions.is_empty() {
                 break;
@@ -167,10 +167,10 @@ impl Follower<'_> {
     }
 
     /// Compares a batch with the mirror, and sends the keys through the log only if they are missing or differ.
-    fn pass(&mut self, extent: Extent, versions: Vec<CopiedVersion>) -> Result<(), Trouble> {
+    fn pass(&mut self, extent: MirrorRange, versions: Vec<CopiedVersion>) -> Result<(), Trouble> {
         if self.mirror.covers(&extent.first) {
             match self.send(MirrorStep::Compare(extent.clone(), Fingerprint::of(&versions))) {
-                Err(Trouble::Refused(Objection::Differs)) => {}
+                Err(Trouble::Refused(MirrorRejection::Differs)) => {}
                 compared => return compared,
             }
         }
@@ -204,7 +204,7 @@ impl Follower<'_> {
         }
         match self.send(MirrorStep::Compact(revision)) {
             // An earlier run has already compacted the mirror.
-            Err(Trouble::Refused(Objection::Misplaced)) => Ok(()),
+            Err(Trouble::Refused(MirrorRejection::Misplaced)) => Ok(()),
             compacted => compacted,
         }
     }

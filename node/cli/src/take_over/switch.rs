@@ -1,10 +1,10 @@
-//! Opens the keyspace, either behind a fence in the order that [`Switch`] defines, or next to the running etcd for a
+//! Opens the keyspace, either behind a fence in the order that [`SwitchStep`] defines, or next to the running etcd for a
 //! trial.
 
 use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::AlarmType;
-use storage::machine::{Inventory, MirrorStep, Objection, Outcome, Switch};
+use storage::machine::{CopyTotals, MirrorStep, MirrorRejection, SwitchOutcome, SwitchStep};
 
 use super::error::retry;
 use super::fence::FENCE;
@@ -38,24 +38,24 @@ impl Follower<'_> {
         self.etcd.set_timeout(prepared.call_timeout);
         let (started_at, turn) = (Instant::now(), self.mirror.turn);
         let (deadline, mut open) = (started_at + FENCE_TIMEOUTS * prepared.call_timeout, MirrorStep::Report);
-        let (mut next, mut failure, mut reported) = (Switch::Fence, None, None);
+        let (mut next, mut failure, mut reported) = (SwitchStep::Fence, None, None);
         loop {
-            if !matches!(next, Switch::Fence | Switch::Drain) {
+            if !matches!(next, SwitchStep::Fence | SwitchStep::Drain) {
                 self.etcd.set_timeout(usual_timeout);
             }
             let result = match next {
-                Switch::Fence => self.fence(turn, &prepared.members, deadline),
-                Switch::Drain => self.drain(&mut prepared, deadline).map(|step| open = step),
-                Switch::Open => until(deadline, || self.send(open.clone())),
-                Switch::Void => self.void(turn),
-                Switch::Lift => self.lift(turn),
-                Switch::Opened => {
+                SwitchStep::Fence => self.fence(turn, &prepared.members, deadline),
+                SwitchStep::Drain => self.drain(&mut prepared, deadline).map(|step| open = step),
+                SwitchStep::Open => until(deadline, || self.send(open.clone())),
+                SwitchStep::Void => self.void(turn),
+                SwitchStep::Lift => self.lift(turn),
+                SwitchStep::Opened => {
                     return Ok(Opened {
                         paused: started_at.elapsed(),
                         shortest_lease: prepared.times.values().min().copied(),
                     });
                 }
-                Switch::Undone => return Err(undone(failure)),
+                SwitchStep::Undone => return Err(undone(failure)),
             };
             let (step, outcome) = (next, outcome(&result));
             next = step.after(outcome);
@@ -68,7 +68,7 @@ impl Follower<'_> {
                     std::thread::sleep(PAUSE);
                 }
                 Err(trouble) => _ = failure.get_or_insert(trouble),
-                Ok(()) if step == Switch::Fence => println!("the old etcd is fenced"),
+                Ok(()) if step == SwitchStep::Fence => println!("the old etcd is fenced"),
                 Ok(()) => {}
             }
         }
@@ -86,7 +86,7 @@ impl Follower<'_> {
         leases.dedup();
         let inventory = self.send_leases(&mut prepared, &leases, Instant::now() + WAIT)?;
         let (at, versions) = (self.revision, self.mirror.keys);
-        let inventory = Inventory { versions, ..inventory };
+        let inventory = CopyTotals { versions, ..inventory };
         self.send(MirrorStep::Open { at, inventory })
     }
 
@@ -182,19 +182,19 @@ impl Follower<'_> {
             )));
         }
         let (at, versions) = (last.revision, last.keys);
-        let inventory = Inventory { versions, ..inventory };
+        let inventory = CopyTotals { versions, ..inventory };
         Ok(MirrorStep::Open { at, inventory })
     }
 
     /// Sends the leases `ids`, and returns the inventory that the mirror must then have, apart from its keys.
-    fn send_leases(&mut self, prepared: &mut Prepared, ids: &[i64], deadline: Instant) -> Result<Inventory, Trouble> {
+    fn send_leases(&mut self, prepared: &mut Prepared, ids: &[i64], deadline: Instant) -> Result<CopyTotals, Trouble> {
         let times = &mut prepared.times;
         let new: Vec<i64> = ids.iter().copied().filter(|id| !times.contains_key(id)).collect();
         times.extend(retry(deadline, || self.etcd.times(&new))?);
         *times = ids.iter().map(|id| (*id, times[id].max(1))).collect();
         let leases: Vec<_> = times.iter().map(|(id, ttl)| (*id, *ttl)).collect();
         self.send_lease_times(&leases, deadline)?;
-        Ok(Inventory {
+        Ok(CopyTotals {
             leases: leases.len() as u64,
             ..prepared.accounts.inventory
         })
@@ -223,17 +223,17 @@ impl Follower<'_> {
     }
 }
 
-fn outcome(result: &Result<(), Trouble>) -> Outcome {
+fn outcome(result: &Result<(), Trouble>) -> SwitchOutcome {
     match result {
-        Ok(()) => Outcome::Done,
-        Err(Trouble::Refused(objection)) => Outcome::Refused(*objection),
-        Err(Trouble::Passing(_) | Trouble::Final(_)) => Outcome::Unknown,
+        Ok(()) => SwitchOutcome::Done,
+        Err(Trouble::Refused(objection)) => SwitchOutcome::Refused(*objection),
+        Err(Trouble::Passing(_) | Trouble::Final(_)) => SwitchOutcome::Unknown,
     }
 }
 
 fn undone(failure: Option<Trouble>) -> Trouble {
     let reason = match failure.expect("a switch is undone only after a failure") {
-        Trouble::Refused(Objection::Incomplete) => "the copy has other keys or leases than the old etcd".to_owned(),
+        Trouble::Refused(MirrorRejection::Incomplete) => "the copy has other keys or leases than the old etcd".to_owned(),
         trouble => trouble.to_string(),
     };
     Trouble::Final(format!(

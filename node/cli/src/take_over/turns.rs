@@ -5,7 +5,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use status::KeyspaceStatus;
-use storage::machine::{Copied, Objection, Origin};
+use storage::machine::{CopyProgress, MirrorRejection, MirrorOrigin};
 
 use super::follower::{CHECK, Follower};
 use super::report::{Report, line};
@@ -40,17 +40,17 @@ impl Move<'_> {
             }
         });
         match pursued {
-            Err(Trouble::Refused(Objection::Open)) => Ok(None),
+            Err(Trouble::Refused(MirrorRejection::Open)) => Ok(None),
             pursued => pursued,
         }
     }
 
     /// Replicates, or stands by while another command does. Returns `Ok` only if standard output is closed, as by `head`.
-    fn follow(&self, follower: &mut Follower<'_>, origin: &Origin, report: &mut Report<'_>) -> Result<(), Trouble> {
+    fn follow(&self, follower: &mut Follower<'_>, origin: &MirrorOrigin, report: &mut Report<'_>) -> Result<(), Trouble> {
         let mut looked = Instant::now();
         while !base::output::is_stdout_closed() {
             let mut ticked = follower.tick();
-            if let Err(Trouble::Refused(Objection::OtherTurn)) = ticked {
+            if let Err(Trouble::Refused(MirrorRejection::OtherTurn)) = ticked {
                 report.end();
                 println!(
                     "{}",
@@ -85,11 +85,11 @@ impl Move<'_> {
                 continue;
             };
             match terms.copied {
-                Some(copied) if copied.open => return Err(Trouble::Refused(Objection::Open)),
-                Some(Copied {
+                Some(copied) if copied.open => return Err(Trouble::Refused(MirrorRejection::Open)),
+                Some(CopyProgress {
                     mirror: Some(mirror), ..
                 }) if mirror.abandoned => {
-                    return Err(Trouble::Refused(Objection::Abandoned));
+                    return Err(Trouble::Refused(MirrorRejection::Abandoned));
                 }
                 copied if copied != last => (last, changed) = (copied, Instant::now()),
                 _ => {}

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 
 use paxos::{Entry, Input, MemberId, RequestId};
 use storage::journal::AppliedMark;
-use storage::machine::{ApplyError, KvError, Machine};
+use storage::machine::{ApplyError, KvError, StateMachine};
 use storage::tables::Tables;
 use tokio::sync::mpsc;
 use tracing::Span;
@@ -44,7 +44,7 @@ impl Stopped {
 
 /// The state of the applier thread.
 struct ApplierThread<T: Tables> {
-    machine: Machine<T>,
+    machine: StateMachine<T>,
     mark: Option<AppliedMark>,
     entries: Receiver<Entry>,
     me: MemberId,
@@ -59,7 +59,7 @@ impl Applier {
     /// Starts the thread. `failed` is called once if the state machine can no longer be written, or must not be; the
     /// node must then stop.
     pub fn start<T: Tables>(
-        (machine, mark): (Machine<T>, Option<AppliedMark>),
+        (machine, mark): (StateMachine<T>, Option<AppliedMark>),
         me: MemberId,
         boot: u64,
         waiters: Arc<Waiters>,
@@ -128,7 +128,7 @@ impl<T: Tables> ApplierThread<T> {
                 },
             );
             batch.clear();
-            self.leases.tell(&self.machine.lease_news());
+            self.leases.tell(&self.machine.take_lease_events());
             if let Err(error) = applied {
                 (self.failed)(Stopped::Failed(error));
                 return;
@@ -157,7 +157,7 @@ mod tests {
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
     use status::NodeStatus;
-    use storage::machine::{Applied, Command, Put};
+    use storage::machine::{CommandResult, Command, Put};
     use storage::tables::MemoryTables;
 
     use super::*;
@@ -168,7 +168,7 @@ mod tests {
 
     /// Returns the outcome of this process's first command, with a client waiting, after the log has applied the
     /// `earlier` commands (process, sequence number).
-    async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<Applied, Failure>, Option<Stopped>) {
+    async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<CommandResult, Failure>, Option<Stopped>) {
         let (requests, mut inbox) = requests::open(Clock::start(), 8, NodeStatus::default());
         let payload = Command::Put(Put::default()).encode();
         let client = tokio::spawn({
@@ -185,7 +185,7 @@ mod tests {
         let (failed, stopped) = std::sync::mpsc::sync_channel(1);
         let applier = Applier::start(
             (
-                Machine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),
+                StateMachine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail"),
                 None,
             ),
             me,

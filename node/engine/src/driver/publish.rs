@@ -12,7 +12,7 @@ use status::{
     Abstention, Asking, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, ReadsStatus, Role,
     Space, TakeOver, short_of_votes,
 };
-use storage::machine::{Alarm, Alarms, Copied, Reader};
+use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use transport::Transport;
@@ -105,7 +105,7 @@ impl Publisher {
             trimmed: status.trimmed.0,
             revision: progress.revision.0,
             compacted: progress.compacted.max(0),
-            swept: self.reader.swept().max(0),
+            swept: self.reader.collected_revision().max(0),
             digest: format!("{:016x}", progress.digest),
             digest_slot: progress.applied.0,
             store_bytes: self.reader.size(),
@@ -128,8 +128,8 @@ impl Publisher {
             members: self.members(&status, transport, contacts),
             catching_up: self.progress.now(),
             snapshot_trouble: self.progress.trouble(status.applied),
-            restoring: self.reader.copied().map_or(self.fixed.restoring, |copied| !copied.open),
-            take_over: self.reader.copied().as_deref().and_then(take_over),
+            restoring: self.reader.copy_progress().map_or(self.fixed.restoring, |copied| !copied.open),
+            take_over: self.reader.copy_progress().as_deref().and_then(take_over),
             handed_back: self.is_handed_back(),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
@@ -177,7 +177,7 @@ impl Publisher {
     /// Returns whether an import has started, finished or been rolled back since the status was last published. Clients
     /// are served or rejected based on that status, so it must be republished at once.
     pub(super) fn misleads_clients(&self) -> bool {
-        let (Some(copied), told) = (self.reader.copied(), self.status.borrow()) else {
+        let (Some(copied), told) = (self.reader.copy_progress(), self.status.borrow()) else {
             return false;
         };
         let follows = !copied.open && copied.mirror.is_some();
@@ -186,8 +186,8 @@ impl Publisher {
     }
 
     fn is_handed_back(&self) -> bool {
-        let copied = self.reader.copied();
-        copied.is_some_and(|copied| copied.is_handed_back(&self.reader.alarms()))
+        let copied = self.reader.copy_progress();
+        copied.is_some_and(|copied| copied.is_rolled_back(&self.reader.alarms()))
     }
 
     fn reads(&self, status: &paxos::Status, transport: &Transport) -> ReadsStatus {
@@ -329,7 +329,7 @@ fn millis(span: Duration) -> u64 {
 }
 
 /// Returns the progress of a migration that has not been switched over yet.
-fn take_over(copied: &Copied) -> Option<TakeOver> {
+fn take_over(copied: &CopyProgress) -> Option<TakeOver> {
     let mirror = copied.mirror.as_ref().filter(|_| !copied.open)?;
     Some(TakeOver {
         source: mirror.origin.address.clone(),

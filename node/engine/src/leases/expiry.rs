@@ -7,7 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use paxos::{Ballot, Slot};
 use quorum::NodeId;
 use status::{NodeStatus, Role};
-use storage::machine::{Applied, Command, LeaseExpire, LeaseTerm, Reply};
+use storage::machine::{CommandResult, Command, LeaseExpire, LeaseTerm, Reply};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -86,7 +86,7 @@ async fn end(by: Ballot, leases: Vec<(i64, Slot)>, keeper: Arc<Keeper>, requests
         leases: leases.iter().map(|(id, born)| (*id, born.0)).collect(),
     });
     match requests.propose(command.encode(), patience).await {
-        Ok(Applied {
+        Ok(CommandResult {
             result: Ok(Reply::LeaseExpire { ended }),
             ..
         }) => keeper.expired(ended),

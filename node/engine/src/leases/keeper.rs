@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::clock::Clock;
 use bytes::Bytes;
 use paxos::{Ballot, Lessor, Slot};
-use storage::machine::{Lease, LeaseNews};
+use storage::machine::{Lease, LeaseEvent};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -68,7 +68,7 @@ impl Keeper {
 
     /// Applies the lease changes of newly applied slots. Must be called before the core learns that the slots are
     /// applied (K2).
-    pub fn tell(&self, news: &[LeaseNews]) {
+    pub fn tell(&self, news: &[LeaseEvent]) {
         if news.is_empty() {
             return;
         }
@@ -76,9 +76,9 @@ impl Keeper {
         let (now, before) = (self.clock.now(), lessor.len());
         for happened in news {
             match *happened {
-                LeaseNews::Granted(Lease { id, ttl, born }) => lessor.granted(now, id, span(ttl), born),
-                LeaseNews::Ended(id) => lessor.ended(id),
-                LeaseNews::Term(ballot) => lessor.begin_term(now, ballot),
+                LeaseEvent::Granted(Lease { id, ttl, born }) => lessor.granted(now, id, span(ttl), born),
+                LeaseEvent::Ended(id) => lessor.ended(id),
+                LeaseEvent::Term(ballot) => lessor.begin_term(now, ballot),
             }
         }
         self.metrics.leases(lessor.len());

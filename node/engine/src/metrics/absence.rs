@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prometheus::{IntGauge, IntGaugeVec, Registry};
-use storage::machine::{LeaveKind, Leaves};
+use storage::machine::{PermitKind, MaintenancePermits};
 
 use super::{gauge, gauges};
 
@@ -33,8 +33,8 @@ impl AbsenceMetrics {
     }
 
     /// Updates the gauges from the current permits and the longest wait.
-    pub fn update(&self, leaves: &Leaves, wait: Duration) {
-        for kind in LeaveKind::ALL {
+    pub fn update(&self, leaves: &MaintenancePermits, wait: Duration) {
+        for kind in PermitKind::ALL {
             let count = leaves.nodes.values().filter(|leave| leave.kind == kind).count();
             let gauge = self.leaves.with_label_values(&[kind.name()]);
             gauge.set(i64::try_from(count).unwrap_or(i64::MAX));

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use paxos::{UnknownOutcome, RejectionReason};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 
 use super::{counters, gauge, geo_histograms};
 use crate::requests::Failure;
@@ -268,8 +268,8 @@ impl ApiMetrics {
         &self,
         operation: Operation,
         forwarded: bool,
-        proposal: impl Future<Output = Result<Applied, Failure>>,
-    ) -> Result<Applied, Failure> {
+        proposal: impl Future<Output = Result<CommandResult, Failure>>,
+    ) -> Result<CommandResult, Failure> {
         let inner = &*self.inner;
         let begin = Instant::now();
         let mut abandoned = Abandoned {

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use prometheus::{Histogram, IntCounter, Registry};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 
 use super::{GEO_BUCKETS, counters, registered};
 use crate::requests::Failure;
@@ -39,7 +39,7 @@ impl CanaryMetrics {
     }
 
     /// Counts and times one canary write, and passes its error on. A write that is cancelled is not counted.
-    pub async fn probe(&self, write: impl Future<Output = Result<Applied, Failure>>) -> Result<(), Failure> {
+    pub async fn probe(&self, write: impl Future<Output = Result<CommandResult, Failure>>) -> Result<(), Failure> {
         let begin = Instant::now();
         let written = write.await;
         match &written {
@@ -64,7 +64,7 @@ mod tests {
     async fn what_fails_is_counted_and_not_timed() {
         let registry = Registry::new();
         let metrics = CanaryMetrics::new(&registry);
-        let done = Applied {
+        let done = CommandResult {
             revision: Revision(1),
             result: Ok(Reply::Put(PutReply::default())),
         };

@@ -1,7 +1,7 @@
 //! Metrics for watches and their events.
 
 use prometheus::{IntCounter, IntGauge, Registry};
-use storage::machine::watch::Counts;
+use storage::machine::watch::WatchStats;
 
 use super::{gauge, registered};
 
@@ -45,7 +45,7 @@ impl WatchMetrics {
     }
 
     /// Updates the metrics from the watch hub's counts, which are totals since the hub started.
-    pub fn set(&self, counts: Counts) {
+    pub fn set(&self, counts: WatchStats) {
         let signed = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
         self.streams.set(signed(counts.streams));
         self.watches.set(signed(counts.watches));

@@ -30,7 +30,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use paxos::{UnknownOutcome, Input, Outcome, RejectionReason, RequestId, Slot, Time, RiskWaivers};
 use quorum::{Configuration, Epoch, NodeId};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -182,7 +182,7 @@ impl Requests {
     /// # Errors
     /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
     /// [`RequestError::Stopping`] it may have been.
-    pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<Applied, Failure> {
+    pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<CommandResult, Failure> {
         self.call(Propose(command), self.until(deadline)).await
     }
 
@@ -345,8 +345,8 @@ mod tests {
 
     const LONG: Duration = Duration::from_secs(60);
 
-    fn applied(revision: i64) -> Applied {
-        Applied {
+    fn applied(revision: i64) -> CommandResult {
+        CommandResult {
             revision: Revision(revision),
             result: Ok(Reply::Put(PutReply::default())),
         }

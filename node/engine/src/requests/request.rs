@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use paxos::{Input, Outcome, RequestId, Slot, TransferRejection, Time, RiskWaivers};
 use quorum::{Configuration, NodeId};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 
 use super::{Answer, Numbers, Reconfigured};
 
@@ -26,7 +26,7 @@ pub(super) trait Request: Sized {
 pub(super) struct Propose(pub(super) Bytes);
 
 impl Request for Propose {
-    type Answer = Applied;
+    type Answer = CommandResult;
 
     const NUMBER: fn(&mut Numbers) -> RequestId = Numbers::command;
 
@@ -35,7 +35,7 @@ impl Request for Propose {
         Input::Propose { id, payload, deadline }
     }
 
-    fn read(answer: Answer) -> Result<Applied, Answer> {
+    fn read(answer: Answer) -> Result<CommandResult, Answer> {
         match answer {
             Answer::Applied(applied) => Ok(applied),
             other @ Answer::Outcome(_) => Err(other),

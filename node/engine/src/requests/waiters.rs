@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use paxos::{Outcome, RequestId};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 use tokio::sync::oneshot;
 
 /// The response to a waiting request.
 #[derive(Debug)]
 pub enum Answer {
     /// The command was applied.
-    Applied(Applied),
+    Applied(CommandResult),
     /// The core's outcome: for example, a read may be served, or the request failed.
     Outcome(Outcome),
 }
@@ -50,7 +50,7 @@ impl Waiters {
     }
 
     /// Completes a request whose command the applier has applied.
-    pub fn applied(&self, id: RequestId, applied: Applied) {
+    pub fn applied(&self, id: RequestId, applied: CommandResult) {
         self.answer(id, Answer::Applied(applied));
     }
 

@@ -29,7 +29,7 @@ use paxos::{SnapshotAbortReason, Input, MemberId, Slot, SnapshotId};
 use quorum::NodeId;
 use storage::journal::Identity;
 use storage::machine::Reader;
-use storage::snapshot::Origin;
+use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::mpsc;
 
@@ -51,7 +51,7 @@ pub struct Parts {
     /// The identity of this node, which is recorded as the owner of a fetched state.
     pub identity: Identity,
     /// The origin written into outgoing snapshots.
-    pub origin: Origin,
+    pub origin: SnapshotOrigin,
     /// The process number.
     pub boot: u64,
     /// The rate limit for sent snapshots.

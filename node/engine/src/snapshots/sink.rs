@@ -10,7 +10,7 @@ use base::space::{NoSpace, Reserve};
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
-use storage::snapshot::{Joiner, RocksSink, RocksSinkOptions, SnapshotError, Staging, discard_staged};
+use storage::snapshot::{PieceJoiner, RocksSink, RocksSinkOptions, SnapshotError, SnapshotStager, discard_staged};
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
 
@@ -115,8 +115,8 @@ enum StageError {
 /// The snapshot being received.
 struct Current<'o> {
     snapshot: SnapshotId,
-    joiner: Joiner,
-    staging: Staging<RocksSink<'o>>,
+    joiner: PieceJoiner,
+    staging: SnapshotStager<RocksSink<'o>>,
     begun: Instant,
     told: Instant,
 }
@@ -192,8 +192,8 @@ impl SinkThread {
             self.progress.begin(snapshot.slot);
             *current = Some(Current {
                 snapshot,
-                joiner: Joiner::default(),
-                staging: Staging::new(self.cluster, snapshot.slot, sink),
+                joiner: PieceJoiner::default(),
+                staging: SnapshotStager::new(self.cluster, snapshot.slot, sink),
                 begun: now,
                 told: now,
             });

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use base::rate_limit::RateLimit;
 use paxos::{Input, MemberId, SnapshotId};
 use storage::machine::Reader;
-use storage::snapshot::{Origin, PIECE_BYTES, Slicer, Source};
+use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, PieceSlicer, SnapshotSource};
 use storage::tables::{RocksTables, Tables, TablesError};
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
@@ -53,7 +53,7 @@ pub(super) struct Sources {
 #[derive(Clone)]
 struct SourceParts {
     reader: Reader<RocksTables>,
-    origin: Origin,
+    origin: SnapshotOrigin,
     rate_limit: RateLimit,
     driver: mpsc::Sender<Input>,
     metrics: SnapshotMetrics,
@@ -204,12 +204,12 @@ impl SourceThread {
     /// Serves pieces until the peer stops requesting them or starts a new snapshot.
     fn serve(&self, questions: &Receiver<PiecesWanted>) -> Result<(), TablesError> {
         let tables = self.told.reader.tables();
-        let source = Source::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
+        let source = SnapshotSource::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
         let snapshot = SnapshotId {
             slot: source.header().progress.applied,
             serial: self.serial,
         };
-        let mut slicer = Slicer::new(source, WHOLE);
+        let mut slicer = PieceSlicer::new(source, WHOLE);
         let begun = Instant::now();
         let mut bytes = 0;
         info!(peer = %self.peer.node, slot = %snapshot.slot, "sending snapshot to peer");

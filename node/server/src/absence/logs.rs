@@ -8,7 +8,7 @@ use engine::present::Present;
 use engine::requests::Requests;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use settings::keyspace::DEFAULT;
-use storage::machine::{Hearing, Indispensable, Leaves};
+use storage::machine::{LogAvailability, PermitRejection, MaintenancePermits};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -58,23 +58,23 @@ impl MissingQuorum {
 
 impl Logs {
     /// Checks that every log keeps its quorums without `node`.
-    pub(super) async fn judge(&self, leaves: &Leaves, node: NodeId) -> Result<(), Indispensable> {
+    pub(super) async fn judge(&self, leaves: &MaintenancePermits, node: NodeId) -> Result<(), PermitRejection> {
         // Check `default` first. Most rejections come from it, and waiting nodes retry often, so this spares the
         // keyspaces those queries.
         let mut hearings = vec![self.hear_default().await];
         self.count_as_running(node, &mut hearings);
-        leaves.judge(node, &hearings)?;
+        leaves.check(node, &hearings)?;
         hearings.extend(self.hear_keyspaces().await);
         self.count_as_running(node, &mut hearings);
         // A keyspace that has failed on this node cannot depend on this node.
         let has_failed = |log: &str| matches!(self.directory.find(log), Some(Err(Unserved::Failed(_))));
         hearings.retain(|hearing| node != self.me || !has_failed(&hearing.log));
-        leaves.judge(node, &hearings)
+        leaves.check(node, &hearings)
     }
 
     /// Counts `node` as running in each log where this node sees it voting. A node that is down gets a permit more
     /// easily (V2), so a node that was only slow to respond to its leader must not be taken for down.
-    fn count_as_running(&self, node: NodeId, hearings: &mut [Hearing]) {
+    fn count_as_running(&self, node: NodeId, hearings: &mut [LogAvailability]) {
         for hearing in hearings {
             let log = match hearing.log.as_str() {
                 DEFAULT => Some(self.default.clone()),
@@ -89,17 +89,17 @@ impl Logs {
     }
 
     /// Polls the voters of every log. The result starts with `default`.
-    pub(crate) async fn hear_all(&self) -> Vec<Hearing> {
+    pub(crate) async fn hear_all(&self) -> Vec<LogAvailability> {
         let mut hearings = vec![self.hear_default().await];
         hearings.extend(self.hear_keyspaces().await);
         hearings
     }
 
     /// Returns the first log of which this node is a member, but whose leader would not get its vote.
-    pub(crate) fn first_without_own_vote<'h>(&self, hearings: &'h [Hearing]) -> Option<&'h Hearing> {
+    pub(crate) fn first_without_own_vote<'h>(&self, hearings: &'h [LogAvailability]) -> Option<&'h LogAvailability> {
         hearings.iter().find(|hearing| {
             let mut configurations = hearing.configurations.iter();
-            configurations.any(|known| known.member(self.me).is_some()) && !hearing.hears(self.me)
+            configurations.any(|known| known.member(self.me).is_some()) && !hearing.is_reachable(self.me)
         })
     }
 
@@ -108,7 +108,7 @@ impl Logs {
         let served = names
             .into_iter()
             .filter_map(|name| Some((self.directory.open(&name).ok()?.requests, name)));
-        let asked: JoinSet<Hearing> = served.map(|(requests, name)| hear(name, requests, None)).collect();
+        let asked: JoinSet<LogAvailability> = served.map(|(requests, name)| hear(name, requests, None)).collect();
         let answered = asked.join_all().await.into_iter().filter_map(|hearing| {
             let configurations = hearing.configurations.iter();
             let voters = KeyspaceVoters {
@@ -120,12 +120,12 @@ impl Logs {
         answered.collect()
     }
 
-    async fn hear_default(&self) -> Hearing {
+    async fn hear_default(&self) -> LogAvailability {
         hear(DEFAULT.to_owned(), self.default.clone(), None).await
     }
 
     /// Polls the voters of all keyspaces except `default`, sorted by name.
-    async fn hear_keyspaces(&self) -> Vec<Hearing> {
+    async fn hear_keyspaces(&self) -> Vec<LogAvailability> {
         let Some(known) = self.present.keyspaces() else {
             // Without the catalogue, any log might need any member, so report an unknown result.
             return vec![unanswered(DEFAULT.to_owned(), configurations(&self.default))];
@@ -145,7 +145,7 @@ impl Logs {
     }
 
     /// Fills in the voters of the keyspaces that this node does not serve, by calling its peers one after another.
-    async fn hear_through_peers(&self, hearings: &mut [Hearing]) {
+    async fn hear_through_peers(&self, hearings: &mut [LogAvailability]) {
         let status = self.default.status();
         let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
         let connected = members.iter().filter(|member| status.votes(member.node.0));
@@ -179,7 +179,7 @@ impl Logs {
 
 /// Polls the voters of one log. `listed` is its configuration in the catalogue, which may be newer than what a lagging
 /// node knows.
-async fn hear(log: String, requests: Requests, listed: Option<Configuration>) -> Hearing {
+async fn hear(log: String, requests: Requests, listed: Option<Configuration>) -> LogAvailability {
     if requests.read_barrier(PATIENCE).await.is_err() {
         return unanswered(log, configurations(&requests).into_iter().chain(listed).collect());
     }
@@ -187,15 +187,15 @@ async fn hear(log: String, requests: Requests, listed: Option<Configuration>) ->
     let members = configurations.iter().flat_map(Configuration::members);
     let members: Vec<NodeId> = members.map(|member| member.node).collect();
     let heard = requests.ask_who_votes(&members, PATIENCE).await;
-    Hearing {
+    LogAvailability {
         log,
         configurations,
         heard,
     }
 }
 
-fn unanswered(log: String, configurations: Vec<Configuration>) -> Hearing {
-    Hearing {
+fn unanswered(log: String, configurations: Vec<Configuration>) -> LogAvailability {
+    LogAvailability {
         log,
         configurations,
         heard: None,

@@ -25,7 +25,7 @@ use engine::builds::{self, VersionError};
 use engine::metrics::AbsenceMetrics;
 use paxos::Slot;
 use quorum::NodeId;
-use storage::machine::{Command, LeaveChange, LeaveKind, Leaves, Reply};
+use storage::machine::{Command, PermitChange, PermitKind, MaintenancePermits, Reply};
 use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::LEAVES_SINCE;
@@ -77,7 +77,7 @@ enum Refused {
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum GrantStep {
     /// End the node's permit for an earlier stop, and start over.
-    EndUsedPermit(LeaveChange),
+    EndUsedPermit(PermitChange),
     /// Grant the permit if every log can spare the node.
     CheckQuorums,
     /// Grant the permit without a check.
@@ -86,10 +86,10 @@ enum GrantStep {
 
 impl GrantStep {
     /// Decides the next step. `own_start` is the start slot of this process if `node` is this node, and otherwise `None`.
-    fn next(leaves: &Leaves, node: NodeId, kind: LeaveKind, own_start: Option<Slot>) -> GrantStep {
-        match own_start.and_then(|start| leaves.come_back(node, start)) {
+    fn next(leaves: &MaintenancePermits, node: NodeId, kind: PermitKind, own_start: Option<Slot>) -> GrantStep {
+        match own_start.and_then(|start| leaves.end_after_restart(node, start)) {
             Some(end) => GrantStep::EndUsedPermit(end),
-            None if leaves.needs_judging(node, kind) => GrantStep::CheckQuorums,
+            None if leaves.needs_check(node, kind) => GrantStep::CheckQuorums,
             None => GrantStep::Grant,
         }
     }
@@ -107,7 +107,7 @@ impl Absence {
     }
 
     /// Grants or renews a permit for `node`.
-    async fn grant(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> Result<(), Refused> {
+    async fn grant(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), Refused> {
         if self.known().is_none_or(|leaves| leaves.version == 0) {
             builds::check(&self.logs.default.status(), LEAVES_SINCE, "maintenance permits")
                 .map_err(Refused::Unrecordable)?;
@@ -117,7 +117,7 @@ impl Absence {
         granted
     }
 
-    async fn judge_and_record(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> Result<(), Refused> {
+    async fn judge_and_record(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), Refused> {
         for _ in 0..ATTEMPTS {
             let leaves = self.current().await?;
             let own_start = self.begun.get().copied().filter(|_| node == self.logs.me);
@@ -142,7 +142,7 @@ impl Absence {
             }
             if self.propose(leaves.grant(node, seconds, kind)).await? {
                 match kind {
-                    LeaveKind::Forced => {
+                    PermitKind::Forced => {
                         warn!(%node, seconds, "maintenance permit forced without a quorum check")
                     }
                     _ => info!(%node, seconds, ?kind, "maintenance permit granted"),
@@ -156,12 +156,12 @@ impl Absence {
     }
 
     /// Returns the command that ends this node's permit, if the permit was for a stop before this process started (V5).
-    fn used_leave(&self, leaves: &Leaves) -> Option<LeaveChange> {
-        leaves.come_back(self.logs.me, *self.begun.get()?)
+    fn used_leave(&self, leaves: &MaintenancePermits) -> Option<PermitChange> {
+        leaves.end_after_restart(self.logs.me, *self.begun.get()?)
     }
 
-    async fn end(&self, end: Option<LeaveChange>, reason: &str) -> Result<(), Refused> {
-        if let Some(end @ LeaveChange::End { node, .. }) = end
+    async fn end(&self, end: Option<PermitChange>, reason: &str) -> Result<(), Refused> {
+        if let Some(end @ PermitChange::End { node, .. }) = end
             && self.propose(end).await?
         {
             info!(%node, reason, "maintenance permit ended");
@@ -170,7 +170,7 @@ impl Absence {
     }
 
     /// Proposes a change to the permits, and returns whether it took effect.
-    async fn propose(&self, change: LeaveChange) -> Result<bool, Refused> {
+    async fn propose(&self, change: PermitChange) -> Result<bool, Refused> {
         let applied = self.logs.default.propose(Command::Leave(change).encode(), PATIENCE);
         let applied = applied.await.map_err(without_default)?;
         // Publish at once: a node that got its permit transfers leadership next, and must know which other nodes are in
@@ -180,12 +180,12 @@ impl Absence {
     }
 
     /// Returns this node's copy of the permits, which may be stale. Returns `None` while a snapshot is being installed.
-    fn known(&self) -> Option<Arc<Leaves>> {
+    fn known(&self) -> Option<Arc<MaintenancePermits>> {
         self.logs.present.leaves()
     }
 
     /// Returns the permits after a linearizable read, so with every acknowledged change.
-    async fn current(&self) -> Result<Arc<Leaves>, Refused> {
+    async fn current(&self) -> Result<Arc<MaintenancePermits>, Refused> {
         let slot = self.logs.default.read_barrier(PATIENCE).await;
         let slot = slot.map_err(without_default)?;
         self.begun.get_or_init(|| slot);
@@ -203,29 +203,29 @@ fn without_default(failure: engine::requests::Failure) -> Refused {
 
 #[cfg(test)]
 mod tests {
-    use storage::machine::Leave;
+    use storage::machine::MaintenancePermit;
 
     use super::*;
 
     #[test]
     fn a_used_permit_is_checked_again_when_it_is_renewed() {
-        let (node, granted, kind) = (NodeId(1), 5, LeaveKind::Taken);
-        let mut leaves = Leaves::default();
+        let (node, granted, kind) = (NodeId(1), 5, PermitKind::Taken);
+        let mut leaves = MaintenancePermits::default();
         leaves.nodes.insert(
             node,
-            Leave {
+            MaintenancePermit {
                 granted,
                 seconds: 60,
                 kind,
             },
         );
-        let renew = |leaves: &Leaves, start| GrantStep::next(leaves, node, kind, Some(Slot(start)));
+        let renew = |leaves: &MaintenancePermits, start| GrantStep::next(leaves, node, kind, Some(Slot(start)));
 
         // This process got the permit and has not stopped yet.
         assert_eq!(renew(&leaves, granted - 1), GrantStep::Grant);
 
         // The node has restarted since it got the permit.
-        let end = LeaveChange::End { node, granted };
+        let end = PermitChange::End { node, granted };
         assert_eq!(renew(&leaves, granted + 1), GrantStep::EndUsedPermit(end));
         leaves.nodes.clear();
         assert_eq!(renew(&leaves, granted + 1), GrantStep::CheckQuorums);

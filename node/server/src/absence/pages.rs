@@ -16,7 +16,7 @@ use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use status::MemberStatus;
-use storage::machine::{LeaveKind, Leaves};
+use storage::machine::{PermitKind, MaintenancePermits};
 use tokio::time::timeout;
 
 use super::{Absence, Refused};
@@ -58,7 +58,7 @@ pub struct OnLeave {
     /// The remaining time of the permit.
     pub seconds_left: u64,
     /// How the permit was obtained, and so whether it can still be withdrawn.
-    pub kind: LeaveKind,
+    pub kind: PermitKind,
 }
 
 pub(crate) fn router(absence: Arc<Absence>, pages: &Arc<Pages>) -> Router {
@@ -90,9 +90,9 @@ async fn ask(State(absence): State<Arc<Absence>>, Json(request): Json<LeaveReque
         )));
     }
     let kind = match (request.anyway, request.taken) {
-        (true, _) => LeaveKind::Forced,
-        (false, true) => LeaveKind::Taken,
-        (false, false) => LeaveKind::Granted,
+        (true, _) => PermitKind::Forced,
+        (false, true) => PermitKind::Taken,
+        (false, false) => PermitKind::Granted,
     };
     let member = absence.member(&request.node)?;
     let granted = timeout(ANSWERED_WITHIN, absence.grant(NodeId(member.node), seconds, kind)).await;
@@ -125,7 +125,7 @@ impl Absence {
         })
     }
 
-    fn show(&self, leaves: &Leaves, member: &MemberStatus) -> Option<OnLeave> {
+    fn show(&self, leaves: &MaintenancePermits, member: &MemberStatus) -> Option<OnLeave> {
         let node = NodeId(member.node);
         let leave = leaves.nodes.get(&node)?;
         Some(OnLeave {

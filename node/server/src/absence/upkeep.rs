@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use paxos::Slot;
 use quorum::NodeId;
 use status::Role;
-use storage::machine::{Hearing, Leave, Leaves};
+use storage::machine::{LogAvailability, MaintenancePermit, MaintenancePermits};
 use tokio::time::sleep;
 use tracing::info;
 
@@ -68,7 +68,7 @@ impl Absence {
         let hearings = self.logs.hear_all().await;
         match self.logs.first_without_own_vote(&hearings) {
             None => self.end(back, "the node is back").await?,
-            Some(Hearing { log, .. }) => {
+            Some(LogAvailability { log, .. }) => {
                 if self.times().awaited_log.replace(log.clone()).as_ref() != Some(log) {
                     info!(
                         keyspace = log,
@@ -81,7 +81,7 @@ impl Absence {
     }
 
     /// Returns the remaining time of a permit, counted from when this process learned of it.
-    pub(super) fn left(&self, node: NodeId, leave: &Leave) -> Duration {
+    pub(super) fn left(&self, node: NodeId, leave: &MaintenancePermit) -> Duration {
         let mut times = self.times();
         let learned = times.learned.entry(node).or_insert((0, Instant::now()));
         if learned.0 < leave.granted {
@@ -114,7 +114,7 @@ impl Absence {
 
     /// Returns the longest current wait for a permit. Also forgets the nodes that neither have a permit nor wait for
     /// one.
-    fn longest_wait(&self, leaves: &Leaves) -> Duration {
+    fn longest_wait(&self, leaves: &MaintenancePermits) -> Duration {
         let mut times = self.times();
         times.learned.retain(|node, _| leaves.nodes.contains_key(node));
         times.refused.retain(|_, (_, last)| last.elapsed() < GIVEN_UP);

@@ -12,7 +12,7 @@ use engine::shares::Share;
 use paxos::Time;
 use settings::{Compaction, Keep};
 use status::Role;
-use storage::machine::{Applied, Command, Compact, Reader};
+use storage::machine::{CommandResult, Command, Compact, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
@@ -96,8 +96,8 @@ pub(super) async fn run(
         let command = Command::Compact(Compact { revision });
         share.count_write();
         match requests.propose(command.encode(), patience).await {
-            Ok(Applied { result: Ok(_), .. }) => info!(revision, "automatic compaction complete"),
-            Ok(Applied {
+            Ok(CommandResult { result: Ok(_), .. }) => info!(revision, "automatic compaction complete"),
+            Ok(CommandResult {
                 result: Err(reason), ..
             }) => info!(revision, %reason, "automatic compaction skipped"),
             Err(failure) => warn!(revision, %failure, "automatic compaction failed, will retry"),

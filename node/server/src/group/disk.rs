@@ -13,8 +13,8 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::getuid;
 use settings::Settings;
-use storage::journal::{Hooks, OpenError};
-use storage::{Content, Store, StoreError, StoreSettings};
+use storage::journal::{JournalHooks, OpenError};
+use storage::{DirectoryStatus, Store, StoreError, StoreSettings};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -29,31 +29,31 @@ pub(crate) fn open(
     settings: &Settings,
     me: MemberId,
     bootstrap: bool,
-    hooks: Hooks,
+    hooks: JournalHooks,
     registry: &Registry,
 ) -> Result<Store, Failure> {
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
     check_access(dir)?;
     admits_start()?;
-    let found = Store::found(dir);
-    if let (Content::Something, Some(document)) = (found, &settings.invitation) {
+    let found = Store::directory_status(dir);
+    if let (DirectoryStatus::Something, Some(document)) = (found, &settings.invitation) {
         warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it would reuse this incarnation, and the node would vote after forgetting its promises");
     }
     match (found, bootstrap || settings.introduced.is_some()) {
-        (Content::Something, _) if bootstrap => {
+        (DirectoryStatus::Something, _) if bootstrap => {
             return Err(Failure(format!(
                 "{} already holds a node's data: omit --bootstrap to start that node again",
                 dir.display()
             )));
         }
-        (found @ (Content::Nothing | Content::HalfMade | Content::Strangers), true) => {
-            if found == Content::HalfMade {
+        (found @ (DirectoryStatus::Nothing | DirectoryStatus::HalfMade | DirectoryStatus::Strangers), true) => {
+            if found == DirectoryStatus::HalfMade {
                 info!(dir = %dir.display(), "creation of the data directory was interrupted, recreating it");
             }
             Store::create(dir, &identity).map_err(during("cannot create the data directory"))?;
         }
-        (Content::Nothing | Content::Strangers, false) => {
+        (DirectoryStatus::Nothing | DirectoryStatus::Strangers, false) => {
             return Err(Failure(format!(
                 "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is an initial member of a new \
                  cluster, start it with --bootstrap. If its disk was lost, it must not vote again under its old identity: it would have forgotten what it promised. {}",
@@ -62,7 +62,7 @@ pub(crate) fn open(
             )));
         }
         // `Store::open` refuses an unfinished folder with a clear error.
-        (Content::Something, _) | (Content::HalfMade, false) => {}
+        (DirectoryStatus::Something, _) | (DirectoryStatus::HalfMade, false) => {}
     }
     let mut told = StoreSettings::default();
     told.journal.sync_delay = settings.sync_delay;
@@ -125,9 +125,9 @@ fn refusal(settings: &Settings, error: &StoreError) -> Failure {
 }
 
 /// Returns the callbacks of the journal thread, which release the messages of durable writes and notify the core.
-pub(super) fn hooks(me: MemberId, outbound: Outbound, core: CoreSender, failed: mpsc::Sender<String>) -> Hooks {
+pub(super) fn hooks(me: MemberId, outbound: Outbound, core: CoreSender, failed: mpsc::Sender<String>) -> JournalHooks {
     let itself = core.clone();
-    Hooks {
+    JournalHooks {
         release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),
         persisted: Box::new(move |write| core.send(Input::Persisted(write))),
         failed: Box::new(move |error| {

@@ -13,7 +13,7 @@ use prometheus::{Histogram, Registry};
 use settings::Settings;
 use status::Space;
 use storage::journal::Journal;
-use storage::machine::Machine;
+use storage::machine::StateMachine;
 use storage::tables::RocksTables;
 use storage::{Store, StoreSettings};
 use tokio::sync::{mpsc, watch};
@@ -89,14 +89,14 @@ impl Log {
     }
 
     /// Reopens the state, which must be closed.
-    fn reopen(&self) -> Result<(Machine<RocksTables>, RecoveredState), Failure> {
+    fn reopen(&self) -> Result<(StateMachine<RocksTables>, RecoveredState), Failure> {
         let (dir, identity) = (&self.settings.data_dir, options::identity(&self.settings, self.me));
         // Wait until the previous core's writes are durable, so that nothing depends on them any more.
-        self.journal.rest();
+        self.journal.wait_until_idle();
         let opened = Store::open_state(dir, &identity, StoreSettings::default(), &self.journal);
         let opened = opened.map_err(during("cannot reopen the state"))?;
         // Wait until the slots below the new state are trimmed, so that no check reports them as missing.
-        self.journal.rest();
+        self.journal.wait_until_idle();
         Ok(opened)
     }
 }

@@ -16,9 +16,9 @@ use quorum::NodeId;
 use status::NodeStatus;
 use storage::Store;
 use storage::journal::AppliedMark;
-use storage::machine::watch::{Bounds, Hub, OpenWatches};
-use storage::machine::{ApplyError, Machine, Reader};
-use storage::snapshot::Origin;
+use storage::machine::watch::{WatchLimits, WatchHub, OpenWatches};
+use storage::machine::{ApplyError, StateMachine, Reader};
+use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
@@ -54,7 +54,7 @@ impl Run {
     /// watches that the previous run left open.
     pub(super) fn begin(
         log: &Log,
-        mut machine: Machine<RocksTables>,
+        mut machine: StateMachine<RocksTables>,
         mut recovered: RecoveredState,
         frames: mpsc::Receiver<Inbound>,
         watches: OpenWatches,
@@ -66,18 +66,18 @@ impl Run {
             ..
         } = log;
         let (me, clock) = (log.me, node.clock);
-        machine.found(settings.genesis.clone());
+        machine.set_genesis(settings.genesis.clone());
         machine.tables().time_writes(log.metrics.writes.clone());
         let (boot, mark) = begin_process(log, &machine, &mut recovered)?;
         info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "recovered from journal");
         let (reader, flusher) = (machine.reader(), machine.flusher());
-        let sweeper = machine.sweeper();
+        let sweeper = machine.garbage_collector();
         let sweeper =
             sweeper.map_err(|error| Failure(handles.guard.judge("cannot start garbage collection", &error)))?;
         handles.present.begin(reader.clone(), recovered.chosen);
-        handles.swept.send_replace(reader.swept());
+        handles.swept.send_replace(reader.collected_revision());
         handles.leases.keeper.begin(machine.leases());
-        let dispatcher = dispatcher(log, machine.hub(Bounds::default()), watches)?;
+        let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
         let restoring = restoring::run(handles.clone(), &recovered, Intervals::new(&settings.timing).leaderless);
         let mut replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
@@ -210,12 +210,12 @@ impl Run {
 /// new process number and its applied mark.
 fn begin_process(
     log: &Log,
-    machine: &Machine<RocksTables>,
+    machine: &StateMachine<RocksTables>,
     recovered: &mut RecoveredState,
 ) -> Result<(u64, Option<AppliedMark>), Failure> {
     let journal = &log.journal;
     journal
-        .recall_applied(recovered)
+        .restore_applied_mark(recovered)
         .map_err(during("cannot read the journal"))?;
     let boot = Store::begin_process(journal, machine, log.me.node, options::wall_clock())
         .map_err(during("cannot assign a process number"))?;
@@ -242,8 +242,8 @@ fn close(reader: Reader<RocksTables>) -> Result<(), Failure> {
 }
 
 /// Starts the thread that sends events to watches.
-fn dispatcher(log: &Log, mut hub: Hub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, Failure> {
-    hub.take_over(watches);
+fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, Failure> {
+    hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.met("cannot read events for watches", error);
     let started = log.handles.watches.serve(hub, log.metrics.watches.clone(), failed);
@@ -264,7 +264,7 @@ fn copies(
         dir: settings.data_dir.clone(),
         reserve_bytes: settings.reserve_bytes,
         identity: options::identity(settings, log.me),
-        origin: Origin {
+        origin: SnapshotOrigin {
             cluster: settings.cluster.clone(),
             cluster_id: settings.cluster_id(),
             epoch: settings.genesis.epoch(),

@@ -13,7 +13,7 @@ use prometheus::Registry;
 use settings::Settings;
 use status::Space;
 use storage::Store;
-use storage::journal::Hooks;
+use storage::journal::JournalHooks;
 use storage::machine::watch::OpenWatches;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
@@ -47,14 +47,14 @@ impl Group {
         settings: Arc<Settings>,
         me: MemberId,
         registry: &Registry,
-        open: impl FnOnce(Hooks) -> Result<Store, Failure>,
+        open: impl FnOnce(JournalHooks) -> Result<Store, Failure>,
     ) -> Result<Group, Failure> {
         let (failed, failures) = mpsc::channel::<String>(4);
         let core = CoreSender::default();
         let outbound = Outbound::new(node.transport.clone());
         // Count the damage that made the previous process exit, because that process's counter may never have been
         // scraped.
-        let was_damaged = Store::is_state_condemned(&settings.data_dir);
+        let was_damaged = Store::is_state_marked_damaged(&settings.data_dir);
         let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
         let members = newest.unwrap_or(&settings.genesis).members().len();

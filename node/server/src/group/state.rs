@@ -11,11 +11,11 @@ use bytes::Bytes;
 use engine::guard::StateGuard;
 use engine::present::{Absent, Present};
 use paxos::Slot;
-use storage::machine::auth::Auth;
+use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, Copied, Hash, Page, Range, ReadError, Reader, Revision, Summary, Txn, TxnReply, Wanted,
+    Alarms, CopyProgress, StoreHash, Page, Range, ReadError, Reader, Revision, RangeSummary, Txn, TxnReply, StillWanted,
 };
-use storage::snapshot::{Origin, PIECE_BYTES, Source};
+use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, SnapshotSource};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 
@@ -39,7 +39,7 @@ impl LocalState {
     /// Runs a read on the current state. Returns `None` if the client has disconnected. A disk error stops the node.
     fn read<T>(
         &self,
-        wanted: Wanted<'_>,
+        wanted: StillWanted<'_>,
         mut read: impl FnMut(&Reader<RocksTables>) -> Result<T, ReadError>,
     ) -> Result<Option<T>, Unread> {
         loop {
@@ -69,10 +69,10 @@ impl LocalState {
     fn pieces(
         &self,
         reader: &Reader<RocksTables>,
-        origin: Origin,
+        origin: SnapshotOrigin,
         client: &SyncSender<(Revision, Bytes)>,
     ) -> Result<(), TablesError> {
-        let mut source = Source::new(reader.freeze(), origin, reader.rows(), PIECE_BYTES)?.for_a_file(seal);
+        let mut source = SnapshotSource::new(reader.freeze(), origin, reader.rows(), PIECE_BYTES)?.for_backup(seal);
         let revision = source.header().progress.revision;
         let mut number = 0;
         while let Some(piece) = source.piece(number)? {
@@ -110,16 +110,16 @@ impl AppliedState for LocalState {
         &self,
         range: &Range,
         page: &mut dyn Page,
-        wanted: Wanted<'_>,
-    ) -> Result<Option<(Summary, Revision)>, Unread> {
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(RangeSummary, Revision)>, Unread> {
         self.read(wanted, |reader| reader.page_while(range, page, wanted))
     }
 
-    fn read_txn(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
+    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
         self.read(wanted, |reader| reader.txn_while(txn, wanted))
     }
 
-    fn auth(&self) -> Arc<Auth> {
+    fn auth(&self) -> Arc<AuthState> {
         self.present.auth()
     }
 
@@ -127,7 +127,7 @@ impl AppliedState for LocalState {
         self.present.alarms()
     }
 
-    fn copied(&self) -> Option<Arc<Copied>> {
+    fn copied(&self) -> Option<Arc<CopyProgress>> {
         self.present.copied()
     }
 
@@ -140,11 +140,11 @@ impl AppliedState for LocalState {
         self.swept.subscribe()
     }
 
-    fn hash(&self, revision: i64, wanted: Wanted<'_>) -> Result<Option<Hash>, Unread> {
+    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, Unread> {
         self.read(wanted, |reader| reader.hash_while(revision, wanted))
     }
 
-    fn snapshot(&self, origin: Origin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
+    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
         let reader = self.present.reader(&|| true).map_err(|_| Unread::Ending)?;
         let (client, pieces) = sync_channel(1);
         let read = std::thread::scope(|scope| {

@@ -10,7 +10,7 @@ use base::failure::{Failure, during};
 use base::worker::Worker;
 use engine::guard::StateGuard;
 use engine::metrics::SweepMetrics;
-use storage::machine::{Stride, Sweeper};
+use storage::machine::{GcLimits, GarbageCollector};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 use tracing::{debug, info};
@@ -31,7 +31,7 @@ pub(super) struct Sweeping {
 
 /// The state of the collector thread.
 struct SweepThread {
-    sweeper: Sweeper<RocksTables>,
+    sweeper: GarbageCollector<RocksTables>,
     /// Publishes the revision up to which the collection is complete.
     swept: watch::Sender<i64>,
     metrics: SweepMetrics,
@@ -40,12 +40,12 @@ struct SweepThread {
 }
 
 pub(super) fn start(
-    sweeper: Sweeper<RocksTables>,
+    sweeper: GarbageCollector<RocksTables>,
     swept: watch::Sender<i64>,
     metrics: SweepMetrics,
     guard: StateGuard,
 ) -> Result<Sweeping, Failure> {
-    let surveyor = surveying::start(sweeper.surveyor(), guard.clone())?;
+    let surveyor = surveying::start(sweeper.key_counter(), guard.clone())?;
     let mut work = SweepThread {
         sweeper,
         swept,
@@ -77,7 +77,7 @@ impl SweepThread {
     /// Runs one step, and returns whether there was any work.
     fn stride(&mut self) -> Result<bool, TablesError> {
         let collected = self.sweeper.collect()?;
-        let Some(swept) = self.sweeper.step(Stride::default())? else {
+        let Some(swept) = self.sweeper.step(GcLimits::default())? else {
             return Ok(collected);
         };
         let (begun, removed) = self.begun.get_or_insert_with(|| (Instant::now(), 0));

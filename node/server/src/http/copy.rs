@@ -22,7 +22,7 @@ use engine::shares::Cost;
 use paxos::RejectionReason;
 use serde::{Deserialize, Serialize};
 use storage::machine::{
-    Alarm, Applied, Command, Copied, CopyChange, CopyStep, Guarded, KvError, MirrorPage, MirrorStep, Objection, Reader,
+    Alarm, CommandResult, Command, CopyProgress, CopyChange, CopyStep, GuardedCommand, KvError, MirrorPage, MirrorStep, MirrorRejection, Reader,
     Reply,
 };
 use storage::tables::{RocksTables, TablesError};
@@ -57,7 +57,7 @@ pub struct Terms {
     /// The maximum size of a key together with its value.
     pub max_request_bytes: usize,
     /// The progress of the import on this node, if one has begun.
-    pub copied: Option<Copied>,
+    pub copied: Option<CopyProgress>,
     /// The clients that have called this node in the last minute, while the keyspace is being migrated.
     pub callers: Vec<IpAddr>,
     /// The disk space of the members, and the quota. Older builds omit this field.
@@ -83,7 +83,7 @@ impl Proposed {
 }
 
 /// The progress of the import after a step, or the reason why a migration step had no effect.
-pub type Reached = Result<Copied, Objection>;
+pub type Reached = Result<CopyProgress, MirrorRejection>;
 
 type Refused = (StatusCode, String);
 
@@ -164,7 +164,7 @@ async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Path<String>) 
 
 async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>, Refused> {
     check_builds(&pages)?;
-    let is_usable = read_current(&pages, |reader| Ok(reader.copied().is_some() || reader.is_blank()?)).await?;
+    let is_usable = read_current(&pages, |reader| Ok(reader.copy_progress().is_some() || reader.is_blank()?)).await?;
     let alarms = pages.present.alarms();
     for (alarm, error) in [(Alarm::Corrupt, KvError::Corrupt), (Alarm::NoSpace, KvError::NoSpace)] {
         if is_usable && alarms.has(alarm) {
@@ -177,7 +177,7 @@ async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>, Refused> {
 async fn page(State(pages): State<Arc<Pages>>, Json(first): Json<Bytes>) -> Result<Json<MirrorPage>, Refused> {
     let page = read_current(&pages, |reader| {
         let follows = reader
-            .copied()
+            .copy_progress()
             .is_some_and(|copied| !copied.open && copied.mirror.is_some());
         follows.then(|| reader.mirror_page(first)).transpose()
     });
@@ -207,7 +207,7 @@ async fn read_current<T: Send + 'static>(
 
 /// Rolls the migration back, and returns the keyspace's last revision.
 async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
-    let (copied, auth) = read_current(&pages, |reader| Ok((reader.copied(), reader.auth().revision))).await?;
+    let (copied, auth) = read_current(&pages, |reader| Ok((reader.copy_progress(), reader.auth().revision))).await?;
     let Some(fence) = copied.and_then(|copied| copied.fence()) else {
         let reason = "the keyspace has not completed a migration from an etcd. Before the switch, use --abort instead";
         return Err((StatusCode::CONFLICT, reason.to_owned()));
@@ -215,9 +215,9 @@ async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused
     // U2: with authentication enabled, an alarm takes effect only with the current auth revision. The admin port has
     // already authenticated the administrator.
     let payload = Command::Alarm(fence).encode();
-    let command = Command::Guarded(Guarded { auth, payload }).encode();
+    let command = Command::Guarded(GuardedCommand { auth, payload }).encode();
     let answer = pages.requests.propose(command, pages.request_timeout);
-    let Applied { revision, result } = answer.await.map_err(of_failure)?;
+    let CommandResult { revision, result } = answer.await.map_err(of_failure)?;
     result.map_err(of_error)?;
     info!(revision = revision.0, "migration rolled back, keyspace fenced");
     Ok(Json(revision.0))
@@ -312,7 +312,7 @@ fn of_error(error: KvError) -> Refused {
 #[cfg(test)]
 mod tests {
     use status::{MemberStatus, NodeStatus};
-    use storage::machine::{Extent, MirrorChange, Sighting};
+    use storage::machine::{MirrorRange, MirrorChange, SourceObservation};
 
     use super::*;
     use crate::http::tests::test_state;
@@ -332,7 +332,7 @@ mod tests {
         let step = CopyStep::Mirror(
             MirrorChange {
                 turn: 1,
-                sighting: Sighting::default(),
+                sighting: SourceObservation::default(),
                 step,
             }
             .into(),
@@ -345,7 +345,7 @@ mod tests {
 
     #[tokio::test]
     async fn migration_pages_and_changes_need_free_space_and_quota() {
-        let extent = Extent {
+        let extent = MirrorRange {
             at: 1,
             first: Bytes::new(),
             end: None,

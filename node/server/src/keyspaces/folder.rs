@@ -1,5 +1,5 @@
 //! The data directory of a keyspace on this node. It is created exactly once each time the node becomes a member (S1 to
-//! S3, [`Keyspace::place`]).
+//! S3, [`Keyspace::participation`]).
 
 use std::path::Path;
 
@@ -10,8 +10,8 @@ use paxos::MemberId;
 use quorum::NodeId;
 use settings::Settings;
 use settings::keyspace::Record;
-use storage::machine::{FoundKeyspace, Keyspace, Place};
-use storage::{Content, Store};
+use storage::machine::{KeyspaceDiskState, Keyspace, Participation};
+use storage::{DirectoryStatus, Store};
 use tracing::{info, warn};
 
 use super::Roster;
@@ -34,9 +34,9 @@ pub(super) fn find(
     // Ignore a record that is damaged or belongs to an earlier incarnation: it says nothing about the directory.
     let record = Record::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
     let recorded = record.as_ref().and_then(|record| record.member(node));
-    let owner = match (Store::found(&dir), recorded) {
-        (Content::Something, Some(member)) => Some(member),
-        (Content::Something, None) => match Store::owner(&dir) {
+    let owner = match (Store::directory_status(&dir), recorded) {
+        (DirectoryStatus::Something, Some(member)) => Some(member),
+        (DirectoryStatus::Something, None) => match Store::owner(&dir) {
             Ok(owner) => Some(MemberId {
                 node: owner.node,
                 incarnation: owner.incarnation,
@@ -54,28 +54,28 @@ pub(super) fn find(
     };
     let begun = enrolled.max(recorded).max(owner);
     let folder = owner.is_some() && owner == begun;
-    match keyspace.place(disk, trusted, FoundKeyspace { begun, folder }) {
-        Place::Continues => match record {
+    match keyspace.participation(disk, trusted, KeyspaceDiskState { begun, folder }) {
+        Participation::Continues => match record {
             Some(record) => Ok(record),
             None => {
                 warn!(keyspace = %name, "keyspace record missing or damaged, rewriting it");
                 Ok(write_down(settings, roster, record_of(keyspace, node, begun)?)?)
             }
         },
-        Place::Begins(member) => {
+        Participation::Begins(member) => {
             let record = record_of(keyspace, node, Some(member))?;
             make(settings, &record, &dir, member)?;
             let record = write_down(settings, roster, record)?;
             info!(keyspace = %name, number = keyspace.number, "joined keyspace");
             Ok(record)
         }
-        Place::Outside => Err(Unserved::Outside),
-        Place::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
-        Place::DiskReplaced => Err(Unserved::Failed(format!(
+        Participation::Outside => Err(Unserved::Outside),
+        Participation::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
+        Participation::DiskReplaced => Err(Unserved::Failed(format!(
             "this node's disk was replaced since it became a member, so it must rejoin under a new incarnation: {}",
             readmission(node, name)
         ))),
-        Place::Unproven => Err(Unserved::Opening),
+        Participation::Unproven => Err(Unserved::Opening),
     }
 }
 
@@ -117,7 +117,7 @@ fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> R
     let own = settings
         .of_keyspace(record)
         .map_err(|error| Failure(error.to_string()))?;
-    if Store::found(dir) == Content::Something {
+    if Store::directory_status(dir) == DirectoryStatus::Something {
         warn!(keyspace = record.name(), dir = %dir.display(), "rejoining keyspace under a new incarnation, removing the old data");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
     }
@@ -131,7 +131,7 @@ mod tests {
     use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
     use quorum::Configuration;
     use settings::Layers;
-    use storage::machine::{Command, KeyspaceChange, Machine};
+    use storage::machine::{Command, KeyspaceChange, StateMachine};
     use storage::tables::MemoryTables;
 
     use super::*;
@@ -140,8 +140,8 @@ mod tests {
 
     /// Returns the catalogue entry of a new keyspace.
     fn created(genesis: &Configuration) -> Keyspace {
-        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
-        machine.found(genesis.clone());
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
+        machine.set_genesis(genesis.clone());
         let keyspace = Keyspace::new("orders".to_owned(), 7, "r".to_owned(), genesis.clone());
         let id = CommandId {
             origin: NodeId(1),

@@ -114,7 +114,7 @@ impl Follower {
             return Ok(false);
         }
         let wanted = row
-            .following(&present, &cluster)
+            .target_configuration(&present, &cluster)
             .map_err(|faults| MemberSyncError::SystemMismatch {
                 keyspace: row.name.clone(),
                 system: present.spec().to_string(),
@@ -175,7 +175,7 @@ fn undone_member(
     next: &Configuration,
     cluster: &Configuration,
 ) -> Option<NodeId> {
-    let followed = row.following(next, cluster).ok()?;
+    let followed = row.target_configuration(next, cluster).ok()?;
     // Incarnations are not compared: the catalogue learns of a new one only after the change.
     let entry = |configuration: &Configuration, node| {
         let member = configuration.member(node)?.clone();

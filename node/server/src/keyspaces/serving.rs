@@ -12,7 +12,7 @@ use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
 use settings::keyspace::Record;
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -161,7 +161,7 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
     );
     let me = settings.member().map(MemberId::of);
     let me = me.ok_or_else(|| Failure("this node is not among its members".to_owned()))?;
-    if Store::found(&settings.data_dir) != Content::Something {
+    if Store::directory_status(&settings.data_dir) != DirectoryStatus::Something {
         return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
     }
     let opening = OPENED_AT_ONCE - shared.openings.available_permits();

@@ -11,7 +11,7 @@ use prometheus::Registry;
 use quorum::{Configuration, Member, NodeId};
 use rustix::fs::{Access, access};
 use settings::Settings;
-use storage::{Content, Store};
+use storage::{DirectoryStatus, Store};
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use transport::Transport;
@@ -63,7 +63,7 @@ enum DirectoryError {
 /// Gets an identity and creates the data directory, if the disk is empty and self-join is enabled. `may_bootstrap` is
 /// whether the node may start as an initial member; the result is whether it still may.
 pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, Failure> {
-    let is_empty = matches!(Store::found(&settings.data_dir), Content::Nothing | Content::HalfMade);
+    let is_empty = matches!(Store::directory_status(&settings.data_dir), DirectoryStatus::Nothing | DirectoryStatus::HalfMade);
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
         return Ok(may_bootstrap);
     };

@@ -11,7 +11,7 @@ use quorum::resilience::FailureDomain;
 use quorum::{Configuration, ConfigurationErrors, NodeId, Phase, QuorumSystem as _, Role, Voters};
 use settings::Settings;
 use settings::join::keep_text;
-use storage::machine::Hearing;
+use storage::machine::LogAvailability;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -131,8 +131,8 @@ async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
 
 /// V7: while a voter is unavailable, the log must not come to depend on this node. If all voters are available it may,
 /// because otherwise a single voter could never grow to two.
-fn check_dispensable(default: &Hearing, next: &Configuration, me: NodeId) -> Result<(), MissingQuorum> {
-    let after = Voters::new(slice::from_ref(next), |node| default.hears(node));
+fn check_dispensable(default: &LogAvailability, next: &Configuration, me: NodeId) -> Result<(), MissingQuorum> {
+    let after = Voters::new(slice::from_ref(next), |node| default.is_reachable(node));
     if after.unavailable().is_empty() {
         return Ok(());
     }
@@ -207,7 +207,7 @@ mod tests {
         ] {
             let (present, learner) = with_learner("majority", regions);
             let next = promoted(&present, learner, Role::Voter).expect("no harm");
-            let default = Hearing {
+            let default = LogAvailability {
                 log: "default".to_owned(),
                 configurations: vec![present],
                 heard: Some((down + 1..=learner.0).map(NodeId).collect()),

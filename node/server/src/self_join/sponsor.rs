@@ -8,7 +8,7 @@ use engine::requests::Failure;
 use paxos::{MemberId, RiskWaivers};
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 use status::NodeStatus;
-use storage::machine::Hearing;
+use storage::machine::LogAvailability;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 use transport::Identity;
@@ -179,11 +179,11 @@ impl Sponsor {
 /// V7: checks that no log needs the node's earlier disk, which may only be unmounted, or its new one, which may never
 /// start. The first poll is that of `default`, where the change needs a phase 1 quorum (R3) even if it only adds a
 /// learner.
-fn check_dispensable(node: NodeId, hearings: &[Hearing], status: &NodeStatus) -> Result<(), Postponement> {
+fn check_dispensable(node: NodeId, hearings: &[LogAvailability], status: &NodeStatus) -> Result<(), Postponement> {
     for (index, hearing) in hearings.iter().enumerate() {
         let voters = hearing.voters();
         let voters = voters.ok_or_else(|| Postponement::NoLeader(hearing.log.clone()))?;
-        if hearing.hears(node) {
+        if hearing.is_reachable(node) {
             return Err(Postponement::StillRunning(node));
         }
         // V6: a node in maintenance may stop at any moment.
@@ -265,12 +265,12 @@ mod tests {
     use super::*;
 
     /// Returns the poll of a log with five voters, of which those in `heard` respond.
-    fn hearing(log: &str, system: &str, heard: &[u64]) -> Hearing {
+    fn hearing(log: &str, system: &str, heard: &[u64]) -> LogAvailability {
         let mut text = format!("system = \"{system}\"\n");
         for node in 1..=5 {
             text += &format!("[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r\"\naddress = \"h:{node}\"\n");
         }
-        Hearing {
+        LogAvailability {
             log: log.to_owned(),
             configurations: vec![toml::from_str(&text).expect("safe")],
             heard: Some(heard.iter().copied().map(NodeId).collect()),

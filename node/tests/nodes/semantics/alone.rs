@@ -15,13 +15,13 @@ use engine::requests::{self, Inbox};
 use paxos::{Ballot, Batch, Command, CommandId, Entry, Input, QueryOrigin, MemberId, Outcome, LeaderQuery, Slot, Value};
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use status::{ConfigurationStatus, NodeStatus};
-use storage::machine::auth::Auth;
-use storage::machine::watch::Bounds;
+use storage::machine::auth::AuthState;
+use storage::machine::watch::WatchLimits;
 use storage::machine::{
-    self, Alarms, Applied, Guarded, Hash, Limits, Machine, Page, Range, ReadError, Reader, Revision, Summary, Txn,
-    TxnReply, Wanted,
+    self, Alarms, CommandResult, GuardedCommand, StoreHash, RequestLimits, StateMachine, Page, Range, ReadError, Reader, Revision, RangeSummary, Txn,
+    TxnReply, StillWanted,
 };
-use storage::snapshot::{Origin, PIECE_BYTES, Source};
+use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, SnapshotSource};
 use storage::tables::{MemoryTables, TablesError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -45,7 +45,7 @@ impl Node {
 
     /// Starts a node whose status is based on `known`.
     pub(crate) async fn start_as(known: NodeStatus) -> Node {
-        let machine = Machine::open(MemoryTables::new(), 1 << 20).expect("memory does not fail");
+        let machine = StateMachine::open(MemoryTables::new(), 1 << 20).expect("memory does not fail");
         let reader = machine.reader();
         let member = Member {
             node: NodeId(1),
@@ -91,7 +91,7 @@ impl Node {
             leaderless: patience,
         };
         let fail = |error: &TablesError| panic!("memory does not fail: {error}");
-        let hub = machine.hub(Bounds::default());
+        let hub = machine.hub(WatchLimits::default());
         let watches = Watches::new(intervals);
         let dispatcher = watches
             .serve(hub, WatchMetrics::new(&registry), fail)
@@ -122,7 +122,7 @@ impl Node {
                 gate: gate.clone(),
             }),
             identity,
-            Limits::default(),
+            RequestLimits::default(),
             patience,
             metrics,
             leases,
@@ -163,7 +163,7 @@ type Elsewhere = Arc<Mutex<Vec<machine::Command>>>;
 
 /// A log that chooses and applies each command immediately.
 struct Log {
-    machine: Machine<MemoryTables>,
+    machine: StateMachine<MemoryTables>,
     slot: Slot,
     keeper: Arc<Keeper>,
     elsewhere: Elsewhere,
@@ -171,7 +171,7 @@ struct Log {
 
 impl Log {
     /// Chooses a command in the next slot, and applies it.
-    fn choose(&mut self, origin: u64, sequence: u64, payload: Bytes) -> Option<Applied> {
+    fn choose(&mut self, origin: u64, sequence: u64, payload: Bytes) -> Option<CommandResult> {
         self.slot = self.slot.next();
         let id = CommandId {
             origin: NodeId(origin),
@@ -184,7 +184,7 @@ impl Log {
         self.machine
             .apply(&[entry], |_| true, |_, applied| answer = Some(applied))
             .expect("memory does not fail");
-        self.keeper.tell(&self.machine.lease_news());
+        self.keeper.tell(&self.machine.take_lease_events());
         answer
     }
 
@@ -192,7 +192,7 @@ impl Log {
     fn catch_up(&mut self) {
         let chosen = std::mem::take(&mut *self.elsewhere.lock().expect("no panic under this lock"));
         for command in chosen {
-            let allowed = machine::Command::Guarded(Guarded {
+            let allowed = machine::Command::Guarded(GuardedCommand {
                 auth: self.machine.reader().auth().revision,
                 payload: command.encode(),
             });
@@ -270,7 +270,7 @@ impl Gate {
     }
 
     /// Simulates a long scan, and returns whether it completed.
-    fn pass(&self, range: &Range, wanted: Wanted<'_>) -> Result<bool, Unread> {
+    fn pass(&self, range: &Range, wanted: StillWanted<'_>) -> Result<bool, Unread> {
         if range.range_end.is_empty() || !range.key.starts_with(HELD.as_bytes()) {
             return Ok(true);
         }
@@ -321,19 +321,19 @@ impl AppliedState for State {
         &self,
         range: &Range,
         page: &mut dyn Page,
-        wanted: Wanted<'_>,
-    ) -> Result<Option<(Summary, Revision)>, Unread> {
+        wanted: StillWanted<'_>,
+    ) -> Result<Option<(RangeSummary, Revision)>, Unread> {
         if !self.gate.pass(range, wanted)? {
             return Ok(None);
         }
         found(self.reader.page_while(range, page, wanted))
     }
 
-    fn read_txn(&self, txn: &Txn, wanted: Wanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
+    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
         found(self.reader.txn_while(txn, wanted))
     }
 
-    fn auth(&self) -> Arc<Auth> {
+    fn auth(&self) -> Arc<AuthState> {
         self.reader.auth()
     }
 
@@ -350,15 +350,15 @@ impl AppliedState for State {
         watch::channel(i64::MAX).1
     }
 
-    fn hash(&self, revision: i64, wanted: Wanted<'_>) -> Result<Option<Hash>, Unread> {
+    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, Unread> {
         found(self.reader.hash_while(revision, wanted))
     }
 
-    fn snapshot(&self, origin: Origin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
+    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
         let fail = |error| -> ! { panic!("the state cannot be read: {error}") };
         let frozen = self.reader.freeze();
         let mut source =
-            Source::new(frozen, origin, self.reader.rows(), PIECE_BYTES).unwrap_or_else(|error| fail(error));
+            SnapshotSource::new(frozen, origin, self.reader.rows(), PIECE_BYTES).unwrap_or_else(|error| fail(error));
         let revision = source.header().progress.revision;
         let mut number = 0;
         while let Some(piece) = source.piece(number).unwrap_or_else(|error| fail(error)) {

@@ -14,7 +14,7 @@ use proto::v3electionpb::election_client::ElectionClient;
 use proto::v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest};
 use proto::v3lockpb::LockRequest;
 use proto::v3lockpb::lock_client::LockClient;
-use storage::machine::auth::{Access, AuthChange, Keys};
+use storage::machine::auth::{Access, AuthChange, KeyRange};
 use storage::machine::{Command, Put};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -110,7 +110,7 @@ impl Scene {
 
     /// Revokes a role's permission on a prefix through another node.
     pub(super) fn take_away(&self, role: &str, prefix: &str) {
-        let keys = Keys {
+        let keys = KeyRange {
             key: format!("{prefix}/").into(),
             range_end: format!("{prefix}0").into(),
         };
@@ -196,7 +196,7 @@ async fn a_lease_is_listed_and_kept_alive_only_for_users_with_permissions_on_its
         assert_eq!(keep_alive(token).await.expect("allowed"), 600);
     }
     // Read permission is enough to list the lease, but not to keep it alive. This node has not applied the grant yet.
-    let keys = Keys {
+    let keys = KeyRange {
         key: "a/".into(),
         range_end: "a0".into(),
     };
@@ -274,7 +274,7 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
             .node
             .choose_elsewhere(Command::Auth(AuthChange::RevokePermission {
                 role: role.to_owned(),
-                keys: Keys {
+                keys: KeyRange {
                     key: format!("{prefix}/").into(),
                     range_end: format!("{prefix}0").into(),
                 },
@@ -294,7 +294,7 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
         .node
         .choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
             role: "eve".to_owned(),
-            keys: Keys {
+            keys: KeyRange {
                 key: Bytes::from_static(b"a/1"),
                 range_end: Bytes::new(),
             },
@@ -392,7 +392,7 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
         .node
         .choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
             role: "eve".to_owned(),
-            keys: Keys {
+            keys: KeyRange {
                 key: Bytes::from_static(b"a/"),
                 range_end: Bytes::from_static(b"a0"),
             },

@@ -3,14 +3,14 @@
 //! half.
 
 use paxos::Slot;
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::reference::Reference;
 use crate::world::workload::{Found, OpId, Query};
 
 /// Checks the reply to a write.
-pub(crate) fn on_done(op: OpId, told: &Applied, reply: Option<&Applied>) -> Verdict {
+pub(crate) fn on_done(op: OpId, told: &CommandResult, reply: Option<&CommandResult>) -> Verdict {
     ensure!(
         reply == Some(told),
         Replies,

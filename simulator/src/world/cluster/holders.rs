@@ -11,7 +11,7 @@ use paxos::mutant::Mutant as CoreMutant;
 use paxos::{CommandId, Input, Outcome, LeaderQuery, RenewalResult, Slot};
 use storage::machine::auth::AuthChange;
 use storage::machine::{
-    Applied, Command, KeyspaceChange, KvError, LeaseExpire, LeaseGrant, LeaseNews, LeaseRevoke, LeaseTerm, Put, Reply,
+    CommandResult, Command, KeyspaceChange, KvError, LeaseExpire, LeaseGrant, LeaseEvent, LeaseRevoke, LeaseTerm, Put, Reply,
 };
 
 use crate::judge::checker::Verdict;
@@ -313,7 +313,7 @@ impl Cluster {
         &mut self,
         host: NodeIndex,
         id: CommandId,
-        told: &Applied,
+        told: &CommandResult,
     ) -> Result<bool, crate::judge::checker::Violation> {
         let errand = self
             .process(host)
@@ -330,7 +330,7 @@ impl Cluster {
             }
             // The reference store has no catalogue.
             let result = told.result.clone().map(|_| Reply::Keyspace(None));
-            let told = Applied {
+            let told = CommandResult {
                 result,
                 revision: told.revision,
             };
@@ -359,7 +359,7 @@ impl Cluster {
     }
 
     /// Passes the state machine's lease changes to the process's lessor.
-    pub(super) fn tell_lessor(&mut self, host: NodeIndex, news: &[LeaseNews]) {
+    pub(super) fn tell_lessor(&mut self, host: NodeIndex, news: &[LeaseEvent]) {
         let (now, Some(holding)) = (self.now, self.plan.holding) else {
             return;
         };
@@ -367,12 +367,12 @@ impl Cluster {
         let shown = process.clock.read(now);
         for happened in news {
             match happened {
-                LeaseNews::Granted(lease) => {
+                LeaseEvent::Granted(lease) => {
                     let lasts = holding.second * lease.ttl as u32;
                     process.lessor.granted(shown, lease.id, lasts, lease.born);
                 }
-                LeaseNews::Ended(id) => process.lessor.ended(*id),
-                LeaseNews::Term(ballot) => process.lessor.begin_term(shown, *ballot),
+                LeaseEvent::Ended(id) => process.lessor.ended(*id),
+                LeaseEvent::Term(ballot) => process.lessor.begin_term(shown, *ballot),
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use paxos::{CommandId, Input, Outcome, RequestId};
-use storage::machine::Applied;
+use storage::machine::CommandResult;
 
 use crate::judge::checker::{Verdict, ensure};
 use crate::judge::commands::{CommandFacts, Fate};
@@ -187,7 +187,7 @@ impl Cluster {
     }
 
     /// Replies to the client of a write that this process has applied.
-    pub(super) fn answer_done(&mut self, host: NodeIndex, id: CommandId, told: &Applied) -> Verdict {
+    pub(super) fn answer_done(&mut self, host: NodeIndex, id: CommandId, told: &CommandResult) -> Verdict {
         let Some(process) = self.process(host) else {
             return Ok(());
         };

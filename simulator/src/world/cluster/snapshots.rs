@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use paxos::{Input, MemberId, Output, Slot, SnapshotId};
-use storage::snapshot::{MemorySink, Origin, SnapshotError, Source, Staging, installed};
-use storage::tables::{FrozenMemory, Tables};
+use storage::snapshot::{MemorySink, SnapshotOrigin, SnapshotError, SnapshotSource, SnapshotStager, installed};
+use storage::tables::{MemorySnapshot, Tables};
 
 use crate::judge::checker::Verdict;
 use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
@@ -33,7 +33,7 @@ const IDLE: u32 = 16;
 pub(crate) struct Served {
     peer: MemberId,
     id: SnapshotId,
-    source: Source<FrozenMemory>,
+    source: SnapshotSource<MemorySnapshot>,
     /// One more than the highest piece read so far.
     reached: u64,
     /// The time of the last request for the snapshot.
@@ -55,7 +55,7 @@ pub(crate) struct Transfers {
     served: Vec<Served>,
     made: u64,
     to_stage: VecDeque<Piece>,
-    staging: Option<(SnapshotId, Staging<MemorySink>)>,
+    staging: Option<(SnapshotId, SnapshotStager<MemorySink>)>,
     /// Only with a mutant: whether a corrupt piece was accepted.
     tainted: bool,
 }
@@ -164,12 +164,12 @@ impl Cluster {
                 Some(old) => old.with_progress_of(process.machine.tables()).freeze(),
                 None => process.machine.tables().freeze(),
             };
-            let origin = Origin {
+            let origin = SnapshotOrigin {
                 cluster: "simulated".to_owned(),
                 cluster_id: CLUSTER,
                 epoch,
             };
-            let source = Source::new(frozen, origin, 0, piece_bytes).expect("tables in memory do not fail");
+            let source = SnapshotSource::new(frozen, origin, 0, piece_bytes).expect("tables in memory do not fail");
             transfers.made += 1;
             let id = SnapshotId {
                 slot: source.header().progress.applied,
@@ -336,7 +336,7 @@ impl Transfers {
     /// Stages a piece. Returns the new tables if it was the last one.
     fn stage(&mut self, piece: &Piece, payload: &[u8]) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
         if piece.number == 0 {
-            let staging = Staging::new(CLUSTER, piece.snapshot.slot, MemorySink::new());
+            let staging = SnapshotStager::new(CLUSTER, piece.snapshot.slot, MemorySink::new());
             self.staging = Some((piece.snapshot, staging));
         }
         let Some((_, staging)) = self.staging.as_mut().filter(|(id, _)| *id == piece.snapshot) else {

@@ -1,9 +1,9 @@
 //! The simulated keyspace supervisor, which coordinates a node's logs in rounds. It makes its decisions with the code
-//! of a real node ([`Keyspace::place`], [`Keyspace::following`]).
+//! of a real node ([`Keyspace::participation`], [`Keyspace::target_configuration`]).
 
 use paxos::{RequestId, RiskWaivers};
 use quorum::Configuration;
-use storage::machine::{FoundKeyspace, Keyspace, KeyspaceChange, Place};
+use storage::machine::{KeyspaceDiskState, Keyspace, KeyspaceChange, Participation};
 
 use crate::judge::checker::Verdict;
 use crate::judge::coverage::CoveragePoint;
@@ -87,12 +87,12 @@ impl World {
             return Ok(());
         };
         let begun = self.records[log][host.index()];
-        let found = FoundKeyspace {
+        let found = KeyspaceDiskState {
             begun,
             folder: begun.is_some() && self.logs[log].has_folder(host),
         };
-        let seen = match row.place(self.logs[DEFAULT].id(host), default.trusted, found) {
-            Place::Begins(member) => {
+        let seen = match row.participation(self.logs[DEFAULT].id(host), default.trusted, found) {
+            Participation::Begins(member) => {
                 // A new incarnation could not detect another node's disk rollback (A10).
                 if !self.logs[log].may_forget(host) {
                     return Ok(());
@@ -106,10 +106,10 @@ impl World {
                     CoveragePoint::KeyspaceJoined
                 }
             }
-            Place::FolderLost => CoveragePoint::DirectoryLost,
-            Place::DiskReplaced => CoveragePoint::DiskReplaced,
-            Place::Unproven => CoveragePoint::DiskUnproven,
-            Place::Continues | Place::Outside => return Ok(()),
+            Participation::FolderLost => CoveragePoint::DirectoryLost,
+            Participation::DiskReplaced => CoveragePoint::DiskReplaced,
+            Participation::Unproven => CoveragePoint::DiskUnproven,
+            Participation::Continues | Participation::Outside => return Ok(()),
         };
         self.tally.coverage.hit(seen);
         Ok(())
@@ -145,7 +145,7 @@ impl World {
             self.steps.insert((log, host), Step { boot, awaited });
             return self.at(DEFAULT, |default| default.tell(host, number, change));
         }
-        let wanted = row.following(&own.newest, &cluster);
+        let wanted = row.target_configuration(&own.newest, &cluster);
         let Some(wanted) = wanted
             .ok()
             .filter(|wanted| !own.changing && !wanted.is_same(&own.newest))

@@ -13,51 +13,51 @@ use std::io::{self, IoSlice, Write};
 use bytes::Bytes;
 use paxos::Slot;
 
-use super::Position;
-use crate::journal::engine::Changes;
+use super::LogPosition;
+use crate::journal::engine::WriteSet;
 use crate::journal::entry;
-use crate::values::Place;
+use crate::values::ValueLocation;
 
-const HEAD: usize = 17;
-const ENTRY_HEAD: usize = 12;
+const HEAD_LEN: usize = 17;
+const ENTRY_HEAD_LEN: usize = 12;
 
 /// A commit in a file.
 #[derive(Debug)]
 pub(super) struct Commit {
     /// The entries, in order.
-    pub(super) entries: Vec<(Slot, Place)>,
+    pub(super) entries: Vec<(Slot, ValueLocation)>,
     /// The chosen prefix, or zero if it did not change.
     pub(super) chosen: Slot,
     /// Whether the file holds all changes of the commit. If not, the commit is valid only together with its rows in
     /// RocksDB (A11).
     pub(super) complete: bool,
     /// The position after the commit.
-    pub(super) end: Position,
+    pub(super) end: LogPosition,
 }
 
 impl Commit {
     /// Encodes these changes as a commit at position `at`. The returned buffers share the memory of large values.
-    pub(super) fn encode(changes: &Changes, complete: bool, salt: u32, at: Position) -> (Commit, Vec<Bytes>) {
+    pub(super) fn encode(changes: &WriteSet, complete: bool, salt: u32, at: LogPosition) -> (Commit, Vec<Bytes>) {
         let narrow = |bytes: usize| u32::try_from(bytes).expect("files and commits have far less than 4 GiB");
         let mut pieces = vec![Bytes::new()];
         let mut entries = Vec::with_capacity(changes.entries.len());
-        let mut offset = at.offset + narrow(HEAD);
+        let mut offset = at.offset + narrow(HEAD_LEN);
         for (slot, logged) in &changes.entries {
-            let (checksum, content) = entry::pieces(*slot, logged);
+            let (checksum, content) = entry::encode_vectored(*slot, logged);
             let length = narrow(checksum.len() + content.iter().map(Bytes::len).sum::<usize>());
             let head = [&slot.0.to_le_bytes()[..], &length.to_le_bytes(), &checksum];
             pieces.push(head.concat().into());
             pieces.extend(content);
-            let place = Place {
+            let place = ValueLocation {
                 file: at.file,
-                offset: offset + narrow(ENTRY_HEAD),
+                offset: offset + narrow(ENTRY_HEAD_LEN),
                 length,
             };
             entries.push((*slot, place));
             offset = place.offset + length;
         }
         let chosen = changes.chosen.unwrap_or(Slot::ZERO);
-        let length = offset - at.offset - narrow(HEAD);
+        let length = offset - at.offset - narrow(HEAD_LEN);
         let fields = [&length.to_le_bytes()[..], &chosen.0.to_le_bytes(), &[complete.into()]].concat();
         pieces[0] = [&checksum(salt, at, &fields).to_le_bytes()[..], &fields]
             .concat()
@@ -66,29 +66,29 @@ impl Commit {
             entries,
             chosen,
             complete,
-            end: Position { offset, ..at },
+            end: LogPosition { offset, ..at },
         };
         (commit, pieces)
     }
 
     /// Decodes the commit at the start of `bytes`, which were read at position `at`. Returns `None` if it is incomplete
     /// or damaged.
-    pub(super) fn decode(bytes: &[u8], salt: u32, at: Position) -> Option<Commit> {
+    pub(super) fn decode(bytes: &[u8], salt: u32, at: LogPosition) -> Option<Commit> {
         let (length, chosen, complete) = head(bytes, salt, at)?;
-        let mut rest = bytes.get(HEAD..HEAD + length as usize)?;
-        let end = at.offset.checked_add(HEAD as u32)?.checked_add(length)?;
+        let mut rest = bytes.get(HEAD_LEN..HEAD_LEN + length as usize)?;
+        let end = at.offset.checked_add(HEAD_LEN as u32)?.checked_add(length)?;
         let mut entries = Vec::new();
         while !rest.is_empty() {
             let (slot, behind) = rest.split_first_chunk()?;
             let (length, behind) = behind.split_first_chunk()?;
             let (slot, length) = (Slot(u64::from_le_bytes(*slot)), u32::from_le_bytes(*length));
-            let place = Place {
+            let place = ValueLocation {
                 file: at.file,
                 offset: end - behind.len() as u32,
                 length,
             };
             let (content, behind) = behind.split_at_checked(length as usize)?;
-            entry::checked(slot, content).ok()?;
+            entry::verify(slot, content).ok()?;
             entries.push((slot, place));
             rest = behind;
         }
@@ -96,20 +96,20 @@ impl Commit {
             entries,
             chosen,
             complete,
-            end: Position { offset: end, ..at },
+            end: LogPosition { offset: end, ..at },
         })
     }
 
     /// Returns whether a commit starts anywhere after the first byte of `bytes`, which were read at position `at`.
-    pub(super) fn follows(bytes: &[u8], salt: u32, at: Position) -> bool {
+    pub(super) fn exists_later(bytes: &[u8], salt: u32, at: LogPosition) -> bool {
         let mut later = (1..bytes.len()).zip(at.offset + 1..=u32::MAX);
-        later.any(|(skipped, offset)| head(&bytes[skipped..], salt, Position { offset, ..at }).is_some())
+        later.any(|(skipped, offset)| head(&bytes[skipped..], salt, LogPosition { offset, ..at }).is_some())
     }
 }
 
 /// Decodes the head at the start of `bytes`, if there is a valid one.
-fn head(bytes: &[u8], salt: u32, at: Position) -> Option<(u32, Slot, bool)> {
-    let (stored, fields) = bytes.get(..HEAD)?.split_first_chunk()?;
+fn head(bytes: &[u8], salt: u32, at: LogPosition) -> Option<(u32, Slot, bool)> {
+    let (stored, fields) = bytes.get(..HEAD_LEN)?.split_first_chunk()?;
     let (length, rest) = fields.split_first_chunk()?;
     let (chosen, [complete @ 0..=1]) = rest.split_first_chunk()? else {
         return None;
@@ -119,7 +119,7 @@ fn head(bytes: &[u8], salt: u32, at: Position) -> Option<(u32, Slot, bool)> {
     is_head.then_some((length, Slot(u64::from_le_bytes(*chosen)), *complete == 1))
 }
 
-fn checksum(salt: u32, at: Position, fields: &[u8]) -> u32 {
+fn checksum(salt: u32, at: LogPosition, fields: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(salt, &at.number().to_le_bytes()), fields)
 }
 

@@ -11,27 +11,27 @@ use rocksdb::DB;
 use serde::{Deserialize, Serialize};
 
 use super::commit::Commit;
-use super::{MARK, Position};
+use super::{MARK_FILE, LogPosition};
 use crate::journal::error::OpenError;
 use crate::journal::rows::VALUE_FILES;
 use crate::journal::synced;
 use crate::values::mutant::{ValueLogMutant, mutated};
-use crate::values::{self, Fault, Place};
+use crate::values::{self, ValueLogError, ValueLocation};
 
 /// The row that lists the value log files. A journal without this row has no value log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Index {
+pub(super) struct ValueLogIndex {
     /// A random number that is part of the checksum of each commit.
     pub(super) salt: u32,
     /// Every entry before this position has a row, or is trimmed.
-    pub(super) end: Position,
+    pub(super) end: LogPosition,
     /// The files with slots that are not trimmed, by number.
-    pub(super) files: BTreeMap<u64, Listed>,
+    pub(super) files: BTreeMap<u64, IndexedFile>,
 }
 
 /// The index entry of one value log file.
 #[derive(Copy, Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Listed {
+pub(super) struct IndexedFile {
     /// The highest slot in the file.
     pub(super) last: u64,
     /// The total size of the file's commits, in bytes.
@@ -40,29 +40,29 @@ pub(super) struct Listed {
 
 /// The changes of the commits after the end of the index, which have no rows in RocksDB yet.
 #[derive(Clone, Debug, Default)]
-pub(in crate::journal) struct Unindexed {
+pub(in crate::journal) struct UnindexedCommits {
     /// The locations of the entries, which take precedence over RocksDB's rows for the same slots.
-    pub(in crate::journal) entries: BTreeMap<Slot, Place>,
+    pub(in crate::journal) entries: BTreeMap<Slot, ValueLocation>,
     /// The chosen prefix, or zero if these commits did not change it.
     pub(in crate::journal) chosen: Slot,
 }
 
 /// The value log as found when a journal is opened or inspected.
-pub(in crate::journal) struct Recovered {
+pub(in crate::journal) struct RecoveredValueLog {
     /// The index, extended by the commits of `unindexed`.
-    pub(super) index: Index,
-    pub(in crate::journal) unindexed: Unindexed,
+    pub(super) index: ValueLogIndex,
+    pub(in crate::journal) unindexed: UnindexedCommits,
     /// The synced mark, and the cell that has it.
     pub(super) mark: (u64, u64),
     /// The bytes of the commits between the synced mark and the end of the index. They may be only in the page cache.
-    pub(super) unproven: Vec<u8>,
+    pub(super) unsynced_tail: Vec<u8>,
 }
 
-impl Index {
-    pub(super) fn new() -> Index {
-        Index {
+impl ValueLogIndex {
+    pub(super) fn new() -> ValueLogIndex {
+        ValueLogIndex {
             salt: RandomState::new().hash_one(0) as u32,
-            end: Position { file: 0, offset: 0 },
+            end: LogPosition { file: 0, offset: 0 },
             files: BTreeMap::new(),
         }
     }
@@ -88,47 +88,47 @@ impl Index {
     }
 }
 
-impl Unindexed {
+impl UnindexedCommits {
     pub(super) fn add(&mut self, commit: &Commit) {
         self.entries.extend(commit.entries.iter().copied());
         self.chosen = self.chosen.max(commit.chosen);
     }
 }
 
-impl Recovered {
+impl RecoveredValueLog {
     /// Checks the value log in `dir` (A6, A12), and reads the commits after the end of the index (A11). Modifies
     /// nothing.
-    pub(in crate::journal) fn read(db: &DB, dir: &Path, owner: u32) -> Result<Option<Recovered>, OpenError> {
+    pub(in crate::journal) fn read(db: &DB, dir: &Path, owner: u32) -> Result<Option<RecoveredValueLog>, OpenError> {
         let row = db.get(VALUE_FILES);
-        let row = row.map_err(|error| crate::journal::opening::refusal(dir, &error))?;
-        let found = row.map(|row| Recovered::behind(&row, dir, owner)).transpose();
+        let row = row.map_err(|error| crate::journal::opening::open_error(dir, &error))?;
+        let found = row.map(|row| RecoveredValueLog::from_index_row(&row, dir, owner)).transpose();
         let dir = dir.to_owned();
         found.map_err(|fault| match fault {
-            Fault::Damaged(what) => OpenError::Damaged { dir, what },
-            Fault::Unreadable(reason) => OpenError::Engine { dir, reason },
+            ValueLogError::Damaged(what) => OpenError::Damaged { dir, what },
+            ValueLogError::Unreadable(reason) => OpenError::Engine { dir, reason },
         })
     }
 
-    fn behind(row: &[u8], dir: &Path, owner: u32) -> Result<Recovered, Fault> {
-        let index = postcard::from_bytes::<Index>(row);
-        let index = index.map_err(|error| Fault::Damaged(format!("invalid value log index: {error}")))?;
+    fn from_index_row(row: &[u8], dir: &Path, owner: u32) -> Result<RecoveredValueLog, ValueLogError> {
+        let index = postcard::from_bytes::<ValueLogIndex>(row);
+        let index = index.map_err(|error| ValueLogError::Damaged(format!("invalid value log index: {error}")))?;
         for (file, listed) in &index.files {
             values::check_length(dir, *file, listed.length.into())?;
         }
-        let mark = synced::read(&dir.join(MARK)).map_err(|error| Fault::Unreadable(format!("{MARK}: {error}")))?;
-        let mut found = Recovered {
+        let mark = synced::read(&dir.join(MARK_FILE)).map_err(|error| ValueLogError::Unreadable(format!("{MARK_FILE}: {error}")))?;
+        let mut found = RecoveredValueLog {
             index,
-            unindexed: Unindexed::default(),
-            mark: mark.of(owner, MARK).map_err(Fault::Damaged)?,
-            unproven: Vec::new(),
+            unindexed: UnindexedCommits::default(),
+            mark: mark.validate(owner, MARK_FILE).map_err(ValueLogError::Damaged)?,
+            unsynced_tail: Vec::new(),
         };
         if found.index.files.contains_key(&found.index.end.file) && !mutated(ValueLogMutant::EndUnread) {
-            found.read_end(dir)?;
+            found.read_tail(dir)?;
         }
         // A12: the value log must reach its synced mark.
-        let (end, durable) = (found.index.end, Position::of(found.mark.0));
+        let (end, durable) = (found.index.end, LogPosition::from_number(found.mark.0));
         if end < durable && !mutated(ValueLogMutant::MarkIgnored) {
-            return Err(Fault::Damaged(format!(
+            return Err(ValueLogError::Damaged(format!(
                 "the end of the value log is missing or damaged: it was durable up to {durable}, and can be read up to {end}"
             )));
         }
@@ -137,15 +137,15 @@ impl Recovered {
 
     /// Reads the complete commits after the end of the index. Only the last commit may be unreadable, because its write
     /// was never acknowledged.
-    fn read_end(&mut self, dir: &Path) -> Result<(), Fault> {
+    fn read_tail(&mut self, dir: &Path) -> Result<(), ValueLogError> {
         let (salt, begin) = (self.index.salt, self.index.end);
         let mut bytes = Vec::new();
         let read = File::open(dir.join(values::name(begin.file))).and_then(|mut file| {
             file.seek(SeekFrom::Start(begin.offset.into()))?;
             file.read_to_end(&mut bytes)
         });
-        read.map_err(|error| Fault::of(begin.file, &error))?;
-        let within = |at: Position| (at.offset - begin.offset) as usize;
+        read.map_err(|error| ValueLogError::from_io(begin.file, &error))?;
+        let within = |at: LogPosition| (at.offset - begin.offset) as usize;
         while let Some(commit) = Commit::decode(&bytes[within(self.index.end)..], salt, self.index.end)
             && (commit.complete || mutated(ValueLogMutant::HalfTaken))
         {
@@ -154,12 +154,12 @@ impl Recovered {
         }
         let end = self.index.end;
         // A12: a commit is written only when the one before it is durable.
-        if Commit::follows(&bytes[within(end)..], salt, end) && !mutated(ValueLogMutant::LaterIgnored) {
-            return Err(Fault::Damaged(format!(
+        if Commit::exists_later(&bytes[within(end)..], salt, end) && !mutated(ValueLogMutant::LaterIgnored) {
+            return Err(ValueLogError::Damaged(format!(
                 "the commit at {end} cannot be read, and it is not the last one"
             )));
         }
-        self.unproven = bytes[within(Position::of(self.mark.0).clamp(begin, end))..within(end)].to_vec();
+        self.unsynced_tail = bytes[within(LogPosition::from_number(self.mark.0).clamp(begin, end))..within(end)].to_vec();
         Ok(())
     }
 }

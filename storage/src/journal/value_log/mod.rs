@@ -10,7 +10,7 @@
 mod commit;
 mod index;
 
-pub(super) use index::{Recovered, Unindexed};
+pub(super) use index::{RecoveredValueLog, UnindexedCommits};
 
 use std::fmt;
 use std::fs::{self, File};
@@ -23,38 +23,38 @@ use paxos::{JournalEntry, Slot, Value};
 use rocksdb::WriteBatch;
 use serde::{Deserialize, Serialize};
 
-use super::ahead::Zeros;
-use super::engine::Changes;
+use super::ahead::PreallocatedSpace;
+use super::engine::WriteSet;
 use super::rows::VALUE_FILES;
 use super::synced::SyncedMark;
-use crate::values::{self, JournalFiles, Place};
+use crate::values::{self, SharedValueLog, ValueLocation};
 use commit::Commit;
-use index::Index;
+use index::ValueLogIndex;
 
 /// The name of the value log's synced mark, which stores a [`LogPosition`].
-const MARK: &str = "VALUES-SYNCED";
+const MARK_FILE: &str = "VALUES-SYNCED";
 
 /// A byte position in the value log. Positions sort in write order.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-struct Position {
+struct LogPosition {
     file: u64,
     offset: u32,
 }
 
-impl Position {
+impl LogPosition {
     fn number(self) -> u64 {
         self.file << 32 | u64::from(self.offset)
     }
 
-    fn of(number: u64) -> Position {
-        Position {
+    fn from_number(number: u64) -> LogPosition {
+        LogPosition {
             file: number >> 32,
             offset: number as u32,
         }
     }
 }
 
-impl fmt::Display for Position {
+impl fmt::Display for LogPosition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "byte {} of {}", self.offset, values::name(self.file))
     }
@@ -62,30 +62,30 @@ impl fmt::Display for Position {
 
 /// The value log. Only the journal thread writes it.
 pub(super) struct ValueLog {
-    shared: Arc<JournalFiles>,
+    shared: Arc<SharedValueLog>,
     /// The size after which a new file is started.
     file_bytes: u32,
     /// The index of all commits, including those that are not yet recorded in RocksDB.
-    index: Index,
+    index: ValueLogIndex,
     /// Whether the index row in RocksDB is up to date.
     indexed: bool,
     mark: SyncedMark,
     /// The file at the index's end, if this process writes it.
-    newest: Option<Newest>,
+    newest: Option<ActiveFile>,
     /// The files that were removed from the index, but are not deleted yet.
     trimmed: Vec<u64>,
 }
 
-struct Newest {
+struct ActiveFile {
     file: File,
     /// The offset of the end of the last commit.
     end: u64,
     /// The length of the file, including preallocated zeros.
     length: u64,
-    zeros: Zeros,
+    zeros: PreallocatedSpace,
 }
 
-impl Drop for Newest {
+impl Drop for ActiveFile {
     fn drop(&mut self) {
         // Leftover zeros are harmless, so an error is ignored.
         let _ = self.file.set_len(self.end);
@@ -93,20 +93,20 @@ impl Drop for Newest {
 }
 
 /// A commit that is durable in its file.
-pub(super) struct Appended(Commit);
+pub(super) struct AppendedCommit(Commit);
 
-impl Appended {
+impl AppendedCommit {
     /// Returns whether the commit needs no additional write to RocksDB.
     pub(super) fn is_complete(&self) -> bool {
         self.0.complete
     }
 
     /// Returns the locations of the commit's entries, in order.
-    pub(super) fn entries(&self) -> &[(Slot, Place)] {
+    pub(super) fn entries(&self) -> &[(Slot, ValueLocation)] {
         &self.0.entries
     }
 
-    pub(super) fn add_to(&self, unindexed: &mut Unindexed) {
+    pub(super) fn add_to(&self, unindexed: &mut UnindexedCommits) {
         unindexed.add(&self.0);
     }
 }
@@ -123,39 +123,39 @@ pub(super) fn large_batch(logged: &JournalEntry, large_bytes: usize) -> Option<u
 
 impl ValueLog {
     /// Returns whether the journal in `dir` appears to have had a value log.
-    pub(super) fn is_in(dir: &Path) -> bool {
-        dir.join(MARK).exists() || values::list(dir).is_ok_and(|files| !files.is_empty())
+    pub(super) fn exists_in(dir: &Path) -> bool {
+        dir.join(MARK_FILE).exists() || values::list(dir).is_ok_and(|files| !files.is_empty())
     }
 
     /// Creates the value log of a journal that has had none.
-    pub(super) fn begin(shared: Arc<JournalFiles>, file_bytes: u32, owner: u32) -> io::Result<ValueLog> {
-        let mark = SyncedMark::create(&shared.dir.join(MARK), owner, 0)?;
-        ValueLog::over(shared, file_bytes, Index::new(), mark)
+    pub(super) fn begin(shared: Arc<SharedValueLog>, file_bytes: u32, owner: u32) -> io::Result<ValueLog> {
+        let mark = SyncedMark::create(&shared.dir.join(MARK_FILE), owner, 0)?;
+        ValueLog::new(shared, file_bytes, ValueLogIndex::new(), mark)
     }
 
     /// Reopens the value log that was recovered at startup.
     pub(super) fn resume(
-        shared: Arc<JournalFiles>,
+        shared: Arc<SharedValueLog>,
         file_bytes: u32,
         owner: u32,
-        found: Recovered,
+        found: RecoveredValueLog,
     ) -> io::Result<ValueLog> {
         let (end, (marked, cell)) = (found.index.end, found.mark);
-        if !found.unproven.is_empty() {
+        if !found.unsynced_tail.is_empty() {
             // Write the bytes again, because after a failed sync the kernel keeps pages in its cache that it never
             // writes back.
             let file = File::options()
                 .write(true)
                 .open(shared.dir.join(values::name(end.file)))?;
-            file.write_all_at(&found.unproven, u64::from(end.offset) - found.unproven.len() as u64)?;
+            file.write_all_at(&found.unsynced_tail, u64::from(end.offset) - found.unsynced_tail.len() as u64)?;
             file.sync_data()?;
         }
-        let mark = SyncedMark::open(&shared.dir.join(MARK), owner, marked, cell, end.number())?;
-        ValueLog::over(shared, file_bytes, found.index, mark)
+        let mark = SyncedMark::open(&shared.dir.join(MARK_FILE), owner, marked, cell, end.number())?;
+        ValueLog::new(shared, file_bytes, found.index, mark)
     }
 
     /// Deletes the files that a crash left behind: trimmed files, and a file whose first commit is not in RocksDB.
-    fn over(shared: Arc<JournalFiles>, file_bytes: u32, index: Index, mark: SyncedMark) -> io::Result<ValueLog> {
+    fn new(shared: Arc<SharedValueLog>, file_bytes: u32, index: ValueLogIndex, mark: SyncedMark) -> io::Result<ValueLog> {
         let mut trimmed = values::list(&shared.dir)?;
         trimmed.retain(|file| !index.files.contains_key(file));
         let mut log = ValueLog {
@@ -172,9 +172,9 @@ impl ValueLog {
     }
 
     /// Makes the entries and the chosen prefix of these changes durable.
-    pub(super) fn append(&mut self, changes: &Changes) -> io::Result<Appended> {
+    pub(super) fn append(&mut self, changes: &WriteSet) -> io::Result<AppendedCommit> {
         let goes_on = self.newest.take().filter(|_| self.index.end.offset < self.file_bytes);
-        let complete = goes_on.is_some() && changes.are_entries();
+        let complete = goes_on.is_some() && changes.has_only_entries();
         let (at, newest) = match goes_on {
             Some(newest) => (self.index.end, newest),
             None => self.create()?,
@@ -184,26 +184,26 @@ impl ValueLog {
         commit::write(&newest.file, &pieces)?;
         newest.end = commit.end.offset.into();
         newest.length = newest.length.max(newest.end);
-        if let Some(zeros) = newest.zeros.due((commit.end.offset - at.offset) as usize) {
+        if let Some(zeros) = newest.zeros.record_commit((commit.end.offset - at.offset) as usize) {
             newest.file.write_all_at(&vec![0; zeros], newest.length)?;
             newest.length += zeros as u64;
         }
         newest.file.sync_data()?;
         self.index.add(&commit);
         self.indexed = false;
-        Ok(Appended(commit))
+        Ok(AppendedCommit(commit))
     }
 
-    fn create(&self) -> io::Result<(Position, Newest)> {
-        let at = Position {
+    fn create(&self) -> io::Result<(LogPosition, ActiveFile)> {
+        let at = LogPosition {
             file: self.index.end.file + 1,
             offset: 0,
         };
-        let newest = Newest {
+        let newest = ActiveFile {
             file: File::create_new(self.shared.dir.join(values::name(at.file)))?,
             end: 0,
             length: 0,
-            zeros: Zeros::default(),
+            zeros: PreallocatedSpace::default(),
         };
         File::open(&self.shared.dir)?.sync_all()?;
         Ok((at, newest))
@@ -230,8 +230,8 @@ impl ValueLog {
     }
 
     /// See [`SyncedMark::settle`].
-    pub(super) fn settle(&mut self, last: bool) -> io::Result<()> {
-        self.mark.settle(last)
+    pub(super) fn sync_mark_if_due(&mut self, last: bool) -> io::Result<()> {
+        self.mark.sync_if_due(last)
     }
 
     /// Deletes the files that a commit has removed from the index by trimming the slots up to `to`.

@@ -9,12 +9,12 @@ use std::fmt;
 
 use quorum::{Configuration, NodeId, NodeSet, Phase, Voters};
 
-use super::{LeaveKind, Leaves};
+use super::{PermitKind, MaintenancePermits};
 use crate::machine::mutant::{StorageMutant, mutated};
 
 /// The configurations of a log, and the members that its leader can reach.
 #[derive(Clone, Debug)]
-pub struct Hearing {
+pub struct LogAvailability {
     /// The name of the log's keyspace.
     pub log: String,
     /// The log's configurations that are not retired. Each of them needs its own quorums.
@@ -23,10 +23,10 @@ pub struct Hearing {
     pub heard: Option<BTreeSet<NodeId>>,
 }
 
-impl Hearing {
+impl LogAvailability {
     /// Returns whether the leader has responded, and would get the vote of this node.
     #[must_use]
-    pub fn hears(&self, node: NodeId) -> bool {
+    pub fn is_reachable(&self, node: NodeId) -> bool {
         self.heard.as_ref().is_some_and(|heard| heard.contains(&node))
     }
 
@@ -40,7 +40,7 @@ impl Hearing {
 
 /// The reason why a node may not stop now.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Indispensable {
+pub enum PermitRejection {
     /// No leader has responded for this log, in which the node votes.
     Unanswered(String),
     /// A log needs the node's vote.
@@ -56,11 +56,11 @@ pub enum Indispensable {
     },
 }
 
-impl fmt::Display for Indispensable {
+impl fmt::Display for PermitRejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Indispensable::Unanswered(log) => write!(f, "no leader of {log} answers, so {log} may need it"),
-            Indispensable::Needed {
+            PermitRejection::Unanswered(log) => write!(f, "no leader of {log} answers, so {log} may need it"),
+            PermitRejection::Needed {
                 log,
                 phase,
                 as_reserve,
@@ -78,23 +78,23 @@ impl fmt::Display for Indispensable {
     }
 }
 
-impl Leaves {
+impl MaintenancePermits {
     /// Returns whether the logs must be checked before `node` gets a permit of this kind. A node that will stop
     /// regardless keeps its permit without a check, because other nodes would otherwise count on it.
     #[must_use]
-    pub fn needs_judging(&self, node: NodeId, kind: LeaveKind) -> bool {
+    pub fn needs_check(&self, node: NodeId, kind: PermitKind) -> bool {
         let is_firm = self
             .nodes
             .get(&node)
-            .is_some_and(|leave| leave.kind > LeaveKind::Granted);
-        kind != LeaveKind::Forced && !is_firm
+            .is_some_and(|leave| leave.kind > PermitKind::Granted);
+        kind != PermitKind::Forced && !is_firm
     }
 
     /// Checks that each of these logs keeps its quorums without `node`. The first log must be that of `default`.
     ///
     /// # Errors
     /// Returns the rejection of the first log that needs the node, or whose leader has not responded.
-    pub fn judge(&self, node: NodeId, logs: &[Hearing]) -> Result<(), Indispensable> {
+    pub fn check(&self, node: NodeId, logs: &[LogAvailability]) -> Result<(), PermitRejection> {
         let asked = if mutated(StorageMutant::KeyspacesUnasked) {
             1
         } else {
@@ -103,31 +103,31 @@ impl Leaves {
         logs.iter().take(asked).try_for_each(|log| {
             let voters = log.voters().unwrap_or_else(|| Voters::all(&log.configurations));
             let mut configurations = voters.iter();
-            configurations.try_for_each(|(configuration, voting)| self.judge_by(node, log, configuration, voting))
+            configurations.try_for_each(|(configuration, voting)| self.check_configuration(node, log, configuration, voting))
         })
     }
 
-    fn judge_by(
+    fn check_configuration(
         &self,
         node: NodeId,
-        log: &Hearing,
+        log: &LogAvailability,
         configuration: &Configuration,
         voting: NodeSet,
-    ) -> Result<(), Indispensable> {
+    ) -> Result<(), PermitRejection> {
         let members = || (0_u8..).zip(configuration.members());
-        let Some((going, _)) = members().find(|(_, member)| member.node == node && member.role.votes()) else {
+        let Some((stopping, _)) = members().find(|(_, member)| member.node == node && member.role.votes()) else {
             return Ok(());
         };
         if log.heard.is_none() {
-            return Err(Indispensable::Unanswered(log.log.clone()));
+            return Err(PermitRejection::Unanswered(log.log.clone()));
         }
-        let on_leave = members()
+        let in_maintenance = members()
             .filter(|(_, member)| self.nodes.contains_key(&member.node) && !mutated(StorageMutant::LeavesIgnored));
-        let Some(shortage) = configuration.shortfall_without(going, voting, on_leave.map(|(index, _)| index).collect()) else {
+        let Some(shortage) = configuration.shortfall_without(stopping, voting, in_maintenance.map(|(index, _)| index).collect()) else {
             return Ok(());
         };
         let away = members().filter(|(index, _)| shortage.away.contains(*index));
-        Err(Indispensable::Needed {
+        Err(PermitRejection::Needed {
             log: log.log.clone(),
             phase: shortage.phase,
             as_reserve: shortage.of_reserve,

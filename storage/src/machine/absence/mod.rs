@@ -19,9 +19,9 @@ use paxos::Slot;
 use quorum::NodeId;
 use serde::{Deserialize, Serialize};
 
-pub use judge::{Hearing, Indispensable};
+pub use judge::{LogAvailability, PermitRejection};
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::keys;
 use super::mutant::{StorageMutant, mutated};
 use super::reader::Reader;
@@ -30,22 +30,22 @@ use crate::tables::{TableBatch, Tables, TablesError};
 
 /// The list of maintenance permits.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Leaves {
+pub struct MaintenancePermits {
     /// The slot of the last change, or 0 if no permit was ever granted.
     pub version: u64,
     /// The nodes that may stop, or have stopped and not yet returned.
-    pub nodes: BTreeMap<NodeId, Leave>,
+    pub nodes: BTreeMap<NodeId, MaintenancePermit>,
 }
 
 /// The permission for one node to stop for maintenance.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Leave {
+pub struct MaintenancePermit {
     /// The slot in which the permit was granted or last renewed.
     pub granted: u64,
     /// The duration of the permit from that slot on, in seconds.
     pub seconds: u64,
     /// How binding the permit is.
-    pub kind: LeaveKind,
+    pub kind: PermitKind,
 }
 
 /// How binding a permit is, in ascending order. A renewal never lowers the kind.
@@ -53,7 +53,7 @@ pub struct Leave {
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum LeaveKind {
+pub enum PermitKind {
     /// The node requests the permit again before it stops, and a rejection revokes it.
     Granted,
     /// The node stops without another request.
@@ -62,17 +62,17 @@ pub enum LeaveKind {
     Forced,
 }
 
-impl LeaveKind {
+impl PermitKind {
     /// All kinds.
-    pub const ALL: [LeaveKind; 3] = [LeaveKind::Granted, LeaveKind::Taken, LeaveKind::Forced];
+    pub const ALL: [PermitKind; 3] = [PermitKind::Granted, PermitKind::Taken, PermitKind::Forced];
 
     /// Returns the name that is used in JSON, metrics and tables.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
-            LeaveKind::Granted => "granted",
-            LeaveKind::Taken => "taken",
-            LeaveKind::Forced => "forced",
+            PermitKind::Granted => "granted",
+            PermitKind::Taken => "taken",
+            PermitKind::Forced => "forced",
         }
     }
 }
@@ -81,7 +81,7 @@ impl LeaveKind {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum LeaveChange {
+pub enum PermitChange {
     /// Grants or renews a permit.
     Grant {
         /// The node that gets the permit.
@@ -89,7 +89,7 @@ pub enum LeaveChange {
         /// The duration of the permit, in seconds.
         seconds: u64,
         /// How binding the permit is.
-        kind: LeaveKind,
+        kind: PermitKind,
         /// The version of the list that was checked. The command has no effect if the version has changed (V4).
         judged: u64,
     },
@@ -102,11 +102,11 @@ pub enum LeaveChange {
     },
 }
 
-impl Leaves {
+impl MaintenancePermits {
     /// Returns the command that grants `node` a permit, conditional on this version of the list.
     #[must_use]
-    pub fn grant(&self, node: NodeId, seconds: u64, kind: LeaveKind) -> LeaveChange {
-        LeaveChange::Grant {
+    pub fn grant(&self, node: NodeId, seconds: u64, kind: PermitKind) -> PermitChange {
+        PermitChange::Grant {
             node,
             seconds,
             kind: self.nodes.get(&node).map_or(kind, |leave| leave.kind.max(kind)),
@@ -116,16 +116,16 @@ impl Leaves {
 
     /// Returns the command that ends the current permit of `node`, if it has one.
     #[must_use]
-    pub fn end(&self, node: NodeId) -> Option<LeaveChange> {
+    pub fn end(&self, node: NodeId) -> Option<PermitChange> {
         let granted = self.nodes.get(&node)?.granted;
-        Some(LeaveChange::End { node, granted })
+        Some(PermitChange::End { node, granted })
     }
 
     /// V5: returns the command with which a node ends its permit after it has restarted and caught up. `begun` is the
     /// slot of the first linearizable read of its process. A permit granted after that slot is for a future stop, and
     /// is not ended.
     #[must_use]
-    pub fn come_back(&self, node: NodeId, begun: Slot) -> Option<LeaveChange> {
+    pub fn end_after_restart(&self, node: NodeId, begun: Slot) -> Option<PermitChange> {
         let is_used = self.nodes.get(&node)?.granted <= begun.0 || mutated(StorageMutant::BackBeforeGone);
         self.end(node).filter(|_| is_used)
     }
@@ -136,75 +136,75 @@ const FORMAT: u8 = 1;
 
 /// The permits, and whether they have changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Absent {
-    pub(super) leaves: Arc<Leaves>,
-    unwritten: bool,
+pub(super) struct PermitState {
+    pub(super) permits: Arc<MaintenancePermits>,
+    dirty: bool,
 }
 
-impl Absent {
+impl PermitState {
     /// Loads the permits from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Absent, TablesError> {
-        let Some(row) = tables.get(keys::LEAVES)? else {
-            return Ok(Absent::default());
+    pub(super) fn load(tables: &impl Tables) -> Result<PermitState, TablesError> {
+        let Some(row) = tables.get(keys::PERMITS)? else {
+            return Ok(PermitState::default());
         };
-        let leaves = decode(&row).ok_or_else(|| TablesError::Damaged {
+        let permits = decode(&row).ok_or_else(|| TablesError::Damaged {
             what: "the row of maintenance permits is invalid".to_owned(),
         })?;
-        Ok(Absent {
-            leaves: Arc::new(leaves),
-            unwritten: false,
+        Ok(PermitState {
+            permits: Arc::new(permits),
+            dirty: false,
         })
     }
 
     /// Returns whether a permit was ever granted. The state then has a row that older builds do not understand.
-    pub(super) fn ever(&self) -> bool {
-        self.leaves.version > 0
+    pub(super) fn was_ever_used(&self) -> bool {
+        self.permits.version > 0
     }
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if std::mem::take(&mut self.unwritten) {
-            batch.put(keys::LEAVES, &encode(&self.leaves));
+        if std::mem::take(&mut self.dirty) {
+            batch.put(keys::PERMITS, &encode(&self.permits));
         }
     }
 }
 
-fn encode(leaves: &Leaves) -> Vec<u8> {
+fn encode(leaves: &MaintenancePermits) -> Vec<u8> {
     postcard::to_extend(leaves, vec![FORMAT]).expect("writing to a vector does not fail")
 }
 
-pub(super) fn decode(row: &[u8]) -> Option<Leaves> {
+pub(super) fn decode(row: &[u8]) -> Option<MaintenancePermits> {
     postcard::from_bytes(row.strip_prefix(&[FORMAT])?).ok()
 }
 
 /// Returns whether a row is the list of permits, which has no meaning in another cluster.
-pub(super) fn is_leaves(table_key: &[u8]) -> bool {
-    table_key == keys::LEAVES
+pub(super) fn is_permits_row(table_key: &[u8]) -> bool {
+    table_key == keys::PERMITS
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Applies a change of the permits. The reply states whether anything changed.
-    pub(super) fn change_leaves(&mut self, change: LeaveChange) -> Reply {
-        let (slot, present) = (self.applied.next().0, &self.absent.leaves);
+    pub(super) fn change_permits(&mut self, change: PermitChange) -> Reply {
+        let (slot, present) = (self.applied.next().0, &self.permit_state.permits);
         let changed = match change {
-            LeaveChange::Grant { judged, .. } => judged == present.version || mutated(StorageMutant::VersionIgnored),
-            LeaveChange::End { node, .. } => present.end(node) == Some(change),
+            PermitChange::Grant { judged, .. } => judged == present.version || mutated(StorageMutant::VersionIgnored),
+            PermitChange::End { node, .. } => present.end(node) == Some(change),
         };
         if changed {
-            let leaves = Arc::make_mut(&mut self.absent.leaves);
+            let leaves = Arc::make_mut(&mut self.permit_state.permits);
             match change {
-                LeaveChange::Grant {
+                PermitChange::Grant {
                     node, seconds, kind, ..
                 } => {
                     let granted = slot;
-                    leaves.nodes.insert(node, Leave { granted, seconds, kind })
+                    leaves.nodes.insert(node, MaintenancePermit { granted, seconds, kind })
                 }
-                LeaveChange::End { node, .. } => leaves.nodes.remove(&node),
+                PermitChange::End { node, .. } => leaves.nodes.remove(&node),
             };
             leaves.version = slot;
             self.digest.bytes(&encode(leaves));
-            self.absent.unwritten = true;
-            self.leases.ever = true;
+            self.permit_state.dirty = true;
+            self.leases.was_ever_used = true;
         }
         Reply::Leave { changed }
     }
@@ -213,24 +213,24 @@ impl<T: Tables> Machine<T> {
 impl<T: Tables> Reader<T> {
     /// Returns the maintenance permits as of the applied slot or a later one.
     #[must_use]
-    pub fn leaves(&self) -> Arc<Leaves> {
-        self.shared().leaves()
+    pub fn maintenance_permits(&self) -> Arc<MaintenancePermits> {
+        self.shared().permits()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::testing::{apply, reopened};
-    use super::super::{Command, Founding};
+    use super::super::{Command, BootstrapOptions};
     use super::*;
     use crate::tables::MemoryTables;
 
     #[test]
-    fn a_leave_outlasts_a_restart_and_a_late_end_but_not_a_restore() {
-        let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    fn a_permit_survives_a_restart_and_a_late_end_but_not_a_restore() {
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
         let node = NodeId(2);
-        for kind in [LeaveKind::Taken, LeaveKind::Granted] {
-            let before = machine.reader().leaves();
+        for kind in [PermitKind::Taken, PermitKind::Granted] {
+            let before = machine.reader().maintenance_permits();
             let grant = Command::Leave(before.grant(node, 60, kind));
             assert_eq!(grant.encode()[0], 5, "older builds must stop at it");
             assert_eq!(apply(&mut machine, &grant).result, Ok(Reply::Leave { changed: true }));
@@ -239,17 +239,17 @@ mod tests {
                 assert_eq!(ended.result, Ok(Reply::Leave { changed: false }));
             }
         }
-        let kept = reopened(&machine).reader().leaves();
+        let kept = reopened(&machine).reader().maintenance_permits();
         assert_eq!(
             (kept.nodes[&node].granted, kept.nodes[&node].kind),
-            (2, LeaveKind::Taken)
+            (2, PermitKind::Taken)
         );
         let row = |key| machine.tables().get(key).expect("memory").expect("a row");
         assert_eq!(row(keys::META)[0], 7, "older builds must refuse it");
-        let founding = Founding {
+        let founding = BootstrapOptions {
             bump: 0,
             seal: |_| [0; 32],
         };
-        assert_eq!(founding.row(keys::LEAVES, &row(keys::LEAVES)), Ok(None));
+        assert_eq!(founding.row(keys::PERMITS, &row(keys::PERMITS)), Ok(None));
     }
 }

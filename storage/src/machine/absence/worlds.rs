@@ -16,14 +16,14 @@ use quorum::{Configuration, NodeId, NodeSet, Phase, QuorumSystem};
 use super::super::keyspaces::testing::{configuration, member};
 use super::super::mutant::{self, StorageMutant};
 use super::super::testing::apply;
-use super::super::{Command, Machine, Reply};
-use super::{Hearing, LeaveChange, LeaveKind, Leaves};
+use super::super::{Command, StateMachine, Reply};
+use super::{LogAvailability, PermitChange, PermitKind, MaintenancePermits};
 use crate::tables::MemoryTables;
 
-const WORLDS: u64 = 300;
+const SEEDS: u64 = 300;
 /// The number of steps with faults, and the maximum number of steps without faults that the upgrade may need to finish.
-const STORM: usize = 1500;
-const CALM: usize = 100_000;
+const FAULT_STEPS: usize = 1500;
+const MAX_RECOVERY_STEPS: usize = 100_000;
 
 /// Cluster sizes, each with the quorum systems that its logs may use.
 const SYSTEMS: [(u8, &[&str]); 4] = [
@@ -34,44 +34,44 @@ const SYSTEMS: [(u8, &[&str]); 4] = [
 ];
 
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-enum Life {
+enum NodeState {
     Running,
     /// The node has taken its permit and is about to stop, but still votes.
-    Going,
+    Stopping,
     Stopped,
     Dead,
 }
 
 struct Node {
-    life: Life,
+    state: NodeState,
     /// The slot of the first read of the node's process, once it has made one.
     begun: Option<Slot>,
     /// While the node wants to stop: the kind of permit that it requests next.
-    wants: Option<LeaveKind>,
+    wants: Option<PermitKind>,
     is_upgraded: bool,
 }
 
 /// A pending request for a permit.
-struct Request {
+struct PermitRequest {
     node: u8,
-    kind: LeaveKind,
+    kind: PermitKind,
     /// Whether the node itself waits for the response.
     is_own: bool,
-    leaves: Arc<Leaves>,
-    hearings: Vec<Hearing>,
+    leaves: Arc<MaintenancePermits>,
+    responses: Vec<LogAvailability>,
     /// The nodes that have been down ever since the request began.
     down: NodeSet,
 }
 
-struct World {
+struct Simulation {
     random: TestRng,
-    machine: Machine<MemoryTables>,
+    machine: StateMachine<MemoryTables>,
     /// The logs, each with the nodes that its leader cannot reach.
     logs: Vec<(Configuration, NodeSet)>,
     nodes: Vec<Node>,
-    requests: Vec<Request>,
+    requests: Vec<PermitRequest>,
     /// Commands that end permits and are not chosen yet.
-    ends: Vec<LeaveChange>,
+    ends: Vec<PermitChange>,
     most_absent: usize,
 }
 
@@ -79,8 +79,8 @@ fn id(node: u8) -> NodeId {
     NodeId(u64::from(node) + 1)
 }
 
-impl World {
-    fn new(seed: u64) -> World {
+impl Simulation {
+    fn new(seed: u64) -> Simulation {
         let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
         let mut below = |bound: usize| random.next_u32() as usize % bound;
         let (count, systems) = SYSTEMS[below(SYSTEMS.len())];
@@ -89,15 +89,15 @@ impl World {
             (configuration(systems[below(systems.len())], members), NodeSet::EMPTY)
         });
         let node = |_| Node {
-            life: Life::Running,
+            state: NodeState::Running,
             begun: None,
             wants: None,
             is_upgraded: false,
         };
-        World {
+        Simulation {
             logs: logs.collect(),
             random,
-            machine: Machine::open(MemoryTables::new(), 0).expect("empty tables"),
+            machine: StateMachine::open(MemoryTables::new(), 0).expect("empty tables"),
             nodes: (0..count).map(node).collect(),
             requests: Vec::new(),
             ends: Vec::new(),
@@ -109,20 +109,20 @@ impl World {
         self.random.next_u32() as usize % bound
     }
 
-    fn those(&self, lives: &[Life]) -> NodeSet {
-        let found = (0..).zip(&self.nodes).filter(|(_, node)| lives.contains(&node.life));
+    fn nodes_in(&self, lives: &[NodeState]) -> NodeSet {
+        let found = (0..).zip(&self.nodes).filter(|(_, node)| lives.contains(&node.state));
         found.map(|(index, _)| index).collect()
     }
 
-    fn leaves(&self) -> Arc<Leaves> {
-        self.machine.reader().leaves()
+    fn leaves(&self) -> Arc<MaintenancePermits> {
+        self.machine.reader().maintenance_permits()
     }
 
-    fn step(&mut self, is_stormy: bool) -> Result<(), String> {
+    fn step(&mut self, with_faults: bool) -> Result<(), String> {
         let node = self.below(self.nodes.len()) as u8;
         match self.below(100) {
-            0..3 if is_stormy => self.strike(node),
-            3..20 => self.live(node),
+            0..3 if with_faults => self.inject_fault(node),
+            3..20 => self.step_node(node),
             20..26 if !self.ends.is_empty() => {
                 let at = self.below(self.ends.len());
                 apply(&mut self.machine, &Command::Leave(self.ends.swap_remove(at)));
@@ -134,13 +134,13 @@ impl World {
             }
             _ => {}
         }
-        let absent = self.those(&[Life::Going, Life::Stopped]);
+        let absent = self.nodes_in(&[NodeState::Stopping, NodeState::Stopped]);
         self.most_absent = self.most_absent.max(absent.len());
-        self.check_spared(absent)
+        self.check_quorums_without(absent)
     }
 
     /// Checks that every log has its quorums without these nodes. A single absent node is always allowed.
-    fn check_spared(&self, absent: NodeSet) -> Result<(), String> {
+    fn check_quorums_without(&self, absent: NodeSet) -> Result<(), String> {
         for (configuration, _) in self.logs.iter().filter(|_| absent.len() > 1) {
             let rest = configuration.universe().minus(absent);
             if let Some(phase) = Phase::BOTH.iter().find(|phase| !configuration.is_quorum(**phase, rest)) {
@@ -153,15 +153,15 @@ impl World {
         Ok(())
     }
 
-    fn strike(&mut self, node: u8) {
+    fn inject_fault(&mut self, node: u8) {
         let log = self.below(self.logs.len());
         match self.below(6) {
-            0 => self.stop(node, Life::Dead),
+            0 => self.stop(node, NodeState::Dead),
             1 => self.logs[log].1 = NodeSet::single(node),
             2 => self.logs[log].1 = NodeSet::EMPTY,
-            3 => _ = self.nodes[usize::from(node)].wants.get_or_insert(LeaveKind::Granted),
+            3 => _ = self.nodes[usize::from(node)].wants.get_or_insert(PermitKind::Granted),
             // An administrator requests a permit, which the node may never use.
-            4 => self.ask(node, LeaveKind::Granted, false),
+            4 => self.request_permit(node, PermitKind::Granted, false),
             _ => self.expire(node),
         }
     }
@@ -169,45 +169,45 @@ impl World {
     /// Expires the node's permit. A node that is still absent then counts as crashed.
     fn expire(&mut self, node: u8) {
         let Some(end) = self.leaves().end(id(node)) else { return };
-        if self.those(&[Life::Going, Life::Stopped]).contains(node) {
-            self.stop(node, Life::Dead);
+        if self.nodes_in(&[NodeState::Stopping, NodeState::Stopped]).contains(node) {
+            self.stop(node, NodeState::Dead);
         }
         self.ends.push(end);
     }
 
-    fn stop(&mut self, node: u8, life: Life) {
+    fn stop(&mut self, node: u8, state: NodeState) {
         let stopped = &mut self.nodes[usize::from(node)];
-        (stopped.life, stopped.begun, stopped.wants) = (life, None, None);
+        (stopped.state, stopped.begun, stopped.wants) = (state, None, None);
         for request in self.requests.iter_mut().filter(|request| request.node == node) {
             request.is_own = false;
         }
     }
 
     /// Advances a node by one step of its own.
-    fn live(&mut self, index: u8) {
+    fn step_node(&mut self, index: u8) {
         let (leaves, now) = (self.leaves(), self.machine.progress().applied);
         let is_asking = self
             .requests
             .iter()
             .any(|request| request.node == index && request.is_own);
-        let dawdles = self.below(4) > 0;
+        let is_delayed = self.below(4) > 0;
         let node = &mut self.nodes[usize::from(index)];
-        if matches!(node.life, Life::Running | Life::Going) {
+        if matches!(node.state, NodeState::Running | NodeState::Stopping) {
             self.ends
-                .extend(leaves.come_back(id(index), *node.begun.get_or_insert(now)));
+                .extend(leaves.end_after_restart(id(index), *node.begun.get_or_insert(now)));
         }
-        match node.life {
-            Life::Running => {
-                let upgrade = (!node.is_upgraded).then_some(LeaveKind::Granted);
+        match node.state {
+            NodeState::Running => {
+                let upgrade = (!node.is_upgraded).then_some(PermitKind::Granted);
                 if let Some(kind) = node.wants.or(upgrade).filter(|_| !is_asking) {
-                    self.ask(index, kind, true);
+                    self.request_permit(index, kind, true);
                 }
             }
-            _ if dawdles => {}
-            Life::Going => self.stop(index, Life::Stopped),
-            Life::Stopped | Life::Dead => {
-                node.is_upgraded |= node.life == Life::Stopped;
-                node.life = Life::Running;
+            _ if is_delayed => {}
+            NodeState::Stopping => self.stop(index, NodeState::Stopped),
+            NodeState::Stopped | NodeState::Dead => {
+                node.is_upgraded |= node.state == NodeState::Stopped;
+                node.state = NodeState::Running;
                 self.requests
                     .iter_mut()
                     .for_each(|request| _ = request.down.remove(index));
@@ -215,39 +215,39 @@ impl World {
         }
     }
 
-    fn ask(&mut self, node: u8, kind: LeaveKind, is_own: bool) {
-        self.requests.push(Request {
+    fn request_permit(&mut self, node: u8, kind: PermitKind, is_own: bool) {
+        self.requests.push(PermitRequest {
             node,
             kind,
             is_own,
             leaves: self.leaves(),
-            hearings: Vec::new(),
-            down: self.those(&[Life::Stopped, Life::Dead]),
+            responses: Vec::new(),
+            down: self.nodes_in(&[NodeState::Stopped, NodeState::Dead]),
         });
     }
 
     /// Queries a log. Its leader responds only if it can reach a phase 2 quorum.
-    fn hear(&self, log: usize) -> Hearing {
+    fn query_log(&self, log: usize) -> LogAvailability {
         let (configuration, cut) = &self.logs[log];
-        let down = self.those(&[Life::Stopped, Life::Dead]);
+        let down = self.nodes_in(&[NodeState::Stopped, NodeState::Dead]);
         let heard = configuration.universe().minus(down | *cut);
         let nodes: BTreeSet<NodeId> = heard.iter().map(id).collect();
-        Hearing {
+        LogAvailability {
             log: format!("log-{log}"),
             configurations: vec![configuration.clone()],
             heard: configuration.is_phase2_quorum(heard).then_some(nodes),
         }
     }
 
-    fn advance(&mut self, mut request: Request) -> Result<(), String> {
-        if request.hearings.len() < self.logs.len() {
-            request.hearings.push(self.hear(request.hearings.len()));
+    fn advance(&mut self, mut request: PermitRequest) -> Result<(), String> {
+        if request.responses.len() < self.logs.len() {
+            request.responses.push(self.query_log(request.responses.len()));
             self.requests.push(request);
             return Ok(());
         }
         let (node, leaves) = (id(request.node), &request.leaves);
-        let is_judged = leaves.needs_judging(node, request.kind);
-        if is_judged && leaves.judge(node, &request.hearings).is_err() {
+        let is_judged = leaves.needs_check(node, request.kind);
+        if is_judged && leaves.check(node, &request.responses).is_err() {
             self.ends.extend(leaves.end(node));
             return Ok(());
         }
@@ -260,28 +260,28 @@ impl World {
         }
         if request.is_own {
             let asker = &mut self.nodes[usize::from(request.node)];
-            asker.wants = Some(LeaveKind::Taken);
-            if request.kind == LeaveKind::Taken {
-                asker.life = Life::Going;
+            asker.wants = Some(PermitKind::Taken);
+            if request.kind == PermitKind::Taken {
+                asker.state = NodeState::Stopping;
             }
         }
-        if !is_judged || !request.hearings.iter().all(|hearing| hearing.hears(node)) {
+        if !is_judged || !request.responses.iter().all(|hearing| hearing.is_reachable(node)) {
             return Ok(());
         }
         // A working node must not get a permit that breaks a quorum together with the crashes before its request.
-        self.check_spared(self.those(&[Life::Going, Life::Stopped]) | request.down | NodeSet::single(request.node))
+        self.check_quorums_without(self.nodes_in(&[NodeState::Stopping, NodeState::Stopped]) | request.down | NodeSet::single(request.node))
     }
 
     /// Runs the scenario. Returns the highest number of nodes that were absent at once.
     fn run(mut self) -> Result<usize, String> {
-        (0..STORM).try_for_each(|_| self.step(true))?;
+        (0..FAULT_STEPS).try_for_each(|_| self.step(true))?;
         self.logs.iter_mut().for_each(|(_, cut)| *cut = NodeSet::EMPTY);
         // Permits that administrators requested expire now. Every later permit must end when its node returns.
         self.requests.retain(|request| request.is_own);
         (0..self.nodes.len() as u8).for_each(|node| self.expire(node));
-        for _ in 0..CALM {
+        for _ in 0..MAX_RECOVERY_STEPS {
             self.step(false)?;
-            let is_done = |node: &Node| node.is_upgraded && node.wants.is_none() && node.life == Life::Running;
+            let is_done = |node: &Node| node.is_upgraded && node.wants.is_none() && node.state == NodeState::Running;
             if self.nodes.iter().all(is_done) && self.leaves().nodes.is_empty() {
                 return Ok(self.most_absent);
             }
@@ -293,11 +293,11 @@ impl World {
 #[test]
 fn no_log_loses_a_quorum_to_planned_absences_and_every_upgrade_ends() {
     let run = |seed| {
-        World::new(seed)
+        Simulation::new(seed)
             .run()
-            .unwrap_or_else(|harm| panic!("seed {seed}: {harm}"))
+            .unwrap_or_else(|violation| panic!("seed {seed}: {violation}"))
     };
-    let most_absent = (0..WORLDS).map(run).max();
+    let most_absent = (0..SEEDS).map(run).max();
     assert!(
         most_absent >= Some(3),
         "nodes stop one by one although several could stop together"
@@ -313,11 +313,11 @@ fn each_mutant_costs_a_log_its_quorum() {
         StorageMutant::BackBeforeGone,
     ] {
         mutant::set(Some(broken));
-        let harm = (0..WORLDS).find_map(|seed| World::new(seed).run().err());
+        let violation = (0..SEEDS).find_map(|seed| Simulation::new(seed).run().err());
         mutant::set(None);
         assert!(
-            harm.as_ref().is_some_and(|harm| harm.contains("has no quorum")),
-            "{broken:?}: {harm:?}"
+            violation.as_ref().is_some_and(|violation| violation.contains("has no quorum")),
+            "{broken:?}: {violation:?}"
         );
     }
 }

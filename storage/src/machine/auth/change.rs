@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::super::error::KvError;
 use super::super::keys;
-use super::permission::{Access, Keys};
-use super::{Auth, ROOT, Role, User, Users, role_key, user_key};
+use super::permission::{Access, KeyRange};
+use super::{AuthState, ROOT, Role, User, AuthStore, role_key, user_key};
 
 /// A change of users and roles.
 ///
@@ -70,7 +70,7 @@ pub enum AuthChange {
         /// The role.
         role: String,
         /// The keys.
-        keys: Keys,
+        keys: KeyRange,
         /// The permitted operations.
         access: Access,
     },
@@ -79,7 +79,7 @@ pub enum AuthChange {
         /// The role.
         role: String,
         /// The same range as in the grant.
-        keys: Keys,
+        keys: KeyRange,
     },
 }
 
@@ -103,7 +103,7 @@ impl AuthChange {
     }
 
     /// Returns the table keys of the user and role rows that this change modifies.
-    fn rows(&self, auth: &Auth) -> Vec<Vec<u8>> {
+    fn rows(&self, auth: &AuthState) -> Vec<Vec<u8>> {
         match self {
             AuthChange::Enable { .. } | AuthChange::Disable => Vec::new(),
             AuthChange::AddUser { name, .. }
@@ -123,19 +123,19 @@ impl AuthChange {
     }
 }
 
-impl Users {
+impl AuthStore {
     /// Applies a change, and marks the affected rows for writing.
     pub(in super::super) fn change(&mut self, change: AuthChange) -> Result<(), KvError> {
         let rows = change.rows(&self.auth);
         if Arc::make_mut(&mut self.auth).change(change)? {
-            self.unwritten.extend(rows);
-            self.unwritten.insert(keys::AUTH.to_vec());
+            self.dirty.extend(rows);
+            self.dirty.insert(keys::AUTH.to_vec());
         }
         Ok(())
     }
 }
 
-impl Auth {
+impl AuthState {
     /// Applies a change, and returns whether anything changed. An error changes nothing.
     fn change(&mut self, change: AuthChange) -> Result<bool, KvError> {
         let next = self.revision + 1;
@@ -170,7 +170,7 @@ impl Auth {
                 self.users.insert(name, User { password, since, roles });
             }
             AuthChange::DeleteUser { name } => {
-                self.keep_root(&name)?;
+                self.protect_root(&name)?;
                 self.users.remove(&name).ok_or(KvError::UserNotFound)?;
             }
             AuthChange::ChangePassword { name, password } => {
@@ -189,7 +189,7 @@ impl Auth {
             }
             AuthChange::RevokeRole { user, role } => {
                 if role == ROOT {
-                    self.keep_root(&user)?;
+                    self.protect_root(&user)?;
                 }
                 let user = self.users.get_mut(&user).ok_or(KvError::UserNotFound)?;
                 if !user.roles.remove(&role) {
@@ -206,7 +206,7 @@ impl Auth {
                 self.roles.insert(name, Role::default());
             }
             AuthChange::DeleteRole { name } => {
-                self.keep_root(&name)?;
+                self.protect_root(&name)?;
                 self.roles.remove(&name).ok_or(KvError::RoleNotFound)?;
                 for user in self.users.values_mut() {
                     user.roles.remove(&name);
@@ -229,7 +229,7 @@ impl Auth {
     }
 
     /// Rejects the removal of `root` while authentication is enabled, so that someone can always disable it.
-    fn keep_root(&self, name: &str) -> Result<(), KvError> {
+    fn protect_root(&self, name: &str) -> Result<(), KvError> {
         if self.enabled && name == ROOT {
             Err(KvError::InvalidAuth)
         } else {

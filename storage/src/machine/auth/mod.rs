@@ -19,25 +19,25 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 pub use change::AuthChange;
-pub use permission::{Access, Keys};
-pub use seal::Seal;
-pub(crate) use seal::sealed;
+pub use permission::{Access, KeyRange};
+pub use seal::SecretHasher;
+pub(crate) use seal::seal_row;
 
 //ALIAS pub use crate::deprecated::auth::*;
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::error::KvError;
 use super::keys;
 use super::reader::Reader;
 use super::reply::Reply;
-use crate::tables::{Step, TableBatch, Tables, TablesError};
+use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
 /// The name of the user with all permissions, and of the role that grants them.
 pub const ROOT: &str = "root";
 
 /// A snapshot of all users and roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Auth {
+pub struct AuthState {
     /// Whether authentication is enabled.
     pub enabled: bool,
     /// The auth revision, which starts at 1 and increases with each change.
@@ -66,12 +66,12 @@ pub struct User {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Role {
     /// The permitted operations for each key range.
-    pub permissions: BTreeMap<Keys, Access>,
+    pub permissions: BTreeMap<KeyRange, Access>,
 }
 
-impl Default for Auth {
-    fn default() -> Auth {
-        Auth {
+impl Default for AuthState {
+    fn default() -> AuthState {
+        AuthState {
             enabled: false,
             revision: 1,
             secret: Bytes::new(),
@@ -81,7 +81,7 @@ impl Default for Auth {
     }
 }
 
-impl Auth {
+impl AuthState {
     /// Returns whether the user has the role `root`, and therefore all permissions.
     #[must_use]
     pub fn is_root(&self, user: &str) -> bool {
@@ -102,7 +102,7 @@ impl Auth {
             .flat_map(|role| &role.permissions)
             .filter(|(_, granted)| granted.includes(access))
             .map(|(keys, _)| keys);
-        permission::cover(granted, key, range_end)
+        permission::covers(granted, key, range_end)
     }
 }
 
@@ -111,7 +111,7 @@ const FORMAT: u8 = 1;
 
 /// The content of the row [`keys::AUTH`].
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct AuthHeader {
     enabled: bool,
     revision: u64,
     secret: Bytes,
@@ -119,36 +119,36 @@ struct Head {
 
 /// The users and roles, and the changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Users {
-    auth: Arc<Auth>,
-    unwritten: BTreeSet<Vec<u8>>,
+pub(super) struct AuthStore {
+    auth: Arc<AuthState>,
+    dirty: BTreeSet<Vec<u8>>,
 }
 
-impl Users {
+impl AuthStore {
     /// Loads the users and roles from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Users, TablesError> {
-        let mut auth = Auth::default();
+    pub(super) fn load(tables: &impl Tables) -> Result<AuthStore, TablesError> {
+        let mut auth = AuthState::default();
         let mut damage = None;
         tables.scan(keys::AUTH, Some(keys::AUTH_END), &mut |table_key, value| {
-            if read(&mut auth, table_key, value).is_some() {
-                return Step::Next;
+            if decode_row(&mut auth, table_key, value).is_some() {
+                return ScanStep::Next;
             }
             damage = Some(format!(
                 "the row \"{}\" is not a valid user or role",
                 table_key.escape_ascii()
             ));
-            Step::Stop
+            ScanStep::Stop
         })?;
         match damage {
             Some(what) => Err(TablesError::Damaged { what }),
-            None => Ok(Users {
+            None => Ok(AuthStore {
                 auth: Arc::new(auth),
-                unwritten: BTreeSet::new(),
+                dirty: BTreeSet::new(),
             }),
         }
     }
 
-    pub(super) fn auth(&self) -> &Arc<Auth> {
+    pub(super) fn auth(&self) -> &Arc<AuthState> {
         &self.auth
     }
 
@@ -158,14 +158,14 @@ impl Users {
     }
 
     /// Returns whether users or roles were ever changed, in which case older builds cannot read the state.
-    pub(super) fn ever(&self) -> bool {
+    pub(super) fn was_ever_used(&self) -> bool {
         self.auth.revision > 1 || self.auth.enabled
     }
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        for table_key in std::mem::take(&mut self.unwritten) {
-            match write(&self.auth, &table_key) {
+        for table_key in std::mem::take(&mut self.dirty) {
+            match encode_row(&self.auth, &table_key) {
                 Some(value) => batch.put(&table_key, &value),
                 None => batch.delete(&table_key),
             }
@@ -173,7 +173,7 @@ impl Users {
     }
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     pub(super) fn change_users(&mut self, change: AuthChange) -> Result<Reply, KvError> {
         self.users.change(change)?;
         self.digest.number(self.users.auth.revision);
@@ -182,7 +182,7 @@ impl<T: Tables> Machine<T> {
     }
 
     /// Adds the users and roles that are copied from another store.
-    pub(super) fn adopt_users(&mut self, users: Vec<(String, User)>, roles: Vec<(String, Role)>) {
+    pub(super) fn import_users(&mut self, users: Vec<(String, User)>, roles: Vec<(String, Role)>) {
         let user_keys = users.iter().map(|(name, _)| user_key(name));
         let table_keys: Vec<_> = user_keys.chain(roles.iter().map(|(name, _)| role_key(name))).collect();
         let auth = Arc::make_mut(&mut self.users.auth);
@@ -190,7 +190,7 @@ impl<T: Tables> Machine<T> {
         auth.roles.extend(roles);
         for table_key in table_keys {
             self.digest.bytes(&table_key);
-            self.users.unwritten.insert(table_key);
+            self.users.dirty.insert(table_key);
         }
     }
 
@@ -199,27 +199,27 @@ impl<T: Tables> Machine<T> {
         let auth = Arc::make_mut(&mut self.users.auth);
         let users = std::mem::take(&mut auth.users).into_keys().map(|name| user_key(&name));
         let roles = std::mem::take(&mut auth.roles).into_keys().map(|name| role_key(&name));
-        self.users.unwritten.extend(users.chain(roles));
+        self.users.dirty.extend(users.chain(roles));
     }
 
     /// Enables or disables authentication to match the source of a copy. The source's tokens are invalid in this store.
-    pub(super) fn adopt_auth(&mut self, enabled: bool, revision: u64) {
+    pub(super) fn import_auth_status(&mut self, enabled: bool, revision: u64) {
         let auth = Arc::make_mut(&mut self.users.auth);
-        *auth = Auth {
+        *auth = AuthState {
             users: std::mem::take(&mut auth.users),
             roles: std::mem::take(&mut auth.roles),
-            ..Auth::from_a_file(enabled, revision.max(auth.revision))
+            ..AuthState::without_secret(enabled, revision.max(auth.revision))
         };
         self.digest.number(auth.revision);
         self.digest.number(u64::from(enabled));
-        self.users.unwritten.insert(keys::AUTH.to_vec());
+        self.users.dirty.insert(keys::AUTH.to_vec());
     }
 }
 
 impl<T: Tables> Reader<T> {
     /// Returns the users and roles at the applied slot, or a later one.
     #[must_use]
-    pub fn auth(&self) -> Arc<Auth> {
+    pub fn auth(&self) -> Arc<AuthState> {
         self.shared().auth()
     }
 }
@@ -235,12 +235,12 @@ pub(super) fn role_key(name: &str) -> Vec<u8> {
 }
 
 /// Decodes a row into `auth`. Returns `None` if the row is invalid.
-pub(super) fn read(auth: &mut Auth, table_key: &[u8], value: &[u8]) -> Option<()> {
+pub(super) fn decode_row(auth: &mut AuthState, table_key: &[u8], value: &[u8]) -> Option<()> {
     let value = value.strip_prefix(&[FORMAT])?;
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).ok();
     match table_key.strip_prefix(keys::AUTH)? {
         [] => {
-            let head: Head = postcard::from_bytes(value).ok()?;
+            let head: AuthHeader = postcard::from_bytes(value).ok()?;
             (auth.enabled, auth.revision, auth.secret) = (head.enabled, head.revision, head.secret);
         }
         [b'u', user @ ..] => _ = auth.users.insert(name(user)?, postcard::from_bytes(value).ok()?),
@@ -251,12 +251,12 @@ pub(super) fn read(auth: &mut Auth, table_key: &[u8], value: &[u8]) -> Option<()
 }
 
 /// Encodes the row at `table_key`. Returns `None` if the row must be deleted.
-fn write(auth: &Auth, table_key: &[u8]) -> Option<Vec<u8>> {
+fn encode_row(auth: &AuthState, table_key: &[u8]) -> Option<Vec<u8>> {
     let name = |name: &[u8]| String::from_utf8(name.to_vec()).expect("the key was built from a UTF-8 name");
     let bytes = vec![FORMAT];
     let written = match &table_key[keys::AUTH.len()..] {
         [] => postcard::to_extend(
-            &Head {
+            &AuthHeader {
                 enabled: auth.enabled,
                 revision: auth.revision,
                 secret: auth.secret.clone(),
@@ -270,17 +270,17 @@ fn write(auth: &Auth, table_key: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Encodes the row at `table_key` for the users and roles that `fill` creates.
-pub(super) fn row(table_key: Vec<u8>, fill: impl FnOnce(&mut Auth)) -> (Vec<u8>, Vec<u8>) {
-    let mut auth = Auth::default();
+pub(super) fn row(table_key: Vec<u8>, fill: impl FnOnce(&mut AuthState)) -> (Vec<u8>, Vec<u8>) {
+    let mut auth = AuthState::default();
     fill(&mut auth);
-    let value = write(&auth, &table_key).expect("`fill` adds the row's content");
+    let value = encode_row(&auth, &table_key).expect("`fill` adds the row's content");
     (table_key, value)
 }
 
 /// Returns `false` if this is an auth row and it is invalid.
 #[cfg(feature = "rocks")]
-pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
-    !table_key.starts_with(keys::AUTH) || read(&mut Auth::default(), table_key, value).is_some()
+pub(super) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
+    !table_key.starts_with(keys::AUTH) || decode_row(&mut AuthState::default(), table_key, value).is_some()
 }
 
 #[cfg(test)]

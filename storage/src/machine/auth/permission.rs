@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::super::span::Span;
+use super::super::span::KeySpan;
 
 /// The permitted operations on keys.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
@@ -26,21 +26,21 @@ impl Access {
 
 /// A key or a range of keys, as in a request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Keys {
+pub struct KeyRange {
     /// The key, or the first of the range.
     pub key: Bytes,
     /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
     pub range_end: Bytes,
 }
 
-impl Keys {
+impl KeyRange {
     /// Returns whether the range contains at least one key.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         !self.key.is_empty()
-            && match Span::new(&self.key, &self.range_end) {
-                Span::One(_) | Span::From(_) => true,
-                Span::Between(from, end) => from < end,
+            && match KeySpan::new(&self.key, &self.range_end) {
+                KeySpan::One(_) | KeySpan::From(_) => true,
+                KeySpan::Between(from, end) => from < end,
             }
     }
 }
@@ -48,14 +48,14 @@ impl Keys {
 /// Returns whether the granted ranges together contain every key of the range `key`, `range_end`.
 ///
 /// The granted ranges are sorted by their first key, and each one must continue the part that is already covered.
-pub(super) fn cover<'k>(granted: impl Iterator<Item = &'k Keys>, key: &[u8], range_end: &[u8]) -> bool {
-    let mut granted: Vec<Span<'_>> = granted.map(|keys| Span::new(&keys.key, &keys.range_end)).collect();
+pub(super) fn covers<'k>(granted: impl Iterator<Item = &'k KeyRange>, key: &[u8], range_end: &[u8]) -> bool {
+    let mut granted: Vec<KeySpan<'_>> = granted.map(|keys| KeySpan::new(&keys.key, &keys.range_end)).collect();
     granted.sort_by(|a, b| from(a).cmp(from(b)));
-    let wanted = Span::new(key, range_end);
-    if let Span::One(key) = wanted {
+    let wanted = KeySpan::new(key, range_end);
+    if let KeySpan::One(key) = wanted {
         return granted.iter().any(|span| span.contains(key));
     }
-    if matches!(wanted, Span::Between(from, end) if from >= end) {
+    if matches!(wanted, KeySpan::Between(from, end) if from >= end) {
         return true;
     }
     // All requested keys before this one are granted.
@@ -65,14 +65,14 @@ pub(super) fn cover<'k>(granted: impl Iterator<Item = &'k Keys>, key: &[u8], ran
             return false;
         }
         match span {
-            Span::From(_) => return true,
+            KeySpan::From(_) => return true,
             // The next key after `key` is `key` followed by a zero byte.
-            Span::One(key) if key == covered => covered.push(0),
-            Span::One(_) => {}
-            Span::Between(_, end) if end > covered.as_slice() => covered = end.to_vec(),
-            Span::Between(..) => {}
+            KeySpan::One(key) if key == covered => covered.push(0),
+            KeySpan::One(_) => {}
+            KeySpan::Between(_, end) if end > covered.as_slice() => covered = end.to_vec(),
+            KeySpan::Between(..) => {}
         }
-        if let Span::Between(_, end) = wanted
+        if let KeySpan::Between(_, end) = wanted
             && covered.as_slice() >= end
         {
             return true;
@@ -81,8 +81,8 @@ pub(super) fn cover<'k>(granted: impl Iterator<Item = &'k Keys>, key: &[u8], ran
     false
 }
 
-fn from<'s>(span: &Span<'s>) -> &'s [u8] {
+fn from<'s>(span: &KeySpan<'s>) -> &'s [u8] {
     match *span {
-        Span::One(from) | Span::Between(from, _) | Span::From(from) => from,
+        KeySpan::One(from) | KeySpan::Between(from, _) | KeySpan::From(from) => from,
     }
 }

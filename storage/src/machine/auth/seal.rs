@@ -7,16 +7,16 @@
 use std::borrow::Cow;
 
 use super::super::keys;
-use super::{Auth, read, write};
+use super::{AuthState, decode_row, encode_row};
 
 /// A one-way hash function for the signing secret.
-pub type Seal = fn(&[u8]) -> [u8; 32];
+pub type SecretHasher = fn(&[u8]) -> [u8; 32];
 
 /// The prefix of a sealed secret, which is longer than a real one.
-const SEALED: u8 = 0;
+const SEALED_PREFIX: u8 = 0;
 const SEALED_LEN: usize = 33;
 
-impl Auth {
+impl AuthState {
     /// Returns the key that signs tokens, or `None` if authentication is disabled or the state was restored from a
     /// backup.
     #[must_use]
@@ -25,33 +25,33 @@ impl Auth {
     }
 
     /// Creates the auth state for data that was converted from another store. It has no signing secret.
-    pub(in super::super) fn from_a_file(enabled: bool, revision: u64) -> Auth {
-        let secret = if enabled { vec![SEALED; SEALED_LEN] } else { Vec::new() };
-        Auth {
+    pub(in super::super) fn without_secret(enabled: bool, revision: u64) -> AuthState {
+        let secret = if enabled { vec![SEALED_PREFIX; SEALED_LEN] } else { Vec::new() };
+        AuthState {
             enabled,
             revision,
             secret: secret.into(),
-            ..Auth::default()
+            ..AuthState::default()
         }
     }
 
     pub(super) fn is_sealed(&self) -> bool {
-        self.secret.len() == SEALED_LEN && self.secret.first() == Some(&SEALED)
+        self.secret.len() == SEALED_LEN && self.secret.first() == Some(&SEALED_PREFIX)
     }
 }
 
 /// Returns the value of a row as it is written to a backup, with the signing secret sealed.
-pub(crate) fn sealed<'v>(table_key: &[u8], value: &'v [u8], seal: Seal) -> Cow<'v, [u8]> {
+pub(crate) fn seal_row<'v>(table_key: &[u8], value: &'v [u8], seal: SecretHasher) -> Cow<'v, [u8]> {
     if table_key != keys::AUTH {
         return Cow::Borrowed(value);
     }
-    let mut auth = Auth::default();
+    let mut auth = AuthState::default();
     // An invalid row is reported when the state is opened.
-    if read(&mut auth, table_key, value).is_none() || auth.signing_key().is_none() {
+    if decode_row(&mut auth, table_key, value).is_none() || auth.signing_key().is_none() {
         return Cow::Borrowed(value);
     }
-    auth.secret = [&[SEALED][..], &seal(&auth.secret)].concat().into();
-    write(&auth, table_key).map_or(Cow::Borrowed(value), Cow::Owned)
+    auth.secret = [&[SEALED_PREFIX][..], &seal(&auth.secret)].concat().into();
+    encode_row(&auth, table_key).map_or(Cow::Borrowed(value), Cow::Owned)
 }
 
 #[cfg(test)]
@@ -61,25 +61,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_has_no_secret_that_signs_and_nothing_else_is_changed() {
-        let seal: Seal = |secret| [secret[0]; 32];
-        let auth = |secret: &'static [u8]| Auth {
+    fn sealing_removes_the_signing_secret_and_changes_nothing_else() {
+        let seal: SecretHasher = |secret| [secret[0]; 32];
+        let auth = |secret: &'static [u8]| AuthState {
             enabled: true,
             revision: 7,
             secret: Bytes::from_static(secret),
-            ..Auth::default()
+            ..AuthState::default()
         };
-        let row = |auth: &Auth| write(auth, keys::AUTH).expect("a row");
+        let row = |auth: &AuthState| encode_row(auth, keys::AUTH).expect("a row");
         let live = row(&auth(b"secret"));
-        let told = sealed(keys::AUTH, &live, seal);
+        let told = seal_row(keys::AUTH, &live, seal);
         assert!(!told.windows(6).any(|part| part == b"secret"));
-        let mut found = Auth::default();
-        read(&mut found, keys::AUTH, &told).expect("a row");
+        let mut found = AuthState::default();
+        decode_row(&mut found, keys::AUTH, &told).expect("a row");
         assert_eq!((found.enabled, found.revision, found.signing_key()), (true, 7, None));
-        assert_eq!(sealed(keys::AUTH, &told, seal), told, "a file from a file is the same");
+        assert_eq!(seal_row(keys::AUTH, &told, seal), told, "a file from a file is the same");
         let off = row(&auth(b""));
-        assert_eq!(sealed(keys::AUTH, &off, seal), off);
-        assert_eq!(sealed(b"aurow", &live, seal), live);
+        assert_eq!(seal_row(keys::AUTH, &off, seal), off);
+        assert_eq!(seal_row(b"aurow", &live, seal), live);
         assert_eq!(auth(b"secret").signing_key(), Some(&b"secret"[..]));
     }
 }

@@ -3,10 +3,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::machine::mutant::{self, StorageMutant};
 use crate::machine::testing::apply;
-use crate::machine::{Command, Guarded, KvError, Put, Txn};
+use crate::machine::{Command, GuardedCommand, KvError, Put, Txn};
 use crate::tables::MemoryTables;
 
-fn change(users: &mut Users, change: AuthChange) -> Result<(), KvError> {
+fn change(users: &mut AuthStore, change: AuthChange) -> Result<(), KvError> {
     users.change(change)
 }
 
@@ -24,14 +24,14 @@ fn grant_role(user: &str, role: &str) -> AuthChange {
     }
 }
 
-fn span(key: &str, range_end: &str) -> Keys {
-    Keys {
+fn span(key: &str, range_end: &str) -> KeyRange {
+    KeyRange {
         key: Bytes::copy_from_slice(key.as_bytes()),
         range_end: Bytes::copy_from_slice(range_end.as_bytes()),
     }
 }
 
-fn grant(role: &str, keys: Keys, access: Access) -> AuthChange {
+fn grant(role: &str, keys: KeyRange, access: Access) -> AuthChange {
     AuthChange::GrantPermission {
         role: role.to_owned(),
         keys,
@@ -40,8 +40,8 @@ fn grant(role: &str, keys: Keys, access: Access) -> AuthChange {
 }
 
 #[test]
-fn users_are_switched_on_only_when_a_user_can_switch_them_off() {
-    let mut users = Users::default();
+fn authentication_is_enabled_only_if_root_can_disable_it() {
+    let mut users = AuthStore::default();
     let enable = || AuthChange::Enable {
         secret: Bytes::from_static(b"secret"),
     };
@@ -69,7 +69,7 @@ fn users_are_switched_on_only_when_a_user_can_switch_them_off() {
 
 #[test]
 fn a_deleted_role_is_gone_for_all_its_users_and_rows_agree_with_memory() {
-    let mut users = Users::default();
+    let mut users = AuthStore::default();
     let tables = MemoryTables::new();
     let role = || "r".to_owned();
     let steps = [
@@ -97,7 +97,7 @@ fn a_deleted_role_is_gone_for_all_its_users_and_rows_agree_with_memory() {
         users.drain_into(&mut batch);
         tables.write(batch).expect("memory");
         assert_eq!(
-            Users::load(&tables).expect("what was written").auth,
+            AuthStore::load(&tables).expect("what was written").auth,
             users.auth,
             "{told}"
         );
@@ -106,8 +106,8 @@ fn a_deleted_role_is_gone_for_all_its_users_and_rows_agree_with_memory() {
 }
 
 #[test]
-fn ranges_that_lie_side_by_side_count_together() {
-    let mut users = Users::default();
+fn adjacent_ranges_are_combined() {
+    let mut users = AuthStore::default();
     change(&mut users, add_user("a")).expect("a user");
     change(&mut users, AuthChange::AddRole { name: "r".to_owned() }).expect("a role");
     change(&mut users, grant_role("a", "r")).expect("granted");
@@ -140,8 +140,8 @@ fn put() -> Command {
 
 /// Checks that the test below kills the mutants of rules U1 and U2.
 #[test]
-fn a_state_machine_that_breaks_a_rule_is_noticed() {
-    let case = a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under;
+fn auth_mutants_are_killed() {
+    let case = a_write_takes_effect_only_under_its_auth_revision;
     mutant::assert_killed(&[
         (StorageMutant::RightsOutlived, case, "permissions have changed"),
         (StorageMutant::UnguardedHeeded, case, "the command has no auth revision"),
@@ -150,8 +150,8 @@ fn a_state_machine_that_breaks_a_rule_is_noticed() {
 
 /// This holds however long the command has waited in the log.
 #[test]
-fn a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under() {
-    let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+fn a_write_takes_effect_only_under_its_auth_revision() {
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     assert!(
         apply(&mut machine, &put()).result.is_ok(),
         "permissions are not checked"
@@ -167,7 +167,7 @@ fn a_write_takes_effect_only_under_the_rights_that_it_was_allowed_under() {
     }
     let guarded = |auth, command: &Command| {
         let payload = command.encode();
-        Command::Guarded(Guarded { auth, payload })
+        Command::Guarded(GuardedCommand { auth, payload })
     };
     let revision = machine.reader().auth().revision;
     let before = machine.progress().revision;
@@ -211,13 +211,13 @@ proptest! {
         granted in prop::collection::vec(("[a-d]{1,2}", "[a-d]{0,2}|\0"), 0..6),
         wanted in ("[a-d]{1,2}", "[a-d]{1,2}"),
     ) {
-        let granted: Vec<Keys> = granted.iter().map(|(key, end)| span(key, end)).collect();
+        let granted: Vec<KeyRange> = granted.iter().map(|(key, end)| span(key, end)).collect();
         let world = ["a", "b", "c", "d"].iter().flat_map(|first| {
             std::iter::once((*first).to_owned()).chain(["\0", "a", "b", "c", "d", "e"].map(|second| format!("{first}{second}")))
         }).flat_map(|key| [key.clone(), format!("{key}\0"), format!("{key}\0\0")]);
-        let inside = |keys: &Keys, key: &str| super::super::span::Span::new(&keys.key, &keys.range_end).contains(key.as_bytes());
+        let inside = |keys: &KeyRange, key: &str| super::super::span::KeySpan::new(&keys.key, &keys.range_end).contains(key.as_bytes());
         let (from, end) = &wanted;
         let all = world.filter(|key| from <= key && key < end).all(|key| granted.iter().any(|keys| inside(keys, &key)));
-        prop_assert_eq!(permission::cover(granted.iter(), from.as_bytes(), end.as_bytes()), all);
+        prop_assert_eq!(permission::covers(granted.iter(), from.as_bytes(), end.as_bytes()), all);
     }
 }

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::super::auth::{Role, User};
-use super::super::contents::Version;
-use super::super::heads::Head;
-use super::super::record::Record;
-use super::super::view::Found;
+use super::super::contents::KeyVersion;
+use super::super::heads::KeyMetadata;
+use super::super::record::VersionRecord;
+use super::super::view::KeyValueRef;
 use super::mirror::{MirrorChange, MirrorStep};
 
 /// One step of a copy.
@@ -48,7 +48,7 @@ pub enum CopyStep {
         versions: Vec<CopiedVersion>,
     },
     /// Opens the copy to clients.
-    Open(Inventory),
+    Open(CopyTotals),
     /// A step of a mirror, which is used instead of the other steps if the source is a live store.
     Mirror(Box<MirrorChange>),
 }
@@ -79,7 +79,7 @@ pub struct CopiedPut {
 
 /// The totals that a complete copy must have, and the source's authentication status.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Inventory {
+pub struct CopyTotals {
     /// The number of versions of keys.
     pub versions: u64,
     /// The number of leases.
@@ -95,7 +95,7 @@ pub struct Inventory {
 impl CopyStep {
     /// Returns whether the step may add data. Claiming or abandoning a mirror does not, so that it works during a
     /// `NOSPACE` alarm.
-    pub(in crate::machine) fn adds(&self) -> bool {
+    pub(in crate::machine) fn adds_data(&self) -> bool {
         !matches!(self, CopyStep::Mirror(change) if matches!(change.step, MirrorStep::Claim(_) | MirrorStep::Abandon))
     }
 
@@ -106,9 +106,9 @@ impl CopyStep {
 }
 
 impl CopiedVersion {
-    /// Creates a version from a [row](super::super::StateRow::Version) of the source.
+    /// Creates a version from a [row](super::super::StateRow::KeyVersion) of the source.
     #[must_use]
-    pub fn new(key: Bytes, revision: i64, put: Option<Version<'_>>) -> CopiedVersion {
+    pub fn new(key: Bytes, revision: i64, put: Option<KeyVersion<'_>>) -> CopiedVersion {
         let put = put.map(|put| CopiedPut {
             create_revision: put.create_revision,
             version: put.version,
@@ -131,16 +131,16 @@ impl CopiedVersion {
         self.put.as_ref().map_or(0, |put| put.lease)
     }
 
-    pub(super) fn head(&self) -> Option<Head> {
-        self.put.as_ref().map(|put| Head {
+    pub(super) fn head(&self) -> Option<KeyMetadata> {
+        self.put.as_ref().map(|put| KeyMetadata {
             create_revision: put.create_revision,
             version: put.version,
             lease: put.lease,
         })
     }
 
-    pub(super) fn found(&self) -> Option<Found<'_>> {
-        self.put.as_ref().map(|put| Found {
+    pub(super) fn as_key_value(&self) -> Option<KeyValueRef<'_>> {
+        self.put.as_ref().map(|put| KeyValueRef {
             key: &self.key,
             mod_revision: self.revision,
             create_revision: put.create_revision,
@@ -150,8 +150,8 @@ impl CopiedVersion {
         })
     }
 
-    pub(super) fn record(&self) -> Record<'_> {
-        self.put.as_ref().map_or(Record::Deleted, |put| Record::Put {
+    pub(super) fn record(&self) -> VersionRecord<'_> {
+        self.put.as_ref().map_or(VersionRecord::Deleted, |put| VersionRecord::Put {
             create_revision: put.create_revision,
             version: put.version,
             lease: put.lease,

@@ -18,24 +18,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use change::{CopiedPut, CopiedVersion, CopyChange, CopyStep, Inventory};
+pub use change::{CopiedPut, CopiedVersion, CopyChange, CopyStep, CopyTotals};
 pub use mirror::{
-    Extent, Fingerprint, Mirror, MirrorChange, MirrorPage, MirrorStep, Objection, Origin, Outcome, Round, Sighting,
-    Switch,
+    MirrorRange, Fingerprint, Mirror, MirrorChange, MirrorPage, MirrorStep, MirrorRejection, MirrorOrigin, SwitchOutcome, SyncRound, SourceObservation,
+    SwitchStep,
 };
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::command::Command;
 use super::error::KvError;
 use super::keys;
 use super::mutant::{StorageMutant, mutated};
 use super::reader::Reader;
 use super::reply::{Reply, Revision};
-use crate::tables::{Finder, Step, TableBatch, Tables, TablesError};
+use crate::tables::{RowFinder, ScanStep, TableBatch, Tables, TablesError};
 
 /// The progress of a copy. It stays in the state after the copy is open.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Copied {
+pub struct CopyProgress {
     /// Identifies the source.
     pub source: u64,
     /// The source's revision.
@@ -52,7 +52,7 @@ pub struct Copied {
     pub mirror: Option<Mirror>,
 }
 
-impl Copied {
+impl CopyProgress {
     /// Returns the highest revision that a copied version may have.
     #[cfg(feature = "rocks")]
     pub(super) fn newest(&self) -> i64 {
@@ -65,31 +65,31 @@ const FORMAT: u8 = 1;
 
 /// The progress of the copy if this store is one, and whether it has changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Copying {
-    pub(super) copied: Option<Arc<Copied>>,
-    unwritten: bool,
+pub(super) struct CopyState {
+    pub(super) progress: Option<Arc<CopyProgress>>,
+    dirty: bool,
     /// Whether the current entry has opened the copy. Commands cannot read copied versions until those are in the
     /// tables, so the batch must end with this entry.
     pub(super) opening: bool,
 }
 
-impl Copying {
+impl CopyState {
     /// Loads the progress of the copy from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Copying, TablesError> {
-        let copied = tables.get(keys::COPY)?.map(|row| decode(&row)).transpose()?;
-        Ok(Copying {
-            copied: copied.map(Arc::new),
-            ..Copying::default()
+    pub(super) fn load(tables: &impl Tables) -> Result<CopyState, TablesError> {
+        let progress = tables.get(keys::COPY)?.map(|row| decode(&row)).transpose()?;
+        Ok(CopyState {
+            progress: progress.map(Arc::new),
+            ..CopyState::default()
         })
     }
 
     /// Returns whether a copy has begun, but is not open yet.
     pub(super) fn is_closed(&self) -> bool {
-        self.copied.as_ref().is_some_and(|copied| !copied.open)
+        self.progress.as_ref().is_some_and(|progress| !progress.open)
     }
 
     /// B5: returns the error with which an unfinished copy rejects this command, if it does.
-    pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
+    pub(super) fn rejection(&self, command: &Command) -> Option<KvError> {
         let passes = matches!(
             command,
             Command::Copy(_) | Command::Keyspace(_) | Command::LeaseTerm(_) | Command::Leave(_)
@@ -100,17 +100,17 @@ impl Copying {
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if let (true, Some(copied)) = (std::mem::take(&mut self.unwritten), &self.copied) {
-            batch.put(keys::COPY, &encode(copied));
+        if let (true, Some(progress)) = (std::mem::take(&mut self.dirty), &self.progress) {
+            batch.put(keys::COPY, &encode(progress));
         }
     }
 }
 
-fn encode(copied: &Copied) -> Vec<u8> {
+fn encode(copied: &CopyProgress) -> Vec<u8> {
     postcard::to_extend(copied, vec![FORMAT]).expect("writing to a vector does not fail")
 }
 
-pub(super) fn decode(row: &[u8]) -> Result<Copied, TablesError> {
+pub(super) fn decode(row: &[u8]) -> Result<CopyProgress, TablesError> {
     let copied = row.strip_prefix(&[FORMAT]).map(postcard::from_bytes);
     copied.and_then(Result::ok).ok_or_else(|| TablesError::Damaged {
         what: "the row with the progress of a copy is invalid".to_owned(),
@@ -129,12 +129,12 @@ pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, T
     Ok(table_key == keys::COPY)
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Applies a step of a copy. The reply contains the progress, even if the step was already applied.
-    pub(super) fn copy(
+    pub(super) fn apply_copy_step(
         &mut self,
         CopyChange { source, step }: CopyChange,
-        finder: &mut Finder<'_>,
+        finder: &mut RowFinder<'_>,
     ) -> Result<Result<Reply, KvError>, TablesError> {
         match step {
             CopyStep::Mirror(change) => self.apply_mirror_step(source, *change, finder).map(Ok),
@@ -143,7 +143,7 @@ impl<T: Tables> Machine<T> {
     }
 
     fn restore(&mut self, source: u64, step: CopyStep) -> Result<Reply, KvError> {
-        let mut copied = match (&step, self.copying.copied.as_deref()) {
+        let mut copied = match (&step, self.copying.progress.as_deref()) {
             (&CopyStep::Begin { revision, compacted }, None) => self.begin_copy(source, revision, compacted)?,
             (_, Some(copied)) if copied.mirror.is_some() => return Err(KvError::NotEmpty),
             // B1: after a client's write, the store is no longer the copy that the caller wants.
@@ -160,25 +160,25 @@ impl<T: Tables> Machine<T> {
         if !copied.open || mutated(StorageMutant::LateHeeded) {
             match step {
                 CopyStep::Begin { .. } | CopyStep::Mirror(_) => {}
-                CopyStep::Users { users, roles } => self.adopt_users(users, roles),
-                CopyStep::Leases(leases) => self.adopt_leases(&leases)?,
-                CopyStep::Page { after, versions } => self.adopt_page(&mut copied, after, &versions)?,
+                CopyStep::Users { users, roles } => self.import_users(users, roles),
+                CopyStep::Leases(leases) => self.import_leases(&leases)?,
+                CopyStep::Page { after, versions } => self.import_page(&mut copied, after, &versions)?,
                 CopyStep::Open(inventory) => self.open_copy(&mut copied, inventory)?,
             }
         }
-        Ok(self.note_copy(copied))
+        Ok(self.record_copy_progress(copied))
     }
 
-    fn note_copy(&mut self, copied: Copied) -> Reply {
-        if self.copying.copied.as_deref() != Some(&copied) {
+    fn record_copy_progress(&mut self, copied: CopyProgress) -> Reply {
+        if self.copying.progress.as_deref() != Some(&copied) {
             self.digest.bytes(&encode(&copied));
-            self.copying.copied = Some(Arc::new(copied.clone()));
-            self.copying.unwritten = true;
+            self.copying.progress = Some(Arc::new(copied.clone()));
+            self.copying.dirty = true;
         }
         Reply::Copy(Box::new(copied))
     }
 
-    fn begin_copy(&self, source: u64, revision: i64, compacted: i64) -> Result<Copied, KvError> {
+    fn begin_copy(&self, source: u64, revision: i64, compacted: i64) -> Result<CopyProgress, KvError> {
         if revision < Revision::FIRST.0 || compacted > revision {
             return Err(KvError::Malformed);
         }
@@ -187,7 +187,7 @@ impl<T: Tables> Machine<T> {
         if !is_empty && !mutated(StorageMutant::DataOverwritten) {
             return Err(KvError::NotEmpty);
         }
-        Ok(Copied {
+        Ok(CopyProgress {
             source,
             revision,
             compacted,
@@ -199,7 +199,7 @@ impl<T: Tables> Machine<T> {
     }
 
     /// B3: adds the versions of a page that follow those already copied.
-    fn adopt_page(&mut self, copied: &mut Copied, after: u64, versions: &[CopiedVersion]) -> Result<(), KvError> {
+    fn import_page(&mut self, copied: &mut CopyProgress, after: u64, versions: &[CopiedVersion]) -> Result<(), KvError> {
         let known = match copied.versions.checked_sub(after) {
             Some(1..) if mutated(StorageMutant::PageRetaken) => 0,
             Some(known) => usize::try_from(known).unwrap_or(usize::MAX),
@@ -216,7 +216,7 @@ impl<T: Tables> Machine<T> {
         if !leased.clone().all(|newest| self.leases.exists(newest.lease())) {
             return Err(KvError::LeaseNotFound);
         }
-        leased.for_each(|newest| self.leases.moves(&newest.key, 0, newest.lease()));
+        leased.for_each(|newest| self.leases.move_key(&newest.key, 0, newest.lease()));
         for version in versions {
             self.add_version(&version.key, version.revision, version.record());
         }
@@ -227,16 +227,16 @@ impl<T: Tables> Machine<T> {
         Ok(())
     }
 
-    fn open_copy(&mut self, copied: &mut Copied, inventory: Inventory) -> Result<(), KvError> {
+    fn open_copy(&mut self, copied: &mut CopyProgress, inventory: CopyTotals) -> Result<(), KvError> {
         // B4: the copy opens only if it is complete.
         let present = (copied.versions, self.leases.count(), self.users.count());
         if present != (inventory.versions, inventory.leases, inventory.accounts) && !mutated(StorageMutant::OpenedEarly)
         {
             return Err(KvError::CopyIncomplete);
         }
-        self.adopt_auth(inventory.auth_enabled, inventory.auth_revision);
+        self.import_auth_status(inventory.auth_enabled, inventory.auth_revision);
         self.leases.announce_all();
-        self.heads.lose();
+        self.heads.invalidate();
         self.revision = copied.revision;
         self.compacted = self.compacted.max(copied.compacted);
         copied.open = true;
@@ -249,8 +249,8 @@ impl<T: Tables> Machine<T> {
 impl<T: Tables> Reader<T> {
     /// Returns the progress of the copy as of the applied slot or a later one, or `None` if this store is not a copy.
     #[must_use]
-    pub fn copied(&self) -> Option<Arc<Copied>> {
-        self.shared().copied()
+    pub fn copy_progress(&self) -> Option<Arc<CopyProgress>> {
+        self.shared().copy_progress()
     }
 
     /// Returns whether a copy could begin in this store (B1): nothing was ever written, and there is no lease, user or
@@ -262,7 +262,7 @@ impl<T: Tables> Reader<T> {
         let mut has_lease = false;
         self.tables().scan(keys::LEASES, Some(keys::ATTACHED), &mut |_, _| {
             has_lease = true;
-            Step::Stop
+            ScanStep::Stop
         })?;
         let auth = self.auth();
         Ok(self.revision() == Revision::FIRST && !has_lease && auth.users.is_empty() && auth.roles.is_empty())

@@ -70,14 +70,14 @@ impl Keyspace {
             if known != Some(member.incarnation.0)
                 && let Some(disk) = disk
             {
-                let lives = (member.incarnation.0, disk.incarnation.0);
-                self.disks.insert(member.node.0, lives);
+                let incarnations = (member.incarnation.0, disk.incarnation.0);
+                self.disks.insert(member.node.0, incarnations);
             }
         }
     }
 
     /// Returns whether this keyspace satisfies the request to create `other`. Their members may differ.
-    pub(super) fn is_as(&self, other: &Keyspace) -> bool {
+    pub(super) fn matches_request(&self, other: &Keyspace) -> bool {
         let system = |keyspace: &Keyspace| keyspace.genesis().map(|genesis| genesis.spec().clone());
         self.deleted.is_none() && self.home == other.home && system(self) == system(other)
     }

@@ -14,11 +14,11 @@ impl Keyspace {
     ///
     /// # Errors
     /// Fails if the quorum system does not fit the remaining members. An administrator must then choose another one.
-    pub fn following(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, ConfigurationErrors> {
+    pub fn target_configuration(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, ConfigurationErrors> {
         let members = cluster
             .members()
             .iter()
-            .map(|member| self.following_member(own, member));
+            .map(|member| self.target_member(own, member));
         let mut members: Vec<Member> = members.collect();
         let is_replaced = |member: &Member| {
             let present = own.member(member.node);
@@ -39,7 +39,7 @@ impl Keyspace {
             members = own.members().iter().map(staying).collect();
         }
         let wanted = |members: Vec<Member>| {
-            let (epoch, alpha, system) = (own.epoch(), own.proposal().alpha, fitting(own, &members));
+            let (epoch, alpha, system) = (own.epoch(), own.proposal().alpha, resized_system(own, &members));
             own.followed_by(Proposal {
                 epoch,
                 alpha,
@@ -59,7 +59,7 @@ impl Keyspace {
         })
     }
 
-    fn following_member(&self, own: &Configuration, member: &Member) -> Member {
+    fn target_member(&self, own: &Configuration, member: &Member) -> Member {
         // R9: an initial member that has left may have had an incarnation ahead of the keyspace's epoch.
         let last = self.disks.get(&member.node.0).map_or(0, |(last, _)| *last);
         let later = own
@@ -99,7 +99,7 @@ fn common_url(own: &Configuration) -> String {
 
 /// Returns the quorum system for these members. If the two quorum sizes overlap by exactly one node, phase 2 keeps its
 /// size, so that the cost of writes stays the same.
-fn fitting(own: &Configuration, members: &[Member]) -> SystemSpec {
+fn resized_system(own: &Configuration, members: &[Member]) -> SystemSpec {
     let count = |voters: usize| u32::try_from(voters).unwrap_or(u32::MAX);
     let before = count(own.universe().len());
     let after = count(members.iter().filter(|member| member.role.votes()).count());
@@ -142,11 +142,11 @@ mod tests {
     }
 
     #[test]
-    fn a_keyspace_comes_to_the_members_of_its_cluster() {
+    fn a_keyspace_follows_the_members_of_its_cluster() {
         use Role::{Acceptor, Learner, Voter};
         let cluster = configuration("majority", (1..=3).map(member).collect());
         let (keyspace, own) = keyspace("counts 2/2", &cluster);
-        let same = keyspace.following(&own, &cluster).expect("safe");
+        let same = keyspace.target_configuration(&own, &cluster).expect("safe");
         assert!(same.is_same(&own));
 
         let joined = after(&cluster, |members| {
@@ -155,7 +155,7 @@ mod tests {
                 ..member(4)
             });
         });
-        let with_learner = keyspace.following(&own, &joined).expect("safe");
+        let with_learner = keyspace.target_configuration(&own, &joined).expect("safe");
         let voters = [(1, 1, Voter), (2, 1, Voter), (3, 1, Voter)];
         let all = |last: (u64, u64, Role)| [&voters[..], &[last]].concat();
         assert_eq!(shown(&with_learner), ("counts 2/2".to_owned(), all((4, 2, Learner))));
@@ -164,53 +164,53 @@ mod tests {
         let promoted = after(&joined, |members| members[3].role = Voter);
         let mut keyspace = keyspace;
         keyspace.admit(&with_learner, Some(&joined));
-        let grown = keyspace.following(&with_learner, &promoted).expect("safe");
+        let grown = keyspace.target_configuration(&with_learner, &promoted).expect("safe");
         assert_eq!(shown(&grown), ("counts 3/2".to_owned(), all((4, 2, Voter))));
 
         let left = after(&promoted, |members| {
             members.remove(0);
         });
-        let shrunk = keyspace.following(&grown, &left).expect("safe");
+        let shrunk = keyspace.target_configuration(&grown, &left).expect("safe");
         let rest = vec![(2, 1, Voter), (3, 1, Voter), (4, 2, Voter)];
         assert_eq!(shown(&shrunk), ("counts 2/2".to_owned(), rest));
 
         // The keyspace may have other leaders than the cluster.
         let other = after(&grown, |members| members[3].role = Acceptor);
-        let kept = keyspace.following(&other, &promoted).expect("safe");
+        let kept = keyspace.target_configuration(&other, &promoted).expect("safe");
         assert!(kept.is_same(&other), "{kept:?}");
     }
 
     #[test]
-    fn a_member_whose_disk_was_replaced_is_another_one() {
+    fn a_member_with_a_replaced_disk_gets_a_new_incarnation() {
         let cluster = configuration("majority", (1..=3).map(member).collect());
         let (mut keyspace, own) = keyspace("majority", &cluster);
         let replaced = after(&cluster, |members| members[1].incarnation = Incarnation(9));
-        let followed = keyspace.following(&own, &replaced).expect("safe");
-        let lives =
+        let followed = keyspace.target_configuration(&own, &replaced).expect("safe");
+        let incarnations =
             |of: &Configuration| -> Vec<u64> { of.members().iter().map(|member| member.incarnation.0).collect() };
-        assert_eq!(lives(&followed), [1, 2, 1]);
+        assert_eq!(incarnations(&followed), [1, 2, 1]);
         keyspace.admit(&followed, Some(&replaced));
-        let again = keyspace.following(&followed, &replaced).expect("safe");
+        let again = keyspace.target_configuration(&followed, &replaced).expect("safe");
         assert!(again.is_same(&followed), "{again:?}");
     }
 
     #[test]
-    fn a_founder_that_joined_the_cluster_late_never_gets_an_incarnation_twice() {
-        let founders = |life: u64| {
+    fn an_initial_member_that_joined_the_cluster_late_never_reuses_an_incarnation() {
+        let initial_members = |incarnation: u64| {
             let late = Member {
-                incarnation: Incarnation(life),
+                incarnation: Incarnation(incarnation),
                 ..member(3)
             };
             configuration("majority", vec![member(1), member(2), late])
         };
-        let life = |of: &Configuration| of.member(NodeId(3)).map(|member| member.incarnation.0);
-        let (keyspace, own) = keyspace("majority", &founders(3));
-        let replaced = keyspace.following(&own, &founders(7)).expect("safe");
-        assert_eq!(life(&replaced), Some(4));
+        let incarnation = |of: &Configuration| of.member(NodeId(3)).map(|member| member.incarnation.0);
+        let (keyspace, own) = keyspace("majority", &initial_members(3));
+        let replaced = keyspace.target_configuration(&own, &initial_members(7)).expect("safe");
+        assert_eq!(incarnation(&replaced), Some(4));
 
         let without = after(&own, |members| members.truncate(2));
-        let added = keyspace.following(&without, &founders(7)).expect("safe");
-        assert_eq!((added.epoch(), life(&added)), (Epoch(3), Some(4)));
+        let added = keyspace.target_configuration(&without, &initial_members(7)).expect("safe");
+        assert_eq!((added.epoch(), incarnation(&added)), (Epoch(3), Some(4)));
     }
 
     #[test]
@@ -221,19 +221,19 @@ mod tests {
             (members[1].incarnation, members[3].incarnation) = (Incarnation(9), Incarnation(9));
             members.remove(2);
         });
-        let lives = |of: &Configuration| -> Vec<(u64, u64)> {
+        let incarnations = |of: &Configuration| -> Vec<(u64, u64)> {
             let members = of.members().iter();
             members.map(|member| (member.node.0, member.incarnation.0)).collect()
         };
-        let first = keyspace.following(&own, &changed).expect("safe");
-        assert_eq!(lives(&first), [(1, 1), (2, 2), (3, 1), (4, 2), (5, 1)]);
+        let first = keyspace.target_configuration(&own, &changed).expect("safe");
+        assert_eq!(incarnations(&first), [(1, 1), (2, 2), (3, 1), (4, 2), (5, 1)]);
         keyspace.admit(&first, Some(&changed));
-        let second = keyspace.following(&first, &changed).expect("safe");
-        assert_eq!(lives(&second), [(1, 1), (2, 2), (4, 2), (5, 1)]);
+        let second = keyspace.target_configuration(&first, &changed).expect("safe");
+        assert_eq!(incarnations(&second), [(1, 1), (2, 2), (4, 2), (5, 1)]);
     }
 
     #[test]
-    fn those_that_leave_never_vote_together_with_those_that_come() {
+    fn departing_and_joining_members_never_vote_together() {
         use Role::{Learner, Voter};
         let mut members: Vec<Member> = (1..=4).map(member).collect();
         members[3].role = Learner;
@@ -244,22 +244,22 @@ mod tests {
             members.remove(2);
             members.push(member(5));
         });
-        let first = keyspace.following(&own, &changed).expect("safe");
+        let first = keyspace.target_configuration(&own, &changed).expect("safe");
         let same_voters = [(1, 1, Voter), (2, 2, Voter), (3, 1, Voter), (4, 1, Learner)];
         assert_eq!(shown(&first).1, same_voters);
     }
 
     #[test]
-    fn new_members_listen_where_the_quorum_system_has_no_place_for_voters() {
+    fn new_members_are_learners_if_the_quorum_system_has_no_position_for_them() {
         let cluster = configuration("majority", (1..=4).map(member).collect());
         let (keyspace, own) = keyspace("grid [1 2 | 3 4] rows/columns", &cluster);
         let joined = after(&cluster, |members| members.push(member(5)));
-        let followed = keyspace.following(&own, &joined).expect("safe");
+        let followed = keyspace.target_configuration(&own, &joined).expect("safe");
         let newcomer = followed.member(NodeId(5)).expect("it is a member");
         assert_eq!((newcomer.role, followed.epoch()), (Role::Learner, Epoch(2)));
         let left = after(&cluster, |members| {
             members.remove(0);
         });
-        assert!(keyspace.following(&own, &left).is_err(), "a hole in the grid");
+        assert!(keyspace.target_configuration(&own, &left).is_err(), "a hole in the grid");
     }
 }

@@ -27,9 +27,9 @@ use quorum::{Configuration, Epoch};
 use serde::{Deserialize, Serialize};
 
 pub use catalogue::Keyspace;
-pub use place::{FoundKeyspace, Place};
+pub use place::{KeyspaceDiskState, Participation};
 
-use super::apply::Machine;
+use super::apply::StateMachine;
 use super::command::Command;
 use super::error::KvError;
 use super::keys;
@@ -54,7 +54,7 @@ pub struct Keyspaces {
     pub followed: u64,
     /// Where this keyspace's linearizable reads are served. Only format 2 of the row stores this.
     #[serde(skip)]
-    pub reads: Reads,
+    pub reads: ReadMode,
     /// The maximum number of writes per second that nodes admit for this keyspace. Only format 2 of the row stores
     /// this.
     #[serde(skip)]
@@ -65,7 +65,7 @@ pub struct Keyspaces {
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum Reads {
+pub enum ReadMode {
     /// Every node confirms each read with the leader.
     #[default]
     AtLeader,
@@ -76,20 +76,20 @@ pub enum Reads {
     },
 }
 
-impl Reads {
+impl ReadMode {
     /// Returns how long a write may be delayed for batching, or `None` if reads are served at the leader.
     #[must_use]
     pub fn write_within(self) -> Option<Duration> {
         match self {
-            Reads::AtLeader => None,
-            Reads::Everywhere { write_within } => Some(write_within),
+            ReadMode::AtLeader => None,
+            ReadMode::Everywhere { write_within } => Some(write_within),
         }
     }
 }
 
 impl Keyspaces {
     /// Returns the error with which a sealed keyspace rejects this command, if it does.
-    pub(super) fn objection(&self, command: &Command) -> Option<KvError> {
+    pub(super) fn rejection(&self, command: &Command) -> Option<KvError> {
         let writes = match command {
             Command::Txn(txn) => !txn.is_read_only(),
             Command::LeaseTerm(_) | Command::Keyspace(_) | Command::Guarded(_) => false,
@@ -152,7 +152,7 @@ pub enum KeyspaceChange {
         cluster: Epoch,
     },
     /// In a keyspace's own log: sets the read mode. Since format 5.
-    Reads(Reads),
+    Reads(ReadMode),
     /// In a keyspace's own log: sets the maximum number of writes per second. Since format 5.
     Limit(Option<NonZeroU32>),
 }
@@ -181,55 +181,55 @@ impl KeyspaceChange {
 /// The format version, which is the first byte of the row.
 const FORMAT: u8 = 1;
 /// The format version while the keyspace has local reads or a write limit. Those two settings follow the other fields.
-const FORMAT_TUNED: u8 = 2;
+const FORMAT_EXTENDED: u8 = 2;
 
 /// The keyspace data, and whether it has changes that are not in the tables yet.
 #[derive(Default)]
-pub(super) struct Known {
+pub(super) struct KeyspaceState {
     pub(super) keyspaces: Arc<Keyspaces>,
-    unwritten: bool,
+    dirty: bool,
 }
 
-impl Known {
+impl KeyspaceState {
     /// Loads the keyspace data from the tables.
-    pub(super) fn load(tables: &impl Tables) -> Result<Known, TablesError> {
+    pub(super) fn load(tables: &impl Tables) -> Result<KeyspaceState, TablesError> {
         let Some(row) = tables.get(keys::KEYSPACES)? else {
-            return Ok(Known::default());
+            return Ok(KeyspaceState::default());
         };
         let keyspaces = decode(&row).ok_or_else(|| TablesError::Damaged {
             what: "the row of keyspaces is invalid".to_owned(),
         })?;
-        Ok(Known {
+        Ok(KeyspaceState {
             keyspaces: Arc::new(keyspaces),
-            unwritten: false,
+            dirty: false,
         })
     }
 
     /// Returns whether there is any keyspace data. The state then has a row that older builds do not understand.
-    pub(super) fn ever(&self) -> bool {
+    pub(super) fn was_ever_used(&self) -> bool {
         *self.keyspaces != Keyspaces::default()
     }
 
     /// Returns whether the row is in format 2, which requires format 7 of the tables.
-    pub(super) fn is_tuned(&self) -> bool {
-        is_tuned(&self.keyspaces)
+    pub(super) fn has_extended_settings(&self) -> bool {
+        has_extended_settings(&self.keyspaces)
     }
 
     /// Adds changes that are not in the tables yet to a batch.
     pub(super) fn drain_into(&mut self, batch: &mut impl TableBatch) {
-        if std::mem::take(&mut self.unwritten) {
+        if std::mem::take(&mut self.dirty) {
             batch.put(keys::KEYSPACES, &encode(&self.keyspaces));
         }
     }
 }
 
-fn is_tuned(keyspaces: &Keyspaces) -> bool {
-    keyspaces.reads != Reads::AtLeader || keyspaces.write_limit.is_some()
+fn has_extended_settings(keyspaces: &Keyspaces) -> bool {
+    keyspaces.reads != ReadMode::AtLeader || keyspaces.write_limit.is_some()
 }
 
 fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
-    let row = if is_tuned(keyspaces) {
-        postcard::to_extend(&(keyspaces, keyspaces.reads, keyspaces.write_limit), vec![FORMAT_TUNED])
+    let row = if has_extended_settings(keyspaces) {
+        postcard::to_extend(&(keyspaces, keyspaces.reads, keyspaces.write_limit), vec![FORMAT_EXTENDED])
     } else {
         postcard::to_extend(keyspaces, vec![FORMAT])
     };
@@ -239,7 +239,7 @@ fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
 fn decode(row: &[u8]) -> Option<Keyspaces> {
     match row.split_first()? {
         (&FORMAT, rest) => postcard::from_bytes(rest).ok(),
-        (&FORMAT_TUNED, rest) => {
+        (&FORMAT_EXTENDED, rest) => {
             let (keyspaces, reads, write_limit) = postcard::from_bytes(rest).ok()?;
             Some(Keyspaces {
                 reads,
@@ -253,23 +253,23 @@ fn decode(row: &[u8]) -> Option<Keyspaces> {
 
 /// Returns `false` if this is the row of keyspaces and it is invalid.
 #[cfg(feature = "rocks")]
-pub(super) fn is_sound(table_key: &[u8], value: &[u8]) -> bool {
+pub(super) fn is_valid_row(table_key: &[u8], value: &[u8]) -> bool {
     table_key != keys::KEYSPACES || decode(value).is_some()
 }
 
 /// Returns whether a row is the keyspace data, which has no meaning in another cluster.
-pub(super) fn is_keyspaces(table_key: &[u8]) -> bool {
+pub(super) fn is_keyspaces_row(table_key: &[u8]) -> bool {
     table_key == keys::KEYSPACES
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Applies a change. If it concerns a catalogue entry, the reply contains that entry after the change.
     pub(super) fn change_keyspaces(&mut self, change: KeyspaceChange) -> Result<Reply, KvError> {
-        let mut after = Keyspaces::clone(&self.known.keyspaces);
-        let members = self.governance.newest();
+        let mut after = Keyspaces::clone(&self.keyspace_state.keyspaces);
+        let members = self.configs.newest();
         let about = match change {
             KeyspaceChange::Create(wanted) => match after.catalogue.get(&wanted.name) {
-                Some(present) if present.is_as(&wanted) => Some(present.clone()),
+                Some(present) if present.matches_request(&wanted) => Some(present.clone()),
                 Some(_) => return Err(KvError::KeyspaceExists),
                 None => {
                     after.issued += 1;
@@ -336,11 +336,11 @@ impl<T: Tables> Machine<T> {
                 None
             }
         };
-        if after != *self.known.keyspaces {
-            self.known.keyspaces = Arc::new(after);
-            self.known.unwritten = true;
-            self.leases.ever = true;
-            self.digest.bytes(&encode(&self.known.keyspaces));
+        if after != *self.keyspace_state.keyspaces {
+            self.keyspace_state.keyspaces = Arc::new(after);
+            self.keyspace_state.dirty = true;
+            self.leases.was_ever_used = true;
+            self.digest.bytes(&encode(&self.keyspace_state.keyspaces));
         }
         Ok(Reply::Keyspace(about.map(Box::new)))
     }

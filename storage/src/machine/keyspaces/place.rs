@@ -17,7 +17,7 @@ use crate::machine::mutant::{StorageMutant, mutated};
 
 /// What a node's disk contains of a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default)]
-pub struct FoundKeyspace {
+pub struct KeyspaceDiskState {
     /// The member as which the node has started in the keyspace, according to its roster.
     pub begun: Option<MemberId>,
     /// Whether the directory of that member exists.
@@ -26,7 +26,7 @@ pub struct FoundKeyspace {
 
 /// Whether and how a node takes part in a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Place {
+pub enum Participation {
     /// The node continues with its existing directory.
     Continues,
     /// The node starts as this member, with an empty directory.
@@ -45,32 +45,32 @@ impl Keyspace {
     /// Returns how the node that is the member `disk` in the log of `default` takes part in this keyspace. `trusted` is
     /// whether its disk is trusted in that log.
     #[must_use]
-    pub fn place(&self, disk: MemberId, trusted: bool, found: FoundKeyspace) -> Place {
+    pub fn participation(&self, disk: MemberId, trusted: bool, found: KeyspaceDiskState) -> Participation {
         let newest = self.newest();
         let Some(member) = newest.as_ref().and_then(|newest| newest.member(disk.node)) else {
-            return Place::Outside;
+            return Participation::Outside;
         };
         let member = MemberId::of(member);
         // The node's roster may be newer than the catalogue.
         if found.begun >= Some(member) {
             if found.folder {
-                return Place::Continues;
+                return Participation::Continues;
             }
-            if !mutated(StorageMutant::FolderForgotten) {
-                return Place::FolderLost;
+            if !mutated(StorageMutant::DirectoryForgotten) {
+                return Participation::FolderLost;
             }
         }
-        if !self.may_begin(member, disk.incarnation) {
-            Place::DiskReplaced
+        if !self.may_start(member, disk.incarnation) {
+            Participation::DiskReplaced
         } else if trusted || mutated(StorageMutant::DiskUnproven) {
-            Place::Begins(member)
+            Participation::Begins(member)
         } else {
-            Place::Unproven
+            Participation::Unproven
         }
     }
 
     /// S1: returns whether `member` may start on the disk that has this incarnation in the log of `default`.
-    fn may_begin(&self, member: MemberId, disk: Incarnation) -> bool {
+    fn may_start(&self, member: MemberId, disk: Incarnation) -> bool {
         let on = self.disks.get(&member.node.0);
         on == Some(&(member.incarnation.0, disk.0))
             || on.is_some_and(|(incarnation, _)| *incarnation == member.incarnation.0)

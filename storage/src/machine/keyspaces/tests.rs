@@ -21,7 +21,7 @@ fn create(name: &str, id: u64, nodes: u64) -> Command {
 
 #[test]
 fn a_keyspace_is_created_once_and_its_number_is_never_given_again() {
-    let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     let mut change = |command: &Command| match apply(&mut machine, command).result {
         Ok(Reply::Keyspace(Some(keyspace))) => Ok((keyspace.number, keyspace.id)),
         Ok(other) => panic!("{other:?}"),
@@ -67,15 +67,15 @@ fn member_of(node: u64, incarnation: u64) -> MemberId {
 }
 
 /// Returns how node 2 takes part in the only keyspace, on a disk with this incarnation.
-fn place(machine: &Machine<MemoryTables>, disk: u64, trusted: bool, found: FoundKeyspace) -> Place {
+fn participation(machine: &StateMachine<MemoryTables>, disk: u64, trusted: bool, found: KeyspaceDiskState) -> Participation {
     let known = machine.reader().keyspaces();
-    known.catalogue["orders"].place(member_of(2, disk), trusted, found)
+    known.catalogue["orders"].participation(member_of(2, disk), trusted, found)
 }
 
 /// Returns a machine with a keyspace of three members.
-fn with_keyspace() -> Machine<MemoryTables> {
-    let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
-    machine.found(genesis(3));
+fn with_keyspace() -> StateMachine<MemoryTables> {
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
+    machine.set_genesis(genesis(3));
     apply(&mut machine, &create("orders", 70, 3));
     machine
 }
@@ -84,22 +84,22 @@ fn with_keyspace() -> Machine<MemoryTables> {
 fn a_member_begins_on_the_disk_that_it_had_when_it_became_one() {
     let mut machine = with_keyspace();
     // Node 2 gets a new disk, and then becomes a member again.
-    machine.found(grown(&genesis(3), [1, 5, 1]));
-    let on = |machine: &_, disk| place(machine, disk, true, FoundKeyspace::default());
-    assert_eq!(on(&machine, 1), Place::Begins(member_of(2, 1)));
-    assert_eq!(on(&machine, 5), Place::DiskReplaced);
+    machine.set_genesis(grown(&genesis(3), [1, 5, 1]));
+    let on = |machine: &_, disk| participation(machine, disk, true, KeyspaceDiskState::default());
+    assert_eq!(on(&machine, 1), Participation::Begins(member_of(2, 1)));
+    assert_eq!(on(&machine, 5), Participation::DiskReplaced);
     let later = grown(&genesis(3), [1, 2, 1]);
     let introduce = Command::Keyspace(KeyspaceChange::introduce(1, later.clone()));
     assert!(apply(&mut machine, &introduce).result.is_ok());
-    assert_eq!(on(&machine, 5), Place::Begins(member_of(2, 2)));
-    assert_eq!(on(&machine, 1), Place::DiskReplaced);
+    assert_eq!(on(&machine, 5), Participation::Begins(member_of(2, 2)));
+    assert_eq!(on(&machine, 1), Participation::DiskReplaced);
     let orders = machine.reader().keyspaces().catalogue["orders"].clone();
     assert_eq!((orders.genesis(), orders.newest()), (Some(genesis(3)), Some(later)));
     let earlier = Command::Keyspace(KeyspaceChange::introduce(1, genesis(3)));
     assert!(apply(&mut machine, &earlier).result.is_ok());
     assert_eq!(
         on(&machine, 5),
-        Place::Begins(member_of(2, 2)),
+        Participation::Begins(member_of(2, 2)),
         "an older configuration changes nothing"
     );
 }
@@ -107,27 +107,27 @@ fn a_member_begins_on_the_disk_that_it_had_when_it_became_one() {
 fn a_member_that_has_begun_does_not_begin_again() {
     let mut machine = with_keyspace();
     let begun = Some(member_of(2, 1));
-    let has = |folder| FoundKeyspace { begun, folder };
-    assert_eq!(place(&machine, 1, true, has(true)), Place::Continues);
-    assert_eq!(place(&machine, 1, true, has(false)), Place::FolderLost);
+    let has = |directory| KeyspaceDiskState { begun, folder: directory };
+    assert_eq!(participation(&machine, 1, true, has(true)), Participation::Continues);
+    assert_eq!(participation(&machine, 1, true, has(false)), Participation::FolderLost);
     let introduce = KeyspaceChange::introduce(1, grown(&genesis(3), [1, 2, 1]));
     assert!(apply(&mut machine, &Command::Keyspace(introduce)).result.is_ok());
-    for folder in [true, false] {
-        assert_eq!(place(&machine, 1, true, has(folder)), Place::Begins(member_of(2, 2)));
+    for directory in [true, false] {
+        assert_eq!(participation(&machine, 1, true, has(directory)), Participation::Begins(member_of(2, 2)));
     }
 }
 
-fn a_node_begins_only_once_its_disk_is_known_to_be_whole() {
+fn a_node_starts_only_once_its_disk_is_trusted() {
     let machine = with_keyspace();
-    assert_eq!(place(&machine, 1, false, FoundKeyspace::default()), Place::Unproven);
+    assert_eq!(participation(&machine, 1, false, KeyspaceDiskState::default()), Participation::Unproven);
     assert_eq!(
-        place(&machine, 1, true, FoundKeyspace::default()),
-        Place::Begins(member_of(2, 1))
+        participation(&machine, 1, true, KeyspaceDiskState::default()),
+        Participation::Begins(member_of(2, 1))
     );
 }
 
 fn a_keyspace_follows_no_older_configuration_than_before() {
-    let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     let mut follow = |epoch| {
         let cluster = Epoch(epoch);
         apply(&mut machine, &Command::Keyspace(KeyspaceChange::Follow { cluster })).result
@@ -138,7 +138,7 @@ fn a_keyspace_follows_no_older_configuration_than_before() {
 }
 
 #[test]
-fn the_rules_between_logs_hold_and_none_can_be_broken_unnoticed() {
+fn keyspace_mutants_are_killed() {
     mutant::assert_killed(&[
         (
             StorageMutant::DiskForgotten,
@@ -146,13 +146,13 @@ fn the_rules_between_logs_hold_and_none_can_be_broken_unnoticed() {
             "left: Begins(2)\n right: DiskReplaced",
         ),
         (
-            StorageMutant::FolderForgotten,
+            StorageMutant::DirectoryForgotten,
             a_member_that_has_begun_does_not_begin_again,
             "left: Begins(2)\n right: FolderLost",
         ),
         (
             StorageMutant::DiskUnproven,
-            a_node_begins_only_once_its_disk_is_known_to_be_whole,
+            a_node_starts_only_once_its_disk_is_trusted,
             "left: Begins(2)\n right: Unproven",
         ),
         (
@@ -167,20 +167,20 @@ fn the_rules_between_logs_hold_and_none_can_be_broken_unnoticed() {
 fn a_node_that_is_no_member_stays_outside() {
     let machine = with_keyspace();
     let known = machine.reader().keyspaces();
-    let stranger = known.catalogue["orders"].place(member_of(9, 1), true, FoundKeyspace::default());
-    assert_eq!(stranger, Place::Outside);
+    let stranger = known.catalogue["orders"].participation(member_of(9, 1), true, KeyspaceDiskState::default());
+    assert_eq!(stranger, Participation::Outside);
 }
 
 #[test]
-fn only_a_keyspace_that_is_read_everywhere_has_the_new_formats() {
-    let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
-    let row = |machine: &Machine<MemoryTables>, key| machine.tables().get(key).expect("readable").expect("a row");
+fn only_a_keyspace_with_local_reads_has_the_new_formats() {
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
+    let row = |machine: &StateMachine<MemoryTables>, key| machine.tables().get(key).expect("readable").expect("a row");
     let home = Command::Keyspace(KeyspaceChange::Home { region: "r".to_owned() });
     apply(&mut machine, &home);
     // The row as released builds write it.
     let released = [1, 0, 0, 1, b'r', 0, 0];
     let write_within = Duration::from_millis(1500);
-    for (reads, layout) in [(Reads::Everywhere { write_within }, 7), (Reads::AtLeader, 6)] {
+    for (reads, layout) in [(ReadMode::Everywhere { write_within }, 7), (ReadMode::AtLeader, 6)] {
         let command = Command::Keyspace(KeyspaceChange::Reads(reads));
         assert_eq!((home.encode()[0], command.encode()[0]), (4, 5));
         assert_eq!(apply(&mut machine, &command).result, Ok(Reply::Keyspace(None)));
@@ -194,7 +194,7 @@ fn only_a_keyspace_that_is_read_everywhere_has_the_new_formats() {
 
 #[test]
 fn a_sealed_keyspace_takes_no_writes_until_it_is_opened_again() {
-    let mut machine = Machine::open(MemoryTables::new(), 0).expect("empty tables");
+    let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     let put = Command::Put(Put {
         key: "k".into(),
         ..Put::default()

@@ -6,93 +6,93 @@ use proptest::prelude::*;
 use super::*;
 use crate::machine::testing::apply;
 use crate::machine::{
-    Command, Compact, DeleteRange, KvError, Machine, Op, OpResult, Put, Range, ReadError, Reader, Reply, Txn,
+    Command, Compact, DeleteRange, KvError, StateMachine, Op, OpResult, Put, Range, ReadError, Reader, Reply, Txn,
 };
 use crate::tables::MemoryTables;
 
 /// The index of a two-letter key. There are enough keys for many segments.
-type Key = u16;
+type KeyIndex = u16;
 
-fn name(key: Key) -> Bytes {
+fn name(key: KeyIndex) -> Bytes {
     Bytes::copy_from_slice(&[b'a' + (key / 16) as u8, b'a' + (key % 16) as u8])
 }
 
 #[derive(Clone, Debug)]
-enum Do {
-    Put(Key),
-    Delete(Key, Key),
+enum Action {
+    Put(KeyIndex),
+    Delete(KeyIndex, KeyIndex),
     /// Puts and a deletion in one revision, followed by a read of all keys.
-    Txn(Vec<Key>, Key),
+    Txn(Vec<KeyIndex>, KeyIndex),
     /// Compacts this many revisions before the current one.
     Compact(i64),
-    Survey,
+    Count,
     /// A counting step during which these writes happen.
-    Overtaken(Vec<Do>),
+    CountDuringWrites(Vec<Action>),
     /// A range read: first key, end if any, distance of its revision from the newest, limit.
-    Read(Key, Option<Key>, i64, i64),
+    Read(KeyIndex, Option<KeyIndex>, i64, i64),
 }
 
-fn things() -> impl Strategy<Value = Vec<Do>> {
+fn actions() -> impl Strategy<Value = Vec<Action>> {
     let key = || 0..128u16;
     let write = prop_oneof![
-        8 => key().prop_map(Do::Put),
-        1 => (key(), 0..20u16).prop_map(|(from, more)| Do::Delete(from, from + more)),
+        8 => key().prop_map(Action::Put),
+        1 => (key(), 0..20u16).prop_map(|(from, more)| Action::Delete(from, from + more)),
         1 => (prop::collection::btree_set(0..100u16, 1..20), 100..128u16)
-            .prop_map(|(puts, gone)| Do::Txn(puts.into_iter().collect(), gone)),
+            .prop_map(|(puts, gone)| Action::Txn(puts.into_iter().collect(), gone)),
     ];
     let write = write.boxed();
     let any = prop_oneof![
         6 => write.clone(),
-        1 => (0..9i64).prop_map(Do::Compact),
-        2 => Just(Do::Survey),
-        1 => prop::collection::vec(write, 1..9).prop_map(Do::Overtaken),
+        1 => (0..9i64).prop_map(Action::Compact),
+        2 => Just(Action::Count),
+        1 => prop::collection::vec(write, 1..9).prop_map(Action::CountDuringWrites),
         6 => (key(), prop::option::of(key()), prop_oneof![2 => Just(0), 1 => 0..40i64], 0..9i64)
-            .prop_map(|(from, to, back, limit)| Do::Read(from, to, back, limit)),
+            .prop_map(|(from, to, back, limit)| Action::Read(from, to, back, limit)),
     ];
     prop::collection::vec(any, 1..150)
 }
 
 /// A store, and a model of its complete history.
-struct Both {
-    machine: Machine<MemoryTables>,
+struct StoreWithModel {
+    machine: StateMachine<MemoryTables>,
     reader: Reader<MemoryTables>,
-    surveyor: Surveyor<MemoryTables>,
+    counter: KeyCounter<MemoryTables>,
     /// The keys that existed at each revision, from 1 on.
-    history: Vec<BTreeSet<Key>>,
+    history: Vec<BTreeSet<KeyIndex>>,
 }
 
-impl Both {
-    fn open(tables: MemoryTables, history: Vec<BTreeSet<Key>>) -> Both {
-        let machine = Machine::open(tables, 1 << 20).expect("memory");
-        Both {
+impl StoreWithModel {
+    fn open(tables: MemoryTables, history: Vec<BTreeSet<KeyIndex>>) -> StoreWithModel {
+        let machine = StateMachine::open(tables, 1 << 20).expect("memory");
+        StoreWithModel {
             reader: machine.reader(),
-            surveyor: machine.sweeper().expect("memory").surveyor(),
+            counter: machine.garbage_collector().expect("memory").key_counter(),
             machine,
             history,
         }
     }
 
-    fn write(&mut self, what: &Do) {
+    fn write(&mut self, what: &Action) {
         let mut keys = self.history.last().expect("revision 1").clone();
-        let put = |key: &Key| Put {
+        let put = |key: &KeyIndex| Put {
             key: name(*key),
             ..Put::default()
         };
-        let delete = |from: Key, to: Key| DeleteRange {
+        let delete = |from: KeyIndex, to: KeyIndex| DeleteRange {
             key: name(from),
             range_end: name(to),
             ..DeleteRange::default()
         };
         let command = match what {
-            Do::Put(key) => {
+            Action::Put(key) => {
                 keys.insert(*key);
                 Command::Put(put(key))
             }
-            Do::Delete(from, to) => {
+            Action::Delete(from, to) => {
                 keys.retain(|key| !(*from..*to).contains(key));
                 Command::DeleteRange(delete(*from, *to))
             }
-            Do::Txn(puts, gone) => {
+            Action::Txn(puts, gone) => {
                 keys.extend(puts);
                 keys.remove(gone);
                 let mut success: Vec<Op> = puts.iter().map(|key| Op::Put(put(key))).collect();
@@ -121,7 +121,7 @@ impl Both {
         }
     }
 
-    fn read(&self, from: Key, to: Option<Key>, back: i64, limit: i64) {
+    fn read(&self, from: KeyIndex, to: Option<KeyIndex>, back: i64, limit: i64) {
         let now = self.history.len() as i64;
         let revision = (now - back).max(1);
         let range = |count_only| Range {
@@ -153,23 +153,23 @@ impl Both {
         assert_eq!((counted.count, counted.kvs.len()), (keys.len() as i64, 0));
     }
 
-    fn run(&mut self, things: &[Do]) {
-        for what in things {
+    fn run(&mut self, actions: &[Action]) {
+        for what in actions {
             match what {
-                Do::Compact(back) => {
+                Action::Compact(back) => {
                     let revision = self.history.len() as i64 - back;
                     apply(&mut self.machine, &Command::Compact(Compact { revision }));
                 }
-                Do::Survey => _ = self.surveyor.step(&|| true).expect("memory"),
-                Do::Overtaken(writes) => {
-                    let census = &self.reader.shared().census;
+                Action::Count => _ = self.counter.step(&|| true).expect("memory"),
+                Action::CountDuringWrites(writes) => {
+                    let census = &self.reader.shared().key_counts;
                     let Some(task) = census.next_task() else { continue };
                     let at = self.machine.progress().revision.0;
-                    let result = self.surveyor.count_keys(&task, at, &|| true).expect("memory");
+                    let result = self.counter.count_keys(&task, at, &|| true).expect("memory");
                     writes.iter().for_each(|write| self.write(write));
-                    self.reader.shared().census.take(&task, result);
+                    self.reader.shared().key_counts.store_result(&task, result);
                 }
-                Do::Read(from, to, back, limit) => self.read(*from, *to, *back, *limit),
+                Action::Read(from, to, back, limit) => self.read(*from, *to, *back, *limit),
                 write => self.write(write),
             }
         }
@@ -181,45 +181,45 @@ proptest! {
 
     /// Compares the counts with the model, in an initially empty store and after a restart.
     #[test]
-    fn what_is_counted_is_there(before: u8, things in things(), later in things()) {
-        let mut both = Both::open(MemoryTables::new(), vec![BTreeSet::new()]);
-        (0..u16::from(before % 128)).for_each(|key| both.write(&Do::Put(key)));
-        both.run(&things);
-        let (tables, history) = (both.machine.tables().freeze(), both.history);
-        let mut again = Both::open(tables.into(), history);
+    fn counts_match_the_model(before: u8, actions in actions(), later in actions()) {
+        let mut store = StoreWithModel::open(MemoryTables::new(), vec![BTreeSet::new()]);
+        (0..u16::from(before % 128)).for_each(|key| store.write(&Action::Put(key)));
+        store.run(&actions);
+        let (tables, history) = (store.machine.tables().freeze(), store.history);
+        let mut again = StoreWithModel::open(tables.into(), history);
         again.run(&later);
-        while again.surveyor.step(&|| true).expect("memory") {}
-        prop_assert!(again.reader.is_surveyed());
+        while again.counter.step(&|| true).expect("memory") {}
+        prop_assert!(again.reader.is_key_count_complete());
         again.read(0, None, 0, 1);
     }
 }
 
 #[test]
-fn a_large_range_is_counted_without_looking_at_it() {
-    let mut both = Both::open(MemoryTables::new(), vec![BTreeSet::new()]);
-    (0..128).for_each(|key| both.write(&Do::Put(key)));
-    while both.surveyor.step(&|| true).expect("memory") {}
-    let census = &both.reader.shared().census;
+fn a_large_range_is_counted_without_reading_it() {
+    let mut store = StoreWithModel::open(MemoryTables::new(), vec![BTreeSet::new()]);
+    (0..128).for_each(|key| store.write(&Action::Put(key)));
+    while store.counter.step(&|| true).expect("memory") {}
+    let census = &store.reader.shared().key_counts;
     let tally = census
-        .count_range(Span::Between(b"aa", b"hh"), both.machine.progress().revision.0, true)
+        .count_range(KeySpan::Between(b"aa", b"hh"), store.machine.progress().revision.0, true)
         .expect("the range contains whole segments");
     assert!(tally.keys > 100, "{tally:?}");
     // Every page of a listing asks for the revision of the first one.
-    (0..10).for_each(|key| both.write(&Do::Delete(3 * key, 3 * key + 1)));
-    assert_eq!(census_at(&both, 10).keys, tally.keys);
-    assert!(census_at(&both, 0).keys < tally.keys);
+    (0..10).for_each(|key| store.write(&Action::Delete(3 * key, 3 * key + 1)));
+    assert_eq!(count_at(&store, 10).keys, tally.keys);
+    assert!(count_at(&store, 0).keys < tally.keys);
 }
 
-fn census_at(both: &Both, back: i64) -> super::super::census::Tally {
-    let revision = both.machine.progress().revision.0 - back;
-    let census = &both.reader.shared().census;
+fn count_at(store: &StoreWithModel, back: i64) -> super::super::census::RangeCount {
+    let revision = store.machine.progress().revision.0 - back;
+    let census = &store.reader.shared().key_counts;
     census
-        .count_range(Span::Between(b"aa", b"hh"), revision, false)
+        .count_range(KeySpan::Between(b"aa", b"hh"), revision, false)
         .expect("the revision is recent")
 }
 
 #[test]
-fn fences_are_short() {
-    assert_eq!(between(b"pods/a-17", b"pods/b-99"), b"pods/b");
-    assert_eq!(between(b"pod", b"pods/b"), b"pods");
+fn segment_separators_are_short() {
+    assert_eq!(shortest_separator(b"pods/a-17", b"pods/b-99"), b"pods/b");
+    assert_eq!(shortest_separator(b"pod", b"pods/b"), b"pods");
 }

@@ -6,25 +6,25 @@
 
 use std::sync::Arc;
 
-use super::event::Events;
-use super::hub::{Hub, Pending};
+use super::event::EventBatch;
+use super::hub::{WatchHub, QueuedScan};
 use super::mutant::{StorageMutant, mutated};
-use super::pass::Pass;
-use super::recent::Portion;
+use super::pass::HistoryScan;
+use super::recent::ChunkLimits;
 use crate::tables::{Tables, TablesError};
 
 /// The maximum number of events in one chunk. The lower limit applies if previous versions must be read.
-const PORTION_EVENTS: usize = 4096;
-const PORTION_LOOK_UPS: usize = 512;
+const MAX_CHUNK_EVENTS: usize = 4096;
+const MAX_CHUNK_LOOKUPS: usize = 512;
 
 /// The maximum number of windows that are kept for groups with lagging watches.
-const WINDOWS: usize = 8;
+const MAX_WINDOWS: usize = 8;
 
-impl<T: Tables> Hub<T> {
+impl<T: Tables> WatchHub<T> {
     /// Notifies the hub that a client's mailbox has free space again.
-    pub fn on_room(&mut self, stream: u64) {
+    pub fn on_mailbox_space(&mut self, stream: u64) {
         if let Some(client) = self.streams.get_mut(&stream) {
-            self.behind.extend(client.hungry.drain(..));
+            self.lagging.extend(client.blocked.drain(..));
         }
     }
 
@@ -33,7 +33,7 @@ impl<T: Tables> Hub<T> {
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
     pub fn catch_up(&mut self) -> Result<bool, TablesError> {
-        let Some(number) = self.behind.pop_front() else {
+        let Some(number) = self.lagging.pop_front() else {
             return Ok(false);
         };
         self.serve(number)?;
@@ -45,39 +45,39 @@ impl<T: Tables> Hub<T> {
         let Some(watch) = self.watches.get_mut(&number) else {
             return Ok(());
         };
-        let Some(audience) = self.audiences.all.get_mut(&watch.audience) else {
+        let Some(group) = self.groups.all.get_mut(&watch.group) else {
             return Ok(());
         };
         let next = watch.next;
-        let floor = self.shared.floor();
+        let floor = self.shared.oldest_watchable_revision();
         if next < floor && !mutated(StorageMutant::CompactionMissed) {
-            self.outrun(number, floor);
+            self.cancel_compacted(number, floor);
             return Ok(());
         }
         if next > self.position {
             self.go_live(number);
             return Ok(());
         }
-        if !watch.mailbox.has_room(1, self.bounds.mailbox_bytes) {
+        if !watch.mailbox.has_space(1, self.bounds.mailbox_bytes) {
             if let Some(client) = self.streams.get_mut(&watch.stream) {
-                client.hungry.push_back(number);
+                client.blocked.push_back(number);
             }
             return Ok(());
         }
-        let previous = audience.topic.wants.previous;
-        let portion = Portion {
+        let previous = group.topic.wants.previous;
+        let portion = ChunkLimits {
             bytes: self.bounds.portion_bytes,
-            events: if previous { PORTION_LOOK_UPS } else { PORTION_EVENTS },
+            events: if previous { MAX_CHUNK_LOOKUPS } else { MAX_CHUNK_EVENTS },
         };
-        let window = audience.window.as_ref().filter(|window| window.reaches(next));
-        let (events, through) = if self.recent.reaches(next) {
-            self.recent.portion(&audience.topic, next, self.position, portion)
+        let window = group.window.as_ref().filter(|window| window.contains(next));
+        let (events, through) = if self.recent.contains(next) {
+            self.recent.chunk(&group.topic, next, self.position, portion)
         } else if let Some(window) = window {
-            window.portion(&audience.topic, next, portion)
+            window.chunk(&group.topic, next, portion)
         } else {
-            audience.waiting.push_back(number);
-            if !std::mem::replace(&mut audience.reading, true) {
-                self.passes.push_back(Pending::New(watch.audience));
+            group.waiting.push_back(number);
+            if !std::mem::replace(&mut group.reading, true) {
+                self.scans.push_back(QueuedScan::New(watch.group));
             }
             return Ok(());
         };
@@ -85,81 +85,81 @@ impl<T: Tables> Hub<T> {
             let compacted = self.shared.progress().compacted;
             let mut finder = self.shared.tables.finder();
             for event in &events {
-                event.look_up(&self.shared, &mut finder, compacted)?;
+                event.load_previous(&self.shared, &mut finder, compacted)?;
             }
         }
-        let floor = self.shared.floor();
+        let floor = self.shared.oldest_watchable_revision();
         if next < floor && !mutated(StorageMutant::CompactionMissed) {
             // Garbage collection may have removed the previous versions.
             drop(events);
-            self.outrun(number, floor);
+            self.cancel_compacted(number, floor);
             return Ok(());
         }
         if !events.is_empty() {
-            let events = Arc::new(Events::new(events));
-            watch.tell(events, previous, through, &mut self.counts, &mut self.wakes);
+            let events = Arc::new(EventBatch::new(events));
+            watch.send_events(events, previous, through, &mut self.counts, &mut self.wakes);
         }
         watch.next = through + i64::from(!mutated(StorageMutant::PortionRepeated));
         if watch.next > self.position {
             self.go_live(number);
         } else {
-            self.behind.push_back(number);
+            self.lagging.push_back(number);
         }
         Ok(())
     }
 
     /// Returns the next history scan to run on a blocking thread, or `None` if there is none or the maximum number is
     /// already running. The caller must hand it back with [`return_scan`](WatchHub::return_scan).
-    pub fn next_pass(&mut self) -> Option<Box<Pass<T>>> {
+    pub fn next_scan(&mut self) -> Option<Box<HistoryScan<T>>> {
         while self.running < self.bounds.passes {
-            let pass = match self.passes.pop_front()? {
-                Pending::Begun(pass) => Some(pass),
-                Pending::New(audience) => self.begin(audience),
+            let scan = match self.scans.pop_front()? {
+                QueuedScan::Started(scan) => Some(scan),
+                QueuedScan::New(group) => self.start_scan(group),
             };
-            if let Some(pass) = pass {
+            if let Some(scan) = scan {
                 self.running += 1;
-                return Some(pass);
+                return Some(scan);
             }
         }
         None
     }
 
     /// Starts a scan for the group's watch that has waited longest. The scan may serve other watches too.
-    fn begin(&mut self, number: u64) -> Option<Box<Pass<T>>> {
-        let audience = self.audiences.all.get_mut(&number)?;
-        while let Some(first) = audience.waiting.front() {
+    fn start_scan(&mut self, number: u64) -> Option<Box<HistoryScan<T>>> {
+        let group = self.groups.all.get_mut(&number)?;
+        while let Some(first) = group.waiting.front() {
             if let Some(watch) = self.watches.get(first) {
                 self.counts.passes += 1;
                 let shared = Arc::clone(&self.shared);
-                let pass = Pass::new(
+                let scan = HistoryScan::new(
                     shared,
                     number,
-                    audience.topic.clone(),
+                    group.topic.clone(),
                     watch.next,
                     self.bounds.pass_bytes,
                 );
-                return Some(Box::new(pass));
+                return Some(Box::new(scan));
             }
-            audience.waiting.pop_front();
+            group.waiting.pop_front();
         }
-        audience.reading = false;
+        group.reading = false;
         None
     }
 
     /// Takes back a history scan after one of its steps.
-    pub fn passed(&mut self, pass: Box<Pass<T>>) {
+    pub fn return_scan(&mut self, scan: Box<HistoryScan<T>>) {
         self.running -= 1;
-        let number = pass.audience();
-        let Some(audience) = self.audiences.all.get_mut(&number) else {
+        let number = scan.group();
+        let Some(group) = self.groups.all.get_mut(&number) else {
             return;
         };
-        if !pass.is_done() {
+        if !scan.is_done() {
             // Queue the scan behind the others, so that they take turns.
-            self.passes.push_back(Pending::Begun(pass));
+            self.scans.push_back(QueuedScan::Started(scan));
             return;
         }
-        let from = pass.from();
-        let window = pass.finish();
+        let from = scan.from();
+        let window = scan.finish();
         // There is no window if the store was compacted during the scan. Each watch then checks at its next turn
         // whether it is affected.
         let served = |next| {
@@ -168,7 +168,7 @@ impl<T: Tables> Hub<T> {
                 .is_none_or(|window| from <= next && next <= window.through)
         };
         let watches = &self.watches;
-        let (ready, waiting) = audience
+        let (ready, waiting) = group
             .waiting
             .drain(..)
             .filter_map(|number| Some((number, watches.get(&number)?.next)))
@@ -176,12 +176,12 @@ impl<T: Tables> Hub<T> {
         // Serve the watches that this window covers next, before another scan replaces it. The others request a new
         // scan when they are served.
         for (number, _) in ready.into_iter().rev() {
-            self.behind.push_front(number);
+            self.lagging.push_front(number);
         }
-        self.behind.extend(waiting.into_iter().map(|(number, _)| number));
-        audience.reading = false;
+        self.lagging.extend(waiting.into_iter().map(|(number, _)| number));
+        group.reading = false;
         if window.is_some() {
-            audience.window = window;
+            group.window = window;
             self.keep_window(number);
         }
     }
@@ -190,11 +190,11 @@ impl<T: Tables> Hub<T> {
     fn keep_window(&mut self, number: u64) {
         self.windows.retain(|other| *other != number);
         self.windows.push_back(number);
-        if self.windows.len() > WINDOWS
+        if self.windows.len() > MAX_WINDOWS
             && let Some(oldest) = self.windows.pop_front()
-            && let Some(audience) = self.audiences.all.get_mut(&oldest)
+            && let Some(group) = self.groups.all.get_mut(&oldest)
         {
-            audience.window = None;
+            group.window = None;
         }
     }
 }

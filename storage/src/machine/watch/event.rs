@@ -5,16 +5,16 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use super::feed::Change;
-use crate::machine::progress::Shared;
-use crate::machine::record::Record;
+use super::feed::FeedChange;
+use crate::machine::progress::SharedState;
+use crate::machine::record::VersionRecord;
 use crate::machine::reply::KeyValue;
-use crate::machine::view::{Values, View};
-use crate::tables::{Finder, Tables, TablesError};
+use crate::machine::view::{ValueMode, ReadView};
+use crate::tables::{RowFinder, Tables, TablesError};
 
 /// A change of one key, shared by all its watches.
 #[derive(Debug)]
-pub struct Event {
+pub struct WatchEvent {
     /// The key after the change. For a deleted key, only `key` and `mod_revision` are set.
     pub kv: KeyValue,
     /// Whether the key was deleted.
@@ -25,22 +25,22 @@ pub struct Event {
     encoded: [OnceLock<Bytes>; 2],
 }
 
-impl Event {
+impl WatchEvent {
     /// Creates the event for a change. Copies the key, because a slice would keep the whole log entry in memory.
-    pub(super) fn new(change: Change) -> Result<Event, TablesError> {
-        Event::read(&change.key, change.revision, change.record.into())
+    pub(super) fn new(change: FeedChange) -> Result<WatchEvent, TablesError> {
+        WatchEvent::read(&change.key, change.revision, change.record.into())
     }
 
     /// Returns the event of a version in the tables.
-    pub(super) fn read(key: &[u8], revision: i64, record: Bytes) -> Result<Event, TablesError> {
+    pub(super) fn read(key: &[u8], revision: i64, record: Bytes) -> Result<WatchEvent, TablesError> {
         let mut kv = KeyValue {
             key: Bytes::copy_from_slice(key),
             mod_revision: revision,
             ..KeyValue::default()
         };
-        let deleted = match Record::decode(&record) {
-            Some(Record::Deleted) => true,
-            Some(Record::Put {
+        let deleted = match VersionRecord::decode(&record) {
+            Some(VersionRecord::Deleted) => true,
+            Some(VersionRecord::Put {
                 create_revision,
                 version,
                 lease,
@@ -56,7 +56,7 @@ impl Event {
                 });
             }
         };
-        Ok(Event {
+        Ok(WatchEvent {
             kv,
             deleted,
             previous: OnceLock::new(),
@@ -77,7 +77,7 @@ impl Event {
     }
 
     /// Returns the encoded event. The first call encodes it with `encode`, and later calls reuse the result.
-    pub fn encoded(&self, with_previous: bool, encode: impl FnOnce(&Event, bool) -> Bytes) -> Bytes {
+    pub fn encoded(&self, with_previous: bool, encode: impl FnOnce(&WatchEvent, bool) -> Bytes) -> Bytes {
         self.encoded[usize::from(with_previous)]
             .get_or_init(|| encode(self, with_previous))
             .clone()
@@ -91,10 +91,10 @@ impl Event {
 
     /// Reads the previous version, unless it is already known. Versions below `compacted` are ignored, because garbage
     /// collection may have removed them.
-    pub(super) fn look_up<T: Tables>(
+    pub(super) fn load_previous<T: Tables>(
         &self,
-        shared: &Arc<Shared<T>>,
-        finder: &mut Finder<'_>,
+        shared: &Arc<SharedState<T>>,
+        finder: &mut RowFinder<'_>,
         compacted: i64,
     ) -> Result<(), TablesError> {
         if self.previous.get().is_some() {
@@ -104,10 +104,10 @@ impl Event {
         let created = !self.deleted && self.kv.version == 1;
         if !created && self.revision() > compacted {
             let before = self.revision() - 1;
-            View::new(&shared.tables, None, before).look_up(
+            ReadView::new(&shared.tables, None, before).look_up(
                 &self.kv.key,
                 before,
-                Values::Needed,
+                ValueMode::Needed,
                 finder,
                 &mut |found| {
                     previous = Some(found.to_key_value(true));
@@ -123,17 +123,17 @@ impl Event {
 
 /// A list of events in revision order. A revision is never split between two lists.
 #[derive(Debug)]
-pub struct Events {
+pub struct EventBatch {
     /// The events; at least one.
-    pub list: Vec<Arc<Event>>,
+    pub list: Vec<Arc<WatchEvent>>,
     /// The approximate size of the events in memory, in bytes.
     pub size: usize,
 }
 
-impl Events {
-    pub(super) fn new(list: Vec<Arc<Event>>) -> Events {
+impl EventBatch {
+    pub(super) fn new(list: Vec<Arc<WatchEvent>>) -> EventBatch {
         let size = list.iter().map(|event| event.size()).sum();
-        Events { list, size }
+        EventBatch { list, size }
     }
 
     /// Returns the revision of the first event.

@@ -10,38 +10,38 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 /// Maximum size of queued changes. Beyond it, they are dropped, and read from the tables instead.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_QUEUED_BYTES: usize = 32 << 20;
 
 /// Wakes the receiver of the changes.
-type Wake = Arc<dyn Fn() + Send + Sync>;
+type WakeCallback = Arc<dyn Fn() + Send + Sync>;
 
 /// Applied changes, queued for the watches.
-pub(in crate::machine) struct Feed {
+pub(in crate::machine) struct ChangeFeed {
     wanted: AtomicBool,
     /// The last revision that the hub has processed, or `i64::MAX` if there are no watches.
-    heard: AtomicI64,
-    queue: Mutex<Queue>,
+    processed: AtomicI64,
+    queue: Mutex<FeedQueue>,
 }
 
 #[derive(Default)]
-struct Queue {
-    news: Vec<News>,
+struct FeedQueue {
+    batches: Vec<ChangeBatch>,
     bytes: usize,
-    wake: Option<Wake>,
+    wake: Option<WakeCallback>,
 }
 
 /// The changes of one batch.
-pub(in crate::machine) struct News {
+pub(in crate::machine) struct ChangeBatch {
     /// The store's revision before the batch.
     pub(super) after: i64,
     /// The store's revision after the batch.
     pub(super) revision: i64,
     /// The changes, or `None` if they were not collected or were dropped.
-    pub(super) changes: Option<Vec<Change>>,
+    pub(super) changes: Option<Vec<FeedChange>>,
 }
 
 /// A new version of a key.
-pub(in crate::machine) struct Change {
+pub(in crate::machine) struct FeedChange {
     pub(in crate::machine) key: Bytes,
     pub(in crate::machine) revision: i64,
     /// The order of the changes within a revision.
@@ -49,22 +49,22 @@ pub(in crate::machine) struct Change {
     pub(in crate::machine) record: Vec<u8>,
 }
 
-impl Feed {
-    pub(in crate::machine) fn new() -> Feed {
-        Feed {
+impl ChangeFeed {
+    pub(in crate::machine) fn new() -> ChangeFeed {
+        ChangeFeed {
             wanted: AtomicBool::new(false),
-            heard: AtomicI64::new(i64::MAX),
+            processed: AtomicI64::new(i64::MAX),
             queue: Mutex::default(),
         }
     }
 
     /// Returns an empty list for the changes of the next batch, or `None` if there are no watches.
-    pub(in crate::machine) fn collect(&self) -> Option<Vec<Change>> {
+    pub(in crate::machine) fn collect(&self) -> Option<Vec<FeedChange>> {
         self.wanted.load(Ordering::Acquire).then(Vec::new)
     }
 
     /// Queues a published batch.
-    pub(in crate::machine) fn tell(&self, after: i64, revision: i64, changes: Option<Vec<Change>>) {
+    pub(in crate::machine) fn push(&self, after: i64, revision: i64, changes: Option<Vec<FeedChange>>) {
         if changes.is_none() {
             fence(Ordering::SeqCst);
         }
@@ -72,24 +72,24 @@ impl Feed {
             return;
         }
         let mut queue = self.queue();
-        let bytes = |changes: &Vec<Change>| {
+        let bytes = |changes: &Vec<FeedChange>| {
             changes
                 .iter()
                 .map(|change| change.key.len() + change.record.len() + 64)
                 .sum()
         };
         queue.bytes += changes.as_ref().map_or(0, bytes);
-        let mut news = News {
+        let mut news = ChangeBatch {
             after,
             revision,
             changes,
         };
-        if queue.bytes > MOST_BYTES {
-            queue.news.clear();
+        if queue.bytes > MAX_QUEUED_BYTES {
+            queue.batches.clear();
             queue.bytes = 0;
             news.changes = None;
         }
-        queue.news.push(news);
+        queue.batches.push(news);
         let wake = queue.wake.clone();
         drop(queue);
         if let Some(wake) = wake {
@@ -99,34 +99,34 @@ impl Feed {
 
     /// Starts or stops collecting changes. Once started, all changes after a later read of the store's revision are
     /// included.
-    pub(super) fn listen(&self, wanted: bool) {
+    pub(super) fn set_enabled(&self, wanted: bool) {
         self.wanted.store(wanted, Ordering::Release);
         fence(Ordering::SeqCst);
     }
 
     /// Sets `wake`, which is called for each batch.
-    pub(super) fn wake_by(&self, wake: Wake) {
+    pub(super) fn set_waker(&self, wake: WakeCallback) {
         self.queue().wake = Some(wake);
     }
 
     /// Takes all batches that were queued since the last call.
-    pub(super) fn take(&self) -> Vec<News> {
+    pub(super) fn take(&self) -> Vec<ChangeBatch> {
         let mut queue = self.queue();
         queue.bytes = 0;
-        std::mem::take(&mut queue.news)
+        std::mem::take(&mut queue.batches)
     }
 
     /// Records that the hub has processed everything up to `revision`, so that no live watch needs older versions.
-    pub(super) fn note_heard(&self, revision: i64) {
-        self.heard.store(revision, Ordering::Release);
+    pub(super) fn set_processed(&self, revision: i64) {
+        self.processed.store(revision, Ordering::Release);
     }
 
     /// Returns the revision up to which old versions may be removed.
-    pub(in crate::machine) fn heard(&self) -> i64 {
-        self.heard.load(Ordering::Acquire)
+    pub(in crate::machine) fn processed(&self) -> i64 {
+        self.processed.load(Ordering::Acquire)
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, FeedQueue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

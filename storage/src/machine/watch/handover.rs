@@ -5,40 +5,40 @@
 
 use std::collections::BTreeMap;
 
-use super::audience::Topic;
-use super::hub::{Counts, Hub, Stream, Watch};
+use super::audience::WatchTopic;
+use super::hub::{WatchStats, WatchHub, ClientStream, WatchState};
 use crate::tables::Tables;
 
 /// All watches, with the progress of each.
 #[derive(Default)]
 pub struct OpenWatches {
-    streams: BTreeMap<u64, Stream>,
-    watches: Vec<(u64, Watch, Topic)>,
+    streams: BTreeMap<u64, ClientStream>,
+    watches: Vec<(u64, WatchState, WatchTopic)>,
     numbers: u64,
-    counts: Counts,
+    counts: WatchStats,
 }
 
-impl<T: Tables> Hub<T> {
+impl<T: Tables> WatchHub<T> {
     /// Detaches the watches from the state. Streams stay open, but receive no events until they are
     /// [attached](WatchHub::attach) to another hub.
     #[must_use]
-    pub fn leave(mut self) -> OpenWatches {
+    pub fn detach(mut self) -> OpenWatches {
         let mut watches = Vec::with_capacity(self.watches.len());
         for (number, mut watch) in std::mem::take(&mut self.watches) {
-            if watch.place.take().is_some() {
+            if watch.live_index.take().is_some() {
                 watch.next = watch.next.max(self.position + 1);
             }
-            if let Some(audience) = self.audiences.all.get(&watch.audience) {
+            if let Some(audience) = self.groups.all.get(&watch.group) {
                 watches.push((number, watch, audience.topic.clone()));
             }
         }
         let mut streams = std::mem::take(&mut self.streams);
-        streams.values_mut().for_each(|stream| stream.hungry.clear());
+        streams.values_mut().for_each(|stream| stream.blocked.clear());
         OpenWatches {
             streams,
             watches,
             numbers: self.numbers,
-            counts: Counts {
+            counts: WatchStats {
                 behind: 0,
                 ..self.counts
             },
@@ -47,7 +47,7 @@ impl<T: Tables> Hub<T> {
 
     /// Attaches the clients of another hub, whose state belonged to the same log. Must be called before any other
     /// method.
-    pub fn take_over(&mut self, open: OpenWatches) {
+    pub fn attach(&mut self, open: OpenWatches) {
         self.numbers = open.numbers;
         self.streams = open.streams;
         self.counts = open.counts;
@@ -56,13 +56,13 @@ impl<T: Tables> Hub<T> {
         }
         self.listen();
         for (number, mut watch, topic) in open.watches {
-            watch.audience = self.audiences.of(topic);
-            if let Some(audience) = self.audiences.all.get_mut(&watch.audience) {
-                audience.behind += 1;
+            watch.group = self.groups.get_or_create(topic);
+            if let Some(audience) = self.groups.all.get_mut(&watch.group) {
+                audience.lagging += 1;
                 self.counts.behind += 1;
             }
             self.watches.insert(number, watch);
-            self.behind.push_back(number);
+            self.lagging.push_back(number);
         }
     }
 }

@@ -6,57 +6,57 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::audience::{Audiences, Topic, Wants};
-use super::mailbox::{Closed, Mailbox, Told, WatchError};
+use super::audience::{WatchGroups, WatchTopic, EventFilter};
+use super::mailbox::{CloseReason, Mailbox, WatchPayload, WatchError};
 use super::mutant::{StorageMutant, mutated};
-use super::pass::Pass;
-use super::recent::Recent;
-use crate::machine::Machine;
-use crate::machine::progress::Shared;
-use crate::machine::span::Span;
+use super::pass::HistoryScan;
+use super::recent::RecentEvents;
+use crate::machine::StateMachine;
+use crate::machine::progress::SharedState;
+use crate::machine::span::KeySpan;
 use crate::tables::Tables;
 
 /// Distributes applied changes to clients. The hub has no clock, thread or socket. Its driver calls it for new changes
 /// ([`set_waker`](WatchHub::set_waker), [`process_changes`](WatchHub::process_changes)), for client requests, and as
 /// long as watches are lagging ([`catch_up`](WatchHub::catch_up), [`next_scan`](WatchHub::next_scan)).
-pub struct Hub<T: Tables> {
-    pub(super) shared: Arc<Shared<T>>,
-    pub(super) bounds: Bounds,
+pub struct WatchHub<T: Tables> {
+    pub(super) shared: Arc<SharedState<T>>,
+    pub(super) bounds: WatchLimits,
     /// Every live watch has received everything up to this revision.
     pub(super) position: i64,
     /// Whether the applier collects changes.
     pub(super) listening: bool,
     /// The size of the events received since the last watch ended, in bytes.
-    pub(super) unheard: usize,
-    pub(super) recent: Recent,
-    pub(super) audiences: Audiences,
-    pub(super) watches: HashMap<u64, Watch>,
-    pub(super) streams: BTreeMap<u64, Stream>,
+    pub(super) unwatched_bytes: usize,
+    pub(super) recent: RecentEvents,
+    pub(super) groups: WatchGroups,
+    pub(super) watches: HashMap<u64, WatchState>,
+    pub(super) streams: BTreeMap<u64, ClientStream>,
     /// The last number assigned to a stream or a watch.
     pub(super) numbers: u64,
     /// The lagging watches that are ready to receive past events.
-    pub(super) behind: VecDeque<u64>,
-    pub(super) passes: VecDeque<Pending<T>>,
+    pub(super) lagging: VecDeque<u64>,
+    pub(super) scans: VecDeque<QueuedScan<T>>,
     /// The number of running history scans.
     pub(super) running: usize,
     /// The groups that have a window, oldest first.
     pub(super) windows: VecDeque<u64>,
-    pub(super) counts: Counts,
+    pub(super) counts: WatchStats,
     /// The client tasks to wake before the current call returns.
     pub(super) wakes: Vec<Waker>,
 }
 
 /// A history scan that waits for a thread.
-pub(super) enum Pending<T: Tables> {
+pub(super) enum QueuedScan<T: Tables> {
     /// A scan that has not started, for the group with this number.
     New(u64),
     /// A scan that has run at least one step.
-    Begun(Box<Pass<T>>),
+    Started(Box<HistoryScan<T>>),
 }
 
 /// The limits of a hub.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub struct Bounds {
+pub struct WatchLimits {
     /// Maximum number of watches of one client.
     pub stream_watches: usize,
     /// Maximum number of all watches.
@@ -73,9 +73,9 @@ pub struct Bounds {
     pub passes: usize,
 }
 
-impl Default for Bounds {
-    fn default() -> Bounds {
-        Bounds {
+impl Default for WatchLimits {
+    fn default() -> WatchLimits {
+        WatchLimits {
             stream_watches: 1 << 16,
             watches: 1 << 19,
             mailbox_bytes: 1 << 20,
@@ -89,7 +89,7 @@ impl Default for Bounds {
 
 /// The parameters of a new watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Request {
+pub struct WatchSpec {
     /// The key, or the first key of the range.
     pub key: Bytes,
     /// The end of the range, as in [`Range`](crate::machine::Range).
@@ -99,7 +99,7 @@ pub struct Request {
     /// The requested watch id, or 0 to assign one.
     pub watch: i64,
     /// The events to deliver.
-    pub wants: Wants,
+    pub wants: EventFilter,
     /// Whether to send regular progress notifications while there are no events.
     pub progress: bool,
     /// Whether the client accepts a revision in several fragments.
@@ -108,7 +108,7 @@ pub struct Request {
 
 /// The hub's statistics, for metrics.
 #[derive(Copy, Clone, PartialEq, Eq, Default, Debug)]
-pub struct Counts {
+pub struct WatchStats {
     /// The number of client streams.
     pub streams: usize,
     /// The number of watches.
@@ -123,47 +123,47 @@ pub struct Counts {
     pub compacted: u64,
 }
 
-pub(super) struct Watch {
+pub(super) struct WatchState {
     pub(super) stream: u64,
     /// The watch id that the client sees.
     pub(super) id: i64,
-    pub(super) audience: u64,
+    pub(super) group: u64,
     pub(super) mailbox: Arc<Mailbox>,
     /// The watch has received everything before this revision. While it is live, it has also received everything up to
     /// the hub's position.
     pub(super) next: i64,
     /// The index of the watch among its group's live watches, or `None` if it is lagging.
-    pub(super) place: Option<usize>,
+    pub(super) live_index: Option<usize>,
     progress: bool,
     fragment: bool,
     /// Whether the watch has received events since the last progress notification.
     has_new_events: bool,
 }
 
-pub(super) struct Stream {
+pub(super) struct ClientStream {
     mailbox: Arc<Mailbox>,
     watches: BTreeMap<i64, u64>,
     next: i64,
     /// The watches that wait for space in the mailbox.
-    pub(super) hungry: VecDeque<u64>,
+    pub(super) blocked: VecDeque<u64>,
     /// Whether the client waits for one progress notification that covers all its watches.
-    asks: bool,
+    progress_requested: bool,
     needs_leader: bool,
 }
 
-impl Watch {
+impl WatchState {
     /// Puts events into the mailbox. They must be complete up to revision `through`.
-    pub(super) fn tell(
+    pub(super) fn send_events(
         &mut self,
-        events: Arc<super::Events>,
+        events: Arc<super::EventBatch>,
         previous: bool,
         through: i64,
-        counts: &mut Counts,
+        counts: &mut WatchStats,
         wakes: &mut Vec<Waker>,
     ) {
         counts.events += events.list.len() as u64;
         self.has_new_events = true;
-        let told = Told::Events {
+        let told = WatchPayload::Events {
             watch: self.id,
             events,
             previous,
@@ -173,47 +173,47 @@ impl Watch {
     }
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     /// Creates a watch hub for this state machine, starting at its current state. There must be only one.
     #[must_use]
-    pub fn hub(&self, bounds: Bounds) -> Hub<T> {
-        Hub {
+    pub fn hub(&self, bounds: WatchLimits) -> WatchHub<T> {
+        WatchHub {
             shared: Arc::clone(&self.shared),
             bounds,
             position: 0,
             listening: false,
-            unheard: 0,
-            recent: Recent::new(0),
-            audiences: Audiences::default(),
+            unwatched_bytes: 0,
+            recent: RecentEvents::new(0),
+            groups: WatchGroups::default(),
             watches: HashMap::new(),
             streams: BTreeMap::new(),
             numbers: 0,
-            behind: VecDeque::new(),
-            passes: VecDeque::new(),
+            lagging: VecDeque::new(),
+            scans: VecDeque::new(),
             running: 0,
             windows: VecDeque::new(),
-            counts: Counts::default(),
+            counts: WatchStats::default(),
             wakes: Vec::new(),
         }
     }
 }
 
-impl<T: Tables> Hub<T> {
+impl<T: Tables> WatchHub<T> {
     /// Sets the function that the applier calls when there are new changes.
-    pub fn on_news(&self, wake: impl Fn() + Send + Sync + 'static) {
-        self.shared.feed.wake_by(Arc::new(wake));
+    pub fn set_waker(&self, wake: impl Fn() + Send + Sync + 'static) {
+        self.shared.feed.set_waker(Arc::new(wake));
     }
 
     /// Opens a stream for a client. If `needs_leader` is set, the stream is closed when there is no leader.
     pub fn open(&mut self, needs_leader: bool) -> (u64, Arc<Mailbox>) {
         self.numbers += 1;
         let mailbox = Arc::<Mailbox>::default();
-        let stream = Stream {
+        let stream = ClientStream {
             mailbox: mailbox.clone(),
             watches: BTreeMap::new(),
             next: 0,
-            hungry: VecDeque::new(),
-            asks: false,
+            blocked: VecDeque::new(),
+            progress_requested: false,
             needs_leader,
         };
         self.streams.insert(self.numbers, stream);
@@ -226,13 +226,13 @@ impl<T: Tables> Hub<T> {
             return;
         };
         for watch in gone.watches.into_values() {
-            self.forget(watch);
+            self.remove_watch(watch);
         }
     }
 
     /// Closes all streams if the node is stopping, and otherwise those that require a leader.
-    pub fn dismiss(&mut self, why: Closed) {
-        let leaving = |stream: &Stream| why == Closed::Stopping || stream.needs_leader;
+    pub fn close_streams(&mut self, why: CloseReason) {
+        let leaving = |stream: &ClientStream| why == CloseReason::Stopping || stream.needs_leader;
         let streams = self.streams.iter().filter(|(_, stream)| leaving(stream));
         let leaving: Vec<u64> = streams.map(|(number, _)| *number).collect();
         for number in leaving {
@@ -245,27 +245,27 @@ impl<T: Tables> Hub<T> {
     }
 
     /// Begins a watch.
-    pub fn watch(&mut self, stream: u64, request: Request) {
+    pub fn watch(&mut self, stream: u64, request: WatchSpec) {
         if !self.listening {
             self.listen();
         }
-        self.unheard = 0;
+        self.unwatched_bytes = 0;
         let progress = self.shared.progress();
         let now = progress.revision.0;
         let Some(client) = self.streams.get_mut(&stream) else {
             return;
         };
-        let span = Span::new(&request.key, &request.range_end);
+        let span = KeySpan::new(&request.key, &request.range_end);
         let refusal = match span {
             _ if request.start < 0 => Some(WatchError::Compacted),
-            Span::Between(from, end) if from >= end => Some(WatchError::EmptyRange),
+            KeySpan::Between(from, end) if from >= end => Some(WatchError::EmptyRange),
             _ if client.watches.contains_key(&request.watch) && request.watch != 0 => Some(WatchError::Duplicate),
             _ if client.watches.len() >= self.bounds.stream_watches => Some(WatchError::TooMany),
             _ if self.watches.len() >= self.bounds.watches => Some(WatchError::TooMany),
             _ => None,
         };
         if let Some(refusal) = refusal {
-            client.mailbox.put(now, Told::Refused(refusal), &mut self.wakes);
+            client.mailbox.put(now, WatchPayload::Refused(refusal), &mut self.wakes);
             return self.wake();
         }
         let id = if request.watch == 0 {
@@ -279,25 +279,25 @@ impl<T: Tables> Hub<T> {
         };
         self.numbers += 1;
         client.watches.insert(id, self.numbers);
-        client.mailbox.put(now, Told::Created(id), &mut self.wakes);
-        let topic = Topic {
+        client.mailbox.put(now, WatchPayload::Created(id), &mut self.wakes);
+        let topic = WatchTopic {
             key: request.key,
             range_end: request.range_end,
             wants: request.wants,
         };
-        let watch = Watch {
+        let watch = WatchState {
             stream,
             id,
-            audience: self.audiences.of(topic),
+            group: self.groups.get_or_create(topic),
             mailbox: client.mailbox.clone(),
             next: if request.start == 0 { now + 1 } else { request.start },
-            place: None,
+            live_index: None,
             progress: request.progress,
             fragment: request.fragment,
             has_new_events: false,
         };
-        if let Some(audience) = self.audiences.all.get_mut(&watch.audience) {
-            audience.behind += 1;
+        if let Some(group) = self.groups.all.get_mut(&watch.group) {
+            group.lagging += 1;
             self.counts.behind += 1;
         }
         let ready = watch.next > self.position && watch.next > now;
@@ -305,7 +305,7 @@ impl<T: Tables> Hub<T> {
         if ready {
             self.go_live(self.numbers);
         } else {
-            self.behind.push_back(self.numbers);
+            self.lagging.push_back(self.numbers);
         }
         self.wake();
     }
@@ -316,7 +316,7 @@ impl<T: Tables> Hub<T> {
             let now = self.shared.progress().revision.0;
             client
                 .mailbox
-                .put(now, Told::Refused(WatchError::Denied), &mut self.wakes);
+                .put(now, WatchPayload::Refused(WatchError::Denied), &mut self.wakes);
         }
         self.wake();
     }
@@ -328,26 +328,26 @@ impl<T: Tables> Hub<T> {
             return;
         };
         if let Some(number) = client.watches.remove(&watch) {
-            client.mailbox.put(revision, Told::Cancelled(watch), &mut self.wakes);
-            self.forget(number);
-            self.answer(stream);
+            client.mailbox.put(revision, WatchPayload::Cancelled(watch), &mut self.wakes);
+            self.remove_watch(number);
+            self.send_requested_progress(stream);
         }
         self.wake();
     }
 
     /// Requests one progress notification for all of a client's watches. It is sent as soon as they all have the same
     /// progress.
-    pub fn ask_progress(&mut self, stream: u64) {
+    pub fn request_progress(&mut self, stream: u64) {
         if let Some(client) = self.streams.get_mut(&stream) {
-            client.asks = !client.watches.is_empty();
-            self.answer(stream);
+            client.progress_requested = !client.watches.is_empty();
+            self.send_requested_progress(stream);
         }
         self.wake();
     }
 
     /// Sends a progress notification to each of a client's watches that requested them and has received no events since
     /// the last call.
-    pub fn remind(&mut self, stream: u64) {
+    pub fn send_periodic_progress(&mut self, stream: u64) {
         let Some(client) = self.streams.get(&stream) else {
             return;
         };
@@ -356,40 +356,40 @@ impl<T: Tables> Hub<T> {
                 continue;
             };
             let told = std::mem::take(&mut watch.has_new_events);
-            if !told && watch.has_heard(self.position) {
+            if !told && watch.is_caught_up(self.position) {
                 client
                     .mailbox
-                    .put(self.position, Told::Progress(Some(*id)), &mut self.wakes);
+                    .put(self.position, WatchPayload::Progress(Some(*id)), &mut self.wakes);
             }
         }
         self.wake();
     }
 
     /// Sends a stream's requested progress notification, if all its watches have the same progress.
-    pub(super) fn answer(&mut self, stream: u64) {
-        let Some(client) = self.streams.get_mut(&stream).filter(|client| client.asks) else {
+    pub(super) fn send_requested_progress(&mut self, stream: u64) {
+        let Some(client) = self.streams.get_mut(&stream).filter(|client| client.progress_requested) else {
             return;
         };
         let mut watches = client.watches.values().filter_map(|number| self.watches.get(number));
-        if watches.all(|watch| watch.has_heard(self.position)) {
-            client.asks = false;
+        if watches.all(|watch| watch.is_caught_up(self.position)) {
+            client.progress_requested = false;
             if !client.watches.is_empty() {
-                client.mailbox.put(self.position, Told::Progress(None), &mut self.wakes);
+                client.mailbox.put(self.position, WatchPayload::Progress(None), &mut self.wakes);
             }
         }
     }
 
     /// Sends the requested progress notifications of all streams whose watches have the same progress.
-    pub(super) fn answer_all(&mut self) {
-        let asking = self.streams.iter().filter(|(_, stream)| stream.asks);
+    pub(super) fn send_all_requested_progress(&mut self) {
+        let asking = self.streams.iter().filter(|(_, stream)| stream.progress_requested);
         let asking: Vec<u64> = asking.map(|(number, _)| *number).collect();
-        asking.into_iter().for_each(|stream| self.answer(stream));
+        asking.into_iter().for_each(|stream| self.send_requested_progress(stream));
     }
 
     /// Returns the statistics for metrics.
     #[must_use]
-    pub fn counts(&self) -> Counts {
-        Counts {
+    pub fn counts(&self) -> WatchStats {
+        WatchStats {
             streams: self.streams.len(),
             watches: self.watches.len(),
             ..self.counts
@@ -398,20 +398,20 @@ impl<T: Tables> Hub<T> {
 
     /// Makes the applier collect changes from now on.
     pub(super) fn listen(&mut self) {
-        self.shared.feed.listen(true);
+        self.shared.feed.set_enabled(true);
         self.listening = true;
         self.position = self.shared.progress().revision.0;
-        self.shared.feed.note_heard(self.position);
+        self.shared.feed.set_processed(self.position);
         self.recent.restart(self.position + 1);
     }
 
     /// Stops collecting changes, which are useless without watches.
-    pub(super) fn rest(&mut self) {
-        self.shared.feed.listen(false);
-        self.shared.feed.note_heard(i64::MAX);
+    pub(super) fn stop_listening(&mut self) {
+        self.shared.feed.set_enabled(false);
+        self.shared.feed.set_processed(i64::MAX);
         self.shared.feed.take();
         self.listening = false;
-        self.unheard = 0;
+        self.unwatched_bytes = 0;
         self.recent.restart(i64::MAX);
     }
 
@@ -420,41 +420,41 @@ impl<T: Tables> Hub<T> {
         let Some(watch) = self.watches.get_mut(&number) else {
             return;
         };
-        if let Some(audience) = self.audiences.all.get_mut(&watch.audience) {
-            watch.place = Some(audience.live.len());
-            audience.live.push(number);
-            audience.behind -= 1;
+        if let Some(group) = self.groups.all.get_mut(&watch.group) {
+            watch.live_index = Some(group.live.len());
+            group.live.push(number);
+            group.lagging -= 1;
             self.counts.behind -= 1;
         }
-        let (stream, audience) = (watch.stream, watch.audience);
-        self.audiences.tidy(audience);
-        self.answer(stream);
+        let (stream, group) = (watch.stream, watch.group);
+        self.groups.prune(group);
+        self.send_requested_progress(stream);
     }
 
     /// Removes a watch that has ended.
-    pub(super) fn forget(&mut self, number: u64) {
+    pub(super) fn remove_watch(&mut self, number: u64) {
         let Some(watch) = self.watches.remove(&number) else {
             return;
         };
-        if let Some(audience) = self.audiences.all.get_mut(&watch.audience) {
-            match watch.place {
-                Some(place) => leave(&mut audience.live, place, &mut self.watches),
+        if let Some(group) = self.groups.all.get_mut(&watch.group) {
+            match watch.live_index {
+                Some(live_index) => remove_live(&mut group.live, live_index, &mut self.watches),
                 None => {
-                    audience.behind -= 1;
+                    group.lagging -= 1;
                     self.counts.behind -= 1;
                 }
             }
         }
-        self.audiences.tidy(watch.audience);
+        self.groups.prune(watch.group);
     }
 
     /// Ends a watch whose next events are compacted.
-    pub(super) fn outrun(&mut self, number: u64, floor: i64) {
+    pub(super) fn cancel_compacted(&mut self, number: u64, floor: i64) {
         let Some(watch) = self.watches.get(&number) else {
             return;
         };
         self.counts.compacted += 1;
-        let told = Told::Compacted {
+        let told = WatchPayload::Compacted {
             watch: watch.id,
             revision: floor,
         };
@@ -463,8 +463,8 @@ impl<T: Tables> Hub<T> {
         if let Some(client) = self.streams.get_mut(&stream) {
             client.watches.remove(&id);
         }
-        self.forget(number);
-        self.answer(stream);
+        self.remove_watch(number);
+        self.send_requested_progress(stream);
     }
 
     pub(super) fn wake(&mut self) {
@@ -472,18 +472,18 @@ impl<T: Tables> Hub<T> {
     }
 }
 
-impl Watch {
+impl WatchState {
     /// Returns whether the watch has received everything up to `position`, and its client has seen no later revision.
-    fn has_heard(&self, position: i64) -> bool {
-        let heard = self.place.is_some() && self.next <= position + 1;
+    fn is_caught_up(&self, position: i64) -> bool {
+        let heard = self.live_index.is_some() && self.next <= position + 1;
         (heard || mutated(StorageMutant::ProgressHasty)) && self.mailbox.revision() <= position
     }
 }
 
 /// Removes the watch at index `place` from the live ones, and moves the last one to that index.
-pub(super) fn leave(live: &mut Vec<u64>, place: usize, watches: &mut HashMap<u64, Watch>) {
-    live.swap_remove(place);
-    if let Some(moved) = live.get(place).and_then(|number| watches.get_mut(number)) {
-        moved.place = Some(place);
+pub(super) fn remove_live(live: &mut Vec<u64>, live_index: usize, watches: &mut HashMap<u64, WatchState>) {
+    live.swap_remove(live_index);
+    if let Some(moved) = live.get(live_index).and_then(|number| watches.get_mut(number)) {
+        moved.live_index = Some(live_index);
     }
 }

@@ -2,101 +2,101 @@
 
 use std::sync::Arc;
 
-use super::event::{Event, Events};
-use super::feed::{Change, News};
-use super::hub::{Hub, leave};
+use super::event::{WatchEvent, EventBatch};
+use super::feed::{FeedChange, ChangeBatch};
+use super::hub::{WatchHub, remove_live};
 use super::mutant::{StorageMutant, mutated};
-use crate::tables::{Finder, Tables, TablesError};
+use crate::tables::{RowFinder, Tables, TablesError};
 
 /// The factor by which the buffer of recent events grows while a watch is lagging, because a history scan covers only
 /// the events up to its start.
-const PATIENCE: usize = 4;
+const LAGGING_BUFFER_FACTOR: usize = 4;
 
-impl<T: Tables> Hub<T> {
+impl<T: Tables> WatchHub<T> {
     /// Takes the changes since the last call from the feed, and sends them to every live watch.
     ///
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
-    pub fn hear(&mut self) -> Result<(), TablesError> {
+    pub fn process_changes(&mut self) -> Result<(), TablesError> {
         if !self.listening {
             return Ok(());
         }
-        for news in self.shared.feed.take() {
-            self.take(news)?;
+        for batch in self.shared.feed.take() {
+            self.process_batch(batch)?;
         }
-        if self.watches.is_empty() && self.unheard > self.bounds.recent_bytes {
-            self.rest();
+        if self.watches.is_empty() && self.unwatched_bytes > self.bounds.recent_bytes {
+            self.stop_listening();
         } else {
-            self.shared.feed.note_heard(self.position);
+            self.shared.feed.set_processed(self.position);
         }
-        self.answer_all();
+        self.send_all_requested_progress();
         self.wake();
         Ok(())
     }
 
-    fn take(&mut self, news: News) -> Result<(), TablesError> {
-        if news.revision <= self.position {
+    fn process_batch(&mut self, batch: ChangeBatch) -> Result<(), TablesError> {
+        if batch.revision <= self.position {
             return Ok(());
         }
-        let Some(mut changes) = news.changes else {
-            self.skip(news.revision);
+        let Some(mut changes) = batch.changes else {
+            self.skip(batch.revision);
             return Ok(());
         };
-        if news.after > self.position {
-            self.skip(news.after);
+        if batch.after > self.position {
+            self.skip(batch.after);
         }
         changes.retain(|change| change.revision > self.position);
         changes.sort_unstable_by_key(|change| (change.revision, change.order));
-        let touched = self.sort(changes)?;
-        self.position = news.revision;
-        touched.into_iter().for_each(|audience| self.tell(audience));
+        let touched = self.distribute(changes)?;
+        self.position = batch.revision;
+        touched.into_iter().for_each(|group| self.send_to_group(group));
         Ok(())
     }
 
     /// Distributes the changes to the watch groups. Returns the groups that received events.
-    fn sort(&mut self, changes: Vec<Change>) -> Result<Vec<u64>, TablesError> {
+    fn distribute(&mut self, changes: Vec<FeedChange>) -> Result<Vec<u64>, TablesError> {
         let shared = Arc::clone(&self.shared);
-        let mut finder: Option<Finder<'_>> = None;
+        let mut finder: Option<RowFinder<'_>> = None;
         let (mut touched, mut watching) = (Vec::new(), Vec::new());
         // A lagging watch needs the recent events once its client has read the older ones.
-        let patience = if self.counts.behind > 0 { PATIENCE } else { 1 };
+        let factor = if self.counts.behind > 0 { LAGGING_BUFFER_FACTOR } else { 1 };
         for change in changes {
-            let event = Arc::new(Event::new(change)?);
-            self.audiences.watching(&event.kv.key, &mut watching);
+            let event = Arc::new(WatchEvent::new(change)?);
+            self.groups.watching(&event.kv.key, &mut watching);
             for number in watching.drain(..) {
-                let Some(audience) = self.audiences.all.get_mut(&number) else {
+                let Some(group) = self.groups.all.get_mut(&number) else {
                     continue;
                 };
-                if audience.live.is_empty() || !audience.topic.wants.takes(&event) {
+                if group.live.is_empty() || !group.topic.wants.matches(&event) {
                     continue;
                 }
-                if audience.topic.wants.previous {
+                if group.topic.wants.previous {
                     // The previous version still exists even if it is compacted, because garbage collection waits until
                     // the events are sent.
-                    event.look_up(&shared, finder.get_or_insert_with(|| shared.tables.finder()), 0)?;
+                    event.load_previous(&shared, finder.get_or_insert_with(|| shared.tables.finder()), 0)?;
                 }
-                if audience.caught.is_empty() {
+                if group.batch_events.is_empty() {
                     touched.push(number);
                 }
-                audience.caught.push(event.clone());
+                group.batch_events.push(event.clone());
             }
             if self.watches.is_empty() {
-                self.unheard += event.size();
+                self.unwatched_bytes += event.size();
             }
-            self.recent.push(event, self.bounds.recent_bytes * patience);
+            self.recent.push(event, self.bounds.recent_bytes * factor);
         }
         Ok(touched)
     }
 
     /// Sends a group's collected events to its live watches.
-    fn tell(&mut self, number: u64) {
-        let Some(audience) = self.audiences.all.get_mut(&number) else {
+    fn send_to_group(&mut self, number: u64) {
+        let Some(group) = self.groups.all.get_mut(&number) else {
             return;
         };
-        let events = Arc::new(Events::new(std::mem::take(&mut audience.caught)));
+        let events = Arc::new(EventBatch::new(std::mem::take(&mut group.batch_events)));
         // Iterate backwards, because removing a watch moves the last one into its position.
-        for place in (0..audience.live.len()).rev() {
-            let number = audience.live[place];
+        for place in (0..group.live.len()).rev() {
+            let number = group.live[place];
             let Some(watch) = self.watches.get_mut(&number) else {
                 continue;
             };
@@ -108,23 +108,23 @@ impl<T: Tables> Hub<T> {
                 if later.is_empty() {
                     continue;
                 }
-                Arc::new(Events::new(later))
+                Arc::new(EventBatch::new(later))
             };
-            if watch.mailbox.has_room(events.size, self.bounds.mailbox_bytes) {
-                let previous = audience.topic.wants.previous;
-                watch.tell(events, previous, self.position, &mut self.counts, &mut self.wakes);
+            if watch.mailbox.has_space(events.size, self.bounds.mailbox_bytes) {
+                let previous = group.topic.wants.previous;
+                watch.send_events(events, previous, self.position, &mut self.counts, &mut self.wakes);
                 continue;
             }
             if mutated(StorageMutant::RefusedForgotten) {
                 continue;
             }
             watch.next = events.first();
-            watch.place = None;
+            watch.live_index = None;
             if let Some(client) = self.streams.get_mut(&watch.stream) {
-                client.hungry.push_back(number);
+                client.blocked.push_back(number);
             }
-            leave(&mut audience.live, place, &mut self.watches);
-            audience.behind += 1;
+            remove_live(&mut group.live, place, &mut self.watches);
+            group.lagging += 1;
             self.counts.behind += 1;
         }
     }
@@ -132,9 +132,9 @@ impl<T: Tables> Hub<T> {
     /// Skips to `revision` because the changes up to it are not available. All watches that need those changes become
     /// lagging.
     fn skip(&mut self, revision: i64) {
-        for audience in self.audiences.all.values_mut() {
-            for place in (0..audience.live.len()).rev() {
-                let number = audience.live[place];
+        for group in self.groups.all.values_mut() {
+            for place in (0..group.live.len()).rev() {
+                let number = group.live[place];
                 let Some(watch) = self.watches.get_mut(&number) else {
                     continue;
                 };
@@ -142,11 +142,11 @@ impl<T: Tables> Hub<T> {
                 if watch.next > revision || mutated(StorageMutant::UnheardSkipped) {
                     continue;
                 }
-                watch.place = None;
-                leave(&mut audience.live, place, &mut self.watches);
-                audience.behind += 1;
+                watch.live_index = None;
+                remove_live(&mut group.live, place, &mut self.watches);
+                group.lagging += 1;
                 self.counts.behind += 1;
-                self.behind.push_back(number);
+                self.lagging.push_back(number);
             }
         }
         self.position = revision;

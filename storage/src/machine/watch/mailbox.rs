@@ -4,40 +4,40 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use super::event::Events;
+use super::event::EventBatch;
 
 /// The ordered queue of messages for one client. The size of its events is bounded: a watch whose events do not fit
 /// receives them later.
 #[derive(Default)]
 pub struct Mailbox {
-    inner: Mutex<Inner>,
+    inner: Mutex<MailboxState>,
 }
 
 #[derive(Default)]
-struct Inner {
-    letters: VecDeque<Letter>,
+struct MailboxState {
+    messages: VecDeque<WatchMessage>,
     /// The total size of the queued events, in bytes.
     bytes: usize,
     /// The highest revision of any message so far.
     revision: i64,
     /// Whether some events did not fit.
     more: bool,
-    closed: Option<Closed>,
+    closed: Option<CloseReason>,
     waker: Option<Waker>,
 }
 
 /// One message to a client.
 #[derive(Clone, Debug)]
-pub struct Letter {
+pub struct WatchMessage {
     /// The store's revision for this client. It is never lower than in an earlier message.
     pub revision: i64,
     /// The content of the message.
-    pub told: Told,
+    pub told: WatchPayload,
 }
 
 /// The content of a message to a client.
 #[derive(Clone, Debug)]
-pub enum Told {
+pub enum WatchPayload {
     /// The watch with this id was created.
     Created(i64),
     /// A watch was rejected.
@@ -56,7 +56,7 @@ pub enum Told {
         /// The watch id.
         watch: i64,
         /// The changes.
-        events: Arc<Events>,
+        events: Arc<EventBatch>,
         /// Whether the watch requested the previous versions.
         previous: bool,
         /// Whether the client accepts fragments of a revision.
@@ -83,7 +83,7 @@ pub enum WatchError {
 
 /// The reason why a stream was closed.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Closed {
+pub enum CloseReason {
     /// The node is shutting down.
     Stopping,
     /// The node knows no leader, and the client requires one.
@@ -92,32 +92,32 @@ pub enum Closed {
 
 /// A message taken from a mailbox.
 #[derive(Clone, Debug)]
-pub struct Delivery {
+pub struct MailboxDelivery {
     /// The message.
-    pub letter: Letter,
+    pub letter: WatchMessage,
     /// Whether the mailbox has space again for events that did not fit. If so, the caller must notify the hub.
     pub room: bool,
 }
 
 impl Mailbox {
     /// Adds a message, even beyond the size limit. Appends the waiting task, if any, to `wakes`.
-    pub(super) fn put(&self, revision: i64, told: Told, wakes: &mut Vec<Waker>) {
+    pub(super) fn put(&self, revision: i64, told: WatchPayload, wakes: &mut Vec<Waker>) {
         let mut inner = self.inner();
         inner.revision = inner.revision.max(revision);
-        if let Told::Events { events, .. } = &told {
+        if let WatchPayload::Events { events, .. } = &told {
             inner.bytes += events.size;
         }
-        let letter = Letter {
+        let letter = WatchMessage {
             revision: inner.revision,
             told,
         };
-        inner.letters.push_back(letter);
+        inner.messages.push_back(letter);
         wakes.extend(inner.waker.take());
     }
 
     /// Returns whether `bytes` of events fit; they always fit into an empty mailbox. If not, the client's task reports
     /// when there is space again.
-    pub(super) fn has_room(&self, bytes: usize, most: usize) -> bool {
+    pub(super) fn has_space(&self, bytes: usize, most: usize) -> bool {
         let mut inner = self.inner();
         let fits = inner.bytes == 0 || inner.bytes + bytes <= most;
         inner.more |= !fits;
@@ -129,10 +129,10 @@ impl Mailbox {
         self.inner().revision
     }
 
-    pub(super) fn close(&self, why: Closed, wakes: &mut Vec<Waker>) {
+    pub(super) fn close(&self, why: CloseReason, wakes: &mut Vec<Waker>) {
         let mut inner = self.inner();
         inner.closed.get_or_insert(why);
-        inner.letters.clear();
+        inner.messages.clear();
         wakes.extend(inner.waker.take());
     }
 
@@ -140,25 +140,25 @@ impl Mailbox {
     ///
     /// # Errors
     /// Returns the [`CloseReason`] once the stream is closed.
-    pub fn poll(&self, context: &mut Context<'_>) -> Poll<Result<Delivery, Closed>> {
+    pub fn poll(&self, context: &mut Context<'_>) -> Poll<Result<MailboxDelivery, CloseReason>> {
         let mut inner = self.inner();
         if let Some(why) = inner.closed {
             return Poll::Ready(Err(why));
         }
-        let Some(letter) = inner.letters.pop_front() else {
+        let Some(letter) = inner.messages.pop_front() else {
             inner.waker = Some(context.waker().clone());
             return Poll::Pending;
         };
-        if let Told::Events { events, .. } = &letter.told {
+        if let WatchPayload::Events { events, .. } = &letter.told {
             inner.bytes -= events.size;
         }
         // Report space only when the mailbox is empty, so that the next events are fetched in large chunks.
         let room = inner.more && inner.bytes == 0;
         inner.more &= !room;
-        Poll::Ready(Ok(Delivery { letter, room }))
+        Poll::Ready(Ok(MailboxDelivery { letter, room }))
     }
 
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+    fn inner(&self) -> MutexGuard<'_, MailboxState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

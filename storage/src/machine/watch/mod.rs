@@ -30,12 +30,12 @@ mod recent;
 
 pub(super) use super::mutant;
 
-pub use audience::Wants;
-pub use event::{Event, Events};
+pub use audience::EventFilter;
+pub use event::{WatchEvent, EventBatch};
 pub use handover::OpenWatches;
-pub use hub::{Bounds, Counts, Hub, Request};
-pub use mailbox::{Closed, Delivery, Letter, Mailbox, Told, WatchError};
-pub use pass::Pass;
+pub use hub::{WatchLimits, WatchStats, WatchHub, WatchSpec};
+pub use mailbox::{CloseReason, MailboxDelivery, WatchMessage, Mailbox, WatchPayload, WatchError};
+pub use pass::HistoryScan;
 
 //ALIAS pub use crate::deprecated::watch::*;
 

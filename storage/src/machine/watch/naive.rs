@@ -10,12 +10,12 @@ use paxos::{Batch, Command as Logged, CommandId, Entry, Value};
 use quorum::NodeId;
 
 use super::*;
-use crate::machine::span::Span;
-use crate::machine::{Command, Compact, DeleteRange, KeyValue, Leftovers, Machine, Op, Put, Stride, Sweeper, Txn};
-use crate::tables::{LOCAL, MemoryTables, Step, TableBatch, Tables};
+use crate::machine::span::KeySpan;
+use crate::machine::{Command, Compact, DeleteRange, KeyValue, CompactionFilter, StateMachine, Op, Put, GcLimits, GarbageCollector, Txn};
+use crate::tables::{LOCAL_PREFIX, MemoryTables, ScanStep, TableBatch, Tables};
 
 /// Limits that are small enough to be reached often.
-pub(super) const BOUNDS: Bounds = Bounds {
+pub(super) const LIMITS: WatchLimits = WatchLimits {
     stream_watches: 3,
     watches: 5,
     mailbox_bytes: 900,
@@ -26,60 +26,60 @@ pub(super) const BOUNDS: Bounds = Bounds {
 };
 
 #[derive(Clone, Debug)]
-pub(super) enum Do {
+pub(super) enum Action {
     Put(u8),
     Delete(u8, u8),
     /// Puts two keys and deletes a third in one revision.
     Txn(u8),
     Compact(i64),
-    Sweep,
+    CollectGarbage,
     /// A client begins a watch: client, first key, end, age of the start in revisions, options.
     Watch(usize, u8, u8, i64, u8),
     Cancel(usize, i64),
-    Ask(usize),
-    Remind(usize),
-    Hear,
+    RequestProgress(usize),
+    PeriodicProgress(usize),
+    ProcessChanges,
     CatchUp,
     /// Runs one step of a history scan, and returns the scan to the hub.
-    Pass(usize),
+    Scan(usize),
     Read(usize),
     /// The applier's changes are lost.
-    Lose,
+    DropChanges,
     /// The node restarts with its own state or a peer's snapshot, and clients reconnect.
     Restart(bool),
     /// The node installs a peer's snapshot, and clients stay connected.
-    Replace,
+    InstallSnapshot,
 }
 
-pub(super) struct Happened {
+pub(super) struct ModelEvent {
     pub(super) kv: KeyValue,
     pub(super) deleted: bool,
     pub(super) previous: Option<KeyValue>,
 }
 
-pub(super) struct Seen {
-    pub(super) request: Request,
+pub(super) struct ModelWatch {
+    pub(super) request: WatchSpec,
     /// The watch has received all events before this revision.
     pub(super) next: i64,
 }
 
-pub(super) struct Client {
+pub(super) struct TestClient {
     pub(super) stream: u64,
     pub(super) mailbox: Arc<Mailbox>,
-    pub(super) asked: Vec<Request>,
-    pub(super) watches: BTreeMap<i64, Seen>,
+    pub(super) requested: Vec<WatchSpec>,
+    pub(super) watches: BTreeMap<i64, ModelWatch>,
     pub(super) revision: i64,
 }
 
-pub(super) struct World {
-    pub(super) machine: Machine<MemoryTables>,
-    pub(super) sweeper: Sweeper<MemoryTables>,
-    pub(super) hub: Hub<MemoryTables>,
+pub(super) struct Simulation {
+    pub(super) machine: StateMachine<MemoryTables>,
+    pub(super) collector: GarbageCollector<MemoryTables>,
+    pub(super) hub: WatchHub<MemoryTables>,
     #[expect(clippy::vec_box, reason = "as the hub gives them")]
-    pub(super) passes: Vec<Box<Pass<MemoryTables>>>,
+    pub(super) scans: Vec<Box<HistoryScan<MemoryTables>>>,
     pub(super) state: BTreeMap<Bytes, KeyValue>,
-    pub(super) history: Vec<Happened>,
-    pub(super) clients: Vec<Client>,
+    pub(super) history: Vec<ModelEvent>,
+    pub(super) clients: Vec<TestClient>,
 }
 
 pub(super) fn key(number: u8) -> Bytes {
@@ -103,15 +103,15 @@ pub(super) fn delete(from: u8, end: u8) -> DeleteRange {
 }
 
 /// Copies a state machine's tables: all rows, or only those that a peer's snapshot would have.
-pub(super) fn copy(machine: &Machine<MemoryTables>, as_peer: bool) -> MemoryTables {
+pub(super) fn copy(machine: &StateMachine<MemoryTables>, as_peer: bool) -> MemoryTables {
     let tables = MemoryTables::new();
     let mut batch = tables.batch(0);
-    let mut leftovers = Leftovers::new(machine.progress().compacted);
+    let mut leftovers = CompactionFilter::new(machine.progress().compacted);
     let mut row = |key: &[u8], value: &[u8]| {
-        if !as_peer || (key.first() != Some(&LOCAL) && !leftovers.drops(key, value)) {
+        if !as_peer || (key.first() != Some(&LOCAL_PREFIX) && !leftovers.drops(key, value)) {
             batch.put(key, value);
         }
-        Step::Next
+        ScanStep::Next
     };
     machine
         .tables()
@@ -121,22 +121,22 @@ pub(super) fn copy(machine: &Machine<MemoryTables>, as_peer: bool) -> MemoryTabl
     tables
 }
 
-pub(super) fn start(tables: MemoryTables) -> (Machine<MemoryTables>, Sweeper<MemoryTables>, Hub<MemoryTables>) {
-    let machine = Machine::open(tables, 1 << 20).expect("memory does not fail");
-    let sweeper = machine.sweeper().expect("memory does not fail");
-    let hub = machine.hub(BOUNDS);
-    (machine, sweeper, hub)
+pub(super) fn start(tables: MemoryTables) -> (StateMachine<MemoryTables>, GarbageCollector<MemoryTables>, WatchHub<MemoryTables>) {
+    let machine = StateMachine::open(tables, 1 << 20).expect("memory does not fail");
+    let collector = machine.garbage_collector().expect("memory does not fail");
+    let hub = machine.hub(LIMITS);
+    (machine, collector, hub)
 }
 
-impl World {
-    pub(super) fn new() -> World {
-        let (machine, sweeper, mut hub) = start(MemoryTables::new());
-        let clients = (0..2).map(|_| Client::open(&mut hub)).collect();
-        World {
+impl Simulation {
+    pub(super) fn new() -> Simulation {
+        let (machine, collector, mut hub) = start(MemoryTables::new());
+        let clients = (0..2).map(|_| TestClient::open(&mut hub)).collect();
+        Simulation {
             machine,
-            sweeper,
+            collector,
             hub,
-            passes: Vec::new(),
+            scans: Vec::new(),
             state: BTreeMap::new(),
             history: Vec::new(),
             clients,
@@ -166,7 +166,7 @@ impl World {
                         mod_revision: revision,
                         ..KeyValue::default()
                     };
-                    self.history.push(Happened {
+                    self.history.push(ModelEvent {
                         kv,
                         deleted: true,
                         previous: Some(previous),
@@ -185,7 +185,7 @@ impl World {
                 lease: 0,
             };
             self.state.insert(put.key.clone(), kv.clone());
-            self.history.push(Happened {
+            self.history.push(ModelEvent {
                 kv,
                 deleted: false,
                 previous,
@@ -193,20 +193,20 @@ impl World {
         }
     }
 
-    pub(super) fn step(&mut self, step: Do) {
+    pub(super) fn step(&mut self, step: Action) {
         let slot = self.machine.progress().applied.0;
         let now = self.machine.progress().revision.0;
         match step {
-            Do::Put(number) => {
+            Action::Put(number) => {
                 let put = put(number, slot);
                 self.change(&[], std::slice::from_ref(&put));
                 self.apply(&Command::Put(put));
             }
-            Do::Delete(from, end) => {
+            Action::Delete(from, end) => {
                 self.change(&[(from, end)], &[]);
                 self.apply(&Command::DeleteRange(delete(from, end)));
             }
-            Do::Txn(number) => {
+            Action::Txn(number) => {
                 let puts = [put(number + 2, slot), put(number + 1, slot)];
                 self.change(&[(number, number + 1)], &puts);
                 let mut success = vec![Op::DeleteRange(delete(number, number + 1))];
@@ -216,21 +216,21 @@ impl World {
                     ..Txn::default()
                 }));
             }
-            Do::Compact(back) => self.apply(&Command::Compact(Compact { revision: now - back })),
-            Do::Sweep => {
-                let stride = Stride {
+            Action::Compact(back) => self.apply(&Command::Compact(Compact { revision: now - back })),
+            Action::CollectGarbage => {
+                let stride = GcLimits {
                     rows: 5,
                     bytes: 1 << 20,
                 };
-                self.sweeper.step(stride).expect("memory does not fail");
+                self.collector.step(stride).expect("memory does not fail");
             }
-            Do::Watch(client, from, end, back, what) => {
-                let request = Request {
+            Action::Watch(client, from, end, back, what) => {
+                let request = WatchSpec {
                     key: key(from),
                     range_end: if end == 0 { Bytes::new() } else { key(end) },
                     start: if back < 0 { 0 } else { (now + 2 - back).max(1) },
                     watch: 0,
-                    wants: Wants {
+                    wants: EventFilter {
                         puts: what & 1 == 0,
                         deletions: what & 2 == 0,
                         previous: what & 4 == 0,
@@ -240,42 +240,42 @@ impl World {
                 };
                 self.clients[client].watch(&mut self.hub, request);
             }
-            Do::Cancel(client, watch) => self.hub.cancel(self.clients[client].stream, watch),
-            Do::Ask(client) => self.hub.ask_progress(self.clients[client].stream),
-            Do::Remind(client) => self.hub.remind(self.clients[client].stream),
-            Do::Hear => self.hub.hear().expect("memory does not fail"),
-            Do::CatchUp => _ = self.hub.catch_up().expect("memory does not fail"),
-            Do::Pass(which) => {
-                self.passes.extend(self.hub.next_pass());
-                if !self.passes.is_empty() {
-                    let mut pass = self.passes.swap_remove(which % self.passes.len());
+            Action::Cancel(client, watch) => self.hub.cancel(self.clients[client].stream, watch),
+            Action::RequestProgress(client) => self.hub.request_progress(self.clients[client].stream),
+            Action::PeriodicProgress(client) => self.hub.send_periodic_progress(self.clients[client].stream),
+            Action::ProcessChanges => self.hub.process_changes().expect("memory does not fail"),
+            Action::CatchUp => _ = self.hub.catch_up().expect("memory does not fail"),
+            Action::Scan(which) => {
+                self.scans.extend(self.hub.next_scan());
+                if !self.scans.is_empty() {
+                    let mut pass = self.scans.swap_remove(which % self.scans.len());
                     pass.step(3).expect("memory does not fail");
-                    self.hub.passed(pass);
+                    self.hub.return_scan(pass);
                 }
             }
-            Do::Read(client) => _ = self.read(client),
-            Do::Lose => {
+            Action::Read(client) => _ = self.read(client),
+            Action::DropChanges => {
                 if self.hub.listening {
                     self.hub.shared.feed.take();
-                    self.hub.shared.feed.tell(0, now, None);
+                    self.hub.shared.feed.push(0, now, None);
                 }
             }
-            Do::Restart(as_peer) => {
-                self.passes.clear();
-                (self.machine, self.sweeper, self.hub) = start(copy(&self.machine, as_peer));
+            Action::Restart(as_peer) => {
+                self.scans.clear();
+                (self.machine, self.collector, self.hub) = start(copy(&self.machine, as_peer));
                 for client in &mut self.clients {
-                    let old = std::mem::replace(client, Client::open(&mut self.hub));
+                    let old = std::mem::replace(client, TestClient::open(&mut self.hub));
                     for seen in old.watches.into_values() {
                         let start = seen.next;
-                        client.watch(&mut self.hub, Request { start, ..seen.request });
+                        client.watch(&mut self.hub, WatchSpec { start, ..seen.request });
                     }
                 }
             }
-            Do::Replace => {
-                self.passes.clear();
-                let (machine, sweeper, mut hub) = start(copy(&self.machine, true));
-                hub.take_over(std::mem::replace(&mut self.hub, machine.hub(BOUNDS)).leave());
-                (self.machine, self.sweeper, self.hub) = (machine, sweeper, hub);
+            Action::InstallSnapshot => {
+                self.scans.clear();
+                let (machine, collector, mut hub) = start(copy(&self.machine, true));
+                hub.attach(std::mem::replace(&mut self.hub, machine.hub(LIMITS)).detach());
+                (self.machine, self.collector, self.hub) = (machine, collector, hub);
             }
         }
     }
@@ -286,25 +286,25 @@ impl World {
         let Poll::Ready(delivery) = client.mailbox.poll(&mut Context::from_waker(Waker::noop())) else {
             return false;
         };
-        let Delivery { letter, room } = delivery.expect("it was not closed");
+        let MailboxDelivery { letter, room } = delivery.expect("it was not closed");
         if room {
-            self.hub.on_room(client.stream);
+            self.hub.on_mailbox_space(client.stream);
         }
-        client.judge(&letter, &self.history, self.machine.progress().compacted);
+        client.check(&letter, &self.history, self.machine.progress().compacted);
         true
     }
 
     /// Runs all pending work without new changes.
-    pub(super) fn settle(&mut self) {
-        for pass in std::mem::take(&mut self.passes) {
-            self.hub.passed(pass);
+    pub(super) fn run_until_idle(&mut self) {
+        for pass in std::mem::take(&mut self.scans) {
+            self.hub.return_scan(pass);
         }
         for _ in 0..2000 {
-            self.hub.hear().expect("memory does not fail");
+            self.hub.process_changes().expect("memory does not fail");
             let mut busy = self.hub.catch_up().expect("memory does not fail");
-            while let Some(mut pass) = self.hub.next_pass() {
+            while let Some(mut pass) = self.hub.next_scan() {
                 pass.step(1000).expect("memory does not fail");
-                self.hub.passed(pass);
+                self.hub.return_scan(pass);
                 busy = true;
             }
             for client in 0..self.clients.len() {
@@ -318,51 +318,51 @@ impl World {
     }
 }
 
-impl Client {
-    pub(super) fn open(hub: &mut Hub<MemoryTables>) -> Client {
+impl TestClient {
+    pub(super) fn open(hub: &mut WatchHub<MemoryTables>) -> TestClient {
         let (stream, mailbox) = hub.open(false);
-        Client {
+        TestClient {
             stream,
             mailbox,
-            asked: Vec::new(),
+            requested: Vec::new(),
             watches: BTreeMap::new(),
             revision: 0,
         }
     }
 
-    pub(super) fn watch(&mut self, hub: &mut Hub<MemoryTables>, request: Request) {
-        self.asked.push(request.clone());
+    pub(super) fn watch(&mut self, hub: &mut WatchHub<MemoryTables>, request: WatchSpec) {
+        self.requested.push(request.clone());
         hub.watch(self.stream, request);
     }
 
-    pub(super) fn judge(&mut self, letter: &Letter, history: &[Happened], compacted: i64) {
+    pub(super) fn check(&mut self, letter: &WatchMessage, history: &[ModelEvent], compacted: i64) {
         assert!(
             letter.revision >= self.revision,
             "the revision of a stream never goes back"
         );
         self.revision = letter.revision;
         match &letter.told {
-            Told::Created(id) => {
-                let request = self.asked.remove(0);
+            WatchPayload::Created(id) => {
+                let request = self.requested.remove(0);
                 let next = if request.start == 0 {
                     letter.revision + 1
                 } else {
                     request.start
                 };
-                assert!(self.watches.insert(*id, Seen { request, next }).is_none());
+                assert!(self.watches.insert(*id, ModelWatch { request, next }).is_none());
             }
-            Told::Refused(refusal) => {
-                let request = self.asked.remove(0);
+            WatchPayload::Refused(refusal) => {
+                let request = self.requested.remove(0);
                 let empty = !request.range_end.is_empty() && request.range_end <= request.key;
                 assert_eq!(*refusal == WatchError::EmptyRange, empty, "{request:?}: {refusal:?}");
                 assert!(empty || *refusal == WatchError::TooMany);
             }
-            Told::Cancelled(id) => assert!(self.watches.remove(id).is_some()),
-            Told::Compacted { watch, revision } => {
+            WatchPayload::Cancelled(id) => assert!(self.watches.remove(id).is_some()),
+            WatchPayload::Compacted { watch, revision } => {
                 let seen = self.watches.remove(watch).expect("the watch was created");
                 assert!(seen.next < *revision && *revision <= compacted + 1);
             }
-            Told::Events {
+            WatchPayload::Events {
                 watch,
                 events,
                 previous,
@@ -370,10 +370,10 @@ impl Client {
             } => {
                 let seen = self.watches.get_mut(watch).expect("the watch was created");
                 assert_eq!(*previous, seen.request.wants.previous);
-                seen.judge(events, history, compacted);
+                seen.check(events, history, compacted);
                 assert!(letter.revision >= seen.next - 1);
             }
-            Told::Progress(watch) => {
+            WatchPayload::Progress(watch) => {
                 for (id, seen) in &self.watches {
                     if watch.is_none_or(|watch| watch == *id) {
                         let missed = seen
@@ -395,8 +395,8 @@ impl Client {
     }
 }
 
-impl Seen {
-    pub(super) fn expected<'h>(&self, history: &'h [Happened]) -> impl Iterator<Item = &'h Happened> + use<'h> {
+impl ModelWatch {
+    pub(super) fn expected<'h>(&self, history: &'h [ModelEvent]) -> impl Iterator<Item = &'h ModelEvent> + use<'h> {
         let (request, next) = (self.request.clone(), self.next);
         history.iter().filter(move |event| {
             let wanted = if event.deleted {
@@ -404,13 +404,13 @@ impl Seen {
             } else {
                 request.wants.puts
             };
-            let span = Span::new(&request.key, &request.range_end);
+            let span = KeySpan::new(&request.key, &request.range_end);
             event.kv.mod_revision >= next && wanted && span.contains(&event.kv.key)
         })
     }
 
     /// Checks that the received events are the next ones, and are complete for each revision.
-    pub(super) fn judge(&mut self, events: &Events, history: &[Happened], compacted: i64) {
+    pub(super) fn check(&mut self, events: &EventBatch, history: &[ModelEvent], compacted: i64) {
         let last = events.list.last().expect("a list of events is not empty").revision();
         let key = |kv: &KeyValue| (kv.mod_revision, kv.key.clone());
         let mut expected: Vec<_> = self

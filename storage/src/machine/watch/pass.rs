@@ -9,57 +9,57 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::audience::Topic;
-use super::event::Event;
+use super::audience::WatchTopic;
+use super::event::WatchEvent;
 use super::mutant::{StorageMutant, mutated};
-use super::recent::Window;
+use super::recent::EventWindow;
 use crate::machine::keys;
-use crate::machine::progress::Shared;
-use crate::machine::span::Span;
-use crate::tables::{Caching, Step, Tables, TablesError};
+use crate::machine::progress::SharedState;
+use crate::machine::span::KeySpan;
+use crate::tables::{CachePolicy, ScanStep, Tables, TablesError};
 
 /// Number of versions that a scan skips before it seeks the next relevant one.
-const STEPS: u32 = 4;
+const MAX_SKIPS_BEFORE_SEEK: u32 = 4;
 
 /// One scan over the versions of a key range, which collects past events.
-pub struct Pass<T: Tables> {
-    shared: Arc<Shared<T>>,
-    audience: u64,
-    topic: Topic,
+pub struct HistoryScan<T: Tables> {
+    shared: Arc<SharedState<T>>,
+    group: u64,
+    topic: WatchTopic,
     from: i64,
     /// The last revision whose changes are kept.
     through: i64,
-    most_bytes: usize,
+    max_bytes: usize,
     /// The table key at which the next step starts.
     at: Vec<u8>,
     end: Vec<u8>,
-    found: BTreeMap<i64, Vec<Event>>,
+    found: BTreeMap<i64, Vec<WatchEvent>>,
     bytes: usize,
     /// The events, once all versions were read. `known` counts those whose previous version is loaded.
-    events: Option<Vec<Arc<Event>>>,
+    events: Option<Vec<Arc<WatchEvent>>>,
     known: usize,
 }
 
-impl<T: Tables> Pass<T> {
-    pub(super) fn new(shared: Arc<Shared<T>>, audience: u64, topic: Topic, from: i64, most_bytes: usize) -> Pass<T> {
+impl<T: Tables> HistoryScan<T> {
+    pub(super) fn new(shared: Arc<SharedState<T>>, group: u64, topic: WatchTopic, from: i64, max_bytes: usize) -> HistoryScan<T> {
         let through = shared.progress().revision.0;
         let (at, end) = match topic.span() {
-            Span::One(key) => {
+            KeySpan::One(key) => {
                 let (mut at, mut end) = (Vec::new(), Vec::new());
                 keys::version_key(&mut at, key, through);
                 keys::version_key(&mut end, key, from - 1);
                 (at, end)
             }
-            Span::Between(first, end) => (keys::floor(first), keys::floor(end)),
-            Span::From(first) => (keys::floor(first), keys::END.to_vec()),
+            KeySpan::Between(first, end) => (keys::floor(first), keys::floor(end)),
+            KeySpan::From(first) => (keys::floor(first), keys::END.to_vec()),
         };
-        Pass {
+        HistoryScan {
             shared,
-            audience,
+            group,
             topic,
             from,
             through,
-            most_bytes,
+            max_bytes,
             at,
             end,
             found: BTreeMap::new(),
@@ -69,8 +69,8 @@ impl<T: Tables> Pass<T> {
         }
     }
 
-    pub(super) fn audience(&self) -> u64 {
-        self.audience
+    pub(super) fn group(&self) -> u64 {
+        self.group
     }
 
     pub(super) fn from(&self) -> i64 {
@@ -94,7 +94,7 @@ impl<T: Tables> Pass<T> {
         let compacted = self.shared.progress().compacted;
         let mut finder = self.shared.tables.finder();
         for event in &events[self.known..known] {
-            event.look_up(&self.shared, &mut finder, compacted)?;
+            event.load_previous(&self.shared, &mut finder, compacted)?;
         }
         self.known = known;
         Ok(())
@@ -109,16 +109,16 @@ impl<T: Tables> Pass<T> {
         let shared = Arc::clone(&self.shared);
         shared
             .tables
-            .skim(&at, Some(&end), Caching::Once, &mut |table_key, row| {
+            .skim(&at, Some(&end), CachePolicy::Once, &mut |table_key, row| {
                 if seen >= rows {
                     self.at = table_key.to_vec();
                     ended = false;
-                    return Step::Stop;
+                    return ScanStep::Stop;
                 }
                 seen += 1;
                 let Some((this, revision)) = keys::split(table_key) else {
                     damage = Some(damaged(table_key));
-                    return Step::Stop;
+                    return ScanStep::Stop;
                 };
                 if group != this {
                     group.clear();
@@ -127,41 +127,41 @@ impl<T: Tables> Pass<T> {
                 }
                 if revision < self.from || revision > self.through {
                     steps += 1;
-                    return match (steps < STEPS, revision < self.from) {
-                        (true, _) => Step::Next,
-                        (false, true) => Step::Seek(keys::behind_group(table_key)),
-                        (false, false) => Step::Seek(keys::at_revision(table_key, self.through)),
+                    return match (steps < MAX_SKIPS_BEFORE_SEEK, revision < self.from) {
+                        (true, _) => ScanStep::Next,
+                        (false, true) => ScanStep::Seek(keys::after_group(table_key)),
+                        (false, false) => ScanStep::Seek(keys::at_revision(table_key, self.through)),
                     };
                 }
                 steps = 0;
                 let event = match keys::parse(table_key, &mut key) {
                     Some(_) => row
                         .whole()
-                        .and_then(|record| Event::read(&key, revision, Bytes::copy_from_slice(record))),
+                        .and_then(|record| WatchEvent::read(&key, revision, Bytes::copy_from_slice(record))),
                     None => Err(damaged(table_key)),
                 };
                 match event {
-                    Ok(event) if self.topic.wants.takes(&event) => self.keep(event),
+                    Ok(event) if self.topic.wants.matches(&event) => self.keep(event),
                     Ok(_) => {}
                     Err(error) => {
                         damage = Some(error);
-                        return Step::Stop;
+                        return ScanStep::Stop;
                     }
                 }
-                Step::Next
+                ScanStep::Next
             })?;
         damage.map_or(Ok(ended), Err)
     }
 
     /// Adds an event, and drops the newest revisions while the memory limit is exceeded.
-    fn keep(&mut self, event: Event) {
+    fn keep(&mut self, event: WatchEvent) {
         self.bytes += event.size();
         self.found.entry(event.revision()).or_default().push(event);
-        while self.bytes > self.most_bytes
+        while self.bytes > self.max_bytes
             && self.found.len() > 1
             && let Some((newest, dropped)) = self.found.pop_last()
         {
-            self.bytes -= dropped.iter().map(Event::size).sum::<usize>();
+            self.bytes -= dropped.iter().map(WatchEvent::size).sum::<usize>();
             if !mutated(StorageMutant::DroppedUntold) {
                 self.through = newest - 1;
             }
@@ -177,9 +177,9 @@ impl<T: Tables> Pass<T> {
 
     /// Returns the events, or `None` if the store was compacted beyond the start of the scan, so that events may be
     /// missing.
-    pub(super) fn finish(self) -> Option<Window> {
-        let whole = self.shared.floor() <= self.from || mutated(StorageMutant::CompactionMissed);
-        whole.then(|| Window {
+    pub(super) fn finish(self) -> Option<EventWindow> {
+        let whole = self.shared.oldest_watchable_revision() <= self.from || mutated(StorageMutant::CompactionMissed);
+        whole.then(|| EventWindow {
             from: self.from,
             through: self.through,
             events: self.events.unwrap_or_default(),

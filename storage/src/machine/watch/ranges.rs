@@ -10,50 +10,50 @@ use bytes::Bytes;
 
 /// A set of numbered key ranges.
 #[derive(Default)]
-pub(super) struct Ranges {
-    root: Tree,
+pub(super) struct IntervalTree {
+    root: Subtree,
 }
 
-type Tree = Option<Box<Node>>;
+type Subtree = Option<Box<IntervalNode>>;
 
-struct Node {
+struct IntervalNode {
     from: Bytes,
-    end: End,
+    end: RangeEnd,
     number: u64,
     priority: u64,
     /// The largest end of the ranges in this subtree.
-    reach: End,
-    left: Tree,
-    right: Tree,
+    max_end: RangeEnd,
+    left: Subtree,
+    right: Subtree,
 }
 
 /// The end of a range; ranges without an end are the largest.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum End {
+enum RangeEnd {
     Before(Bytes),
     Never,
 }
 
-impl End {
-    fn is_behind(&self, key: &[u8]) -> bool {
+impl RangeEnd {
+    fn is_after(&self, key: &[u8]) -> bool {
         match self {
-            End::Before(end) => key < &end[..],
-            End::Never => true,
+            RangeEnd::Before(end) => key < &end[..],
+            RangeEnd::Never => true,
         }
     }
 }
 
-impl Ranges {
+impl IntervalTree {
     /// Adds the range from `from` on and before `end`, if it has one. Numbers are unique.
     pub(super) fn insert(&mut self, from: Bytes, end: Option<Bytes>, number: u64) {
-        let end = end.map_or(End::Never, End::Before);
+        let end = end.map_or(RangeEnd::Never, RangeEnd::Before);
         let (left, right) = split(self.root.take(), &from, number);
-        let node = Node {
+        let node = IntervalNode {
             from,
-            reach: end.clone(),
+            max_end: end.clone(),
             end,
             number,
-            priority: scattered(number),
+            priority: priority_of(number),
             left: None,
             right: None,
         };
@@ -68,66 +68,66 @@ impl Ranges {
     }
 
     /// Adds the numbers of the ranges that contain `key`.
-    pub(super) fn holding(&self, key: &[u8], numbers: &mut Vec<u64>) {
+    pub(super) fn find_containing(&self, key: &[u8], numbers: &mut Vec<u64>) {
         visit(&self.root, key, numbers);
     }
 }
 
-fn visit(tree: &Tree, key: &[u8], numbers: &mut Vec<u64>) {
-    let Some(node) = tree.as_ref().filter(|node| node.reach.is_behind(key)) else {
+fn visit(tree: &Subtree, key: &[u8], numbers: &mut Vec<u64>) {
+    let Some(node) = tree.as_ref().filter(|node| node.max_end.is_after(key)) else {
         return;
     };
     visit(&node.left, key, numbers);
     if node.from <= key {
-        if node.end.is_behind(key) {
+        if node.end.is_after(key) {
             numbers.push(node.number);
         }
         visit(&node.right, key, numbers);
     }
 }
 
-impl Node {
-    fn measured(mut self: Box<Self>) -> Tree {
+impl IntervalNode {
+    fn with_max_end(mut self: Box<Self>) -> Subtree {
         let below = [&self.left, &self.right];
-        let furthest = below.into_iter().flatten().map(|node| &node.reach).max();
-        self.reach = furthest.max(Some(&self.end)).unwrap_or(&self.end).clone();
+        let furthest = below.into_iter().flatten().map(|node| &node.max_end).max();
+        self.max_end = furthest.max(Some(&self.end)).unwrap_or(&self.end).clone();
         Some(self)
     }
 }
 
 /// Splits a tree into the nodes before `(from, number)` and the rest.
-fn split(tree: Tree, from: &[u8], number: u64) -> (Tree, Tree) {
+fn split(tree: Subtree, from: &[u8], number: u64) -> (Subtree, Subtree) {
     let Some(mut node) = tree else {
         return (None, None);
     };
     if node.from[..].cmp(from).then(node.number.cmp(&number)) == Ordering::Less {
         let (left, right) = split(node.right.take(), from, number);
         node.right = left;
-        (node.measured(), right)
+        (node.with_max_end(), right)
     } else {
         let (left, right) = split(node.left.take(), from, number);
         node.left = right;
-        (left, node.measured())
+        (left, node.with_max_end())
     }
 }
 
 /// Joins two trees; the first must be before the second.
-fn merge(left: Tree, right: Tree) -> Tree {
+fn merge(left: Subtree, right: Subtree) -> Subtree {
     match (left, right) {
         (None, tree) | (tree, None) => tree,
         (Some(mut left), Some(right)) if left.priority > right.priority => {
             left.right = merge(left.right.take(), Some(right));
-            left.measured()
+            left.with_max_end()
         }
         (Some(left), Some(mut right)) => {
             right.left = merge(Some(left), right.left.take());
-            right.measured()
+            right.with_max_end()
         }
     }
 }
 
 /// Hashes a number into a pseudo-random priority.
-fn scattered(number: u64) -> u64 {
+fn priority_of(number: u64) -> u64 {
     let mixed = (number ^ number >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ mixed >> 31
@@ -145,7 +145,7 @@ mod tests {
             steps in prop::collection::vec((0..12u8, 0..14u8, any::<bool>()), 1..80),
             probes in prop::collection::vec(0..14u8, 4),
         ) {
-            let mut ranges = Ranges::default();
+            let mut ranges = IntervalTree::default();
             let mut all: Vec<(u8, u8, u64)> = Vec::new();
             for (number, (from, end, removes)) in (1..).zip(steps) {
                 if removes && !all.is_empty() {
@@ -158,7 +158,7 @@ mod tests {
                 }
                 for probe in &probes {
                     let mut found = Vec::new();
-                    ranges.holding(&[*probe], &mut found);
+                    ranges.find_containing(&[*probe], &mut found);
                     found.sort_unstable();
                     let holds = |(from, end, _): &&(u8, u8, u64)| from <= probe && (probe < end || *end == 13);
                     let mut expected: Vec<u64> = all.iter().filter(holds).map(|(.., number)| *number).collect();

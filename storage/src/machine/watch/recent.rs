@@ -3,37 +3,37 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::audience::Topic;
-use super::event::Event;
+use super::audience::WatchTopic;
+use super::event::WatchEvent;
 use super::mutant::{StorageMutant, mutated};
 
 /// The most recent events, up to a size limit.
-pub(super) struct Recent {
-    events: VecDeque<Arc<Event>>,
+pub(super) struct RecentEvents {
+    events: VecDeque<Arc<WatchEvent>>,
     /// The buffer contains every event from this revision on.
     from: i64,
     bytes: usize,
 }
 
 /// All events of a watch group in a range of revisions.
-pub(super) struct Window {
+pub(super) struct EventWindow {
     pub(super) from: i64,
     pub(super) through: i64,
-    pub(super) events: Vec<Arc<Event>>,
+    pub(super) events: Vec<Arc<WatchEvent>>,
 }
 
 /// The limits of one chunk of events.
 #[derive(Copy, Clone, Debug)]
-pub(super) struct Portion {
+pub(super) struct ChunkLimits {
     /// The size of events after which the chunk ends, once the current revision is complete.
     pub(super) bytes: usize,
     /// The number of events to examine.
     pub(super) events: usize,
 }
 
-impl Recent {
-    pub(super) fn new(from: i64) -> Recent {
-        Recent {
+impl RecentEvents {
+    pub(super) fn new(from: i64) -> RecentEvents {
+        RecentEvents {
             events: VecDeque::new(),
             from,
             bytes: 0,
@@ -42,11 +42,11 @@ impl Recent {
 
     /// Drops all events, and starts again at a revision.
     pub(super) fn restart(&mut self, from: i64) {
-        *self = Recent::new(from);
+        *self = RecentEvents::new(from);
     }
 
     /// Adds the next event, and drops whole revisions while there are more than `most` bytes.
-    pub(super) fn push(&mut self, event: Arc<Event>, most: usize) {
+    pub(super) fn push(&mut self, event: Arc<WatchEvent>, most: usize) {
         self.bytes += event.size();
         self.events.push_back(event);
         while self.bytes > most
@@ -59,44 +59,44 @@ impl Recent {
         }
     }
 
-    pub(super) fn reaches(&self, revision: i64) -> bool {
+    pub(super) fn contains(&self, revision: i64) -> bool {
         self.from <= revision
     }
 
     /// Returns the events of `topic` from `next` on, up to revision `through`.
-    pub(super) fn portion(&self, topic: &Topic, next: i64, through: i64, portion: Portion) -> (Vec<Arc<Event>>, i64) {
+    pub(super) fn chunk(&self, topic: &WatchTopic, next: i64, through: i64, chunk: ChunkLimits) -> (Vec<Arc<WatchEvent>>, i64) {
         let begin = self.events.partition_point(|event| event.revision() < next);
-        gather(self.events.range(begin..), topic, through, portion)
+        gather(self.events.range(begin..), topic, through, chunk)
     }
 }
 
-impl Window {
-    pub(super) fn reaches(&self, revision: i64) -> bool {
+impl EventWindow {
+    pub(super) fn contains(&self, revision: i64) -> bool {
         self.from <= revision && revision <= self.through
     }
 
-    pub(super) fn portion(&self, topic: &Topic, next: i64, portion: Portion) -> (Vec<Arc<Event>>, i64) {
+    pub(super) fn chunk(&self, topic: &WatchTopic, next: i64, chunk: ChunkLimits) -> (Vec<Arc<WatchEvent>>, i64) {
         let begin = self.events.partition_point(|event| event.revision() < next);
-        gather(self.events[begin..].iter(), topic, self.through, portion)
+        gather(self.events[begin..].iter(), topic, self.through, chunk)
     }
 }
 
 /// Returns the selected events, and the revision up to which they are complete.
 fn gather<'e>(
-    events: impl Iterator<Item = &'e Arc<Event>>,
-    topic: &Topic,
+    events: impl Iterator<Item = &'e Arc<WatchEvent>>,
+    topic: &WatchTopic,
     through: i64,
-    portion: Portion,
-) -> (Vec<Arc<Event>>, i64) {
+    chunk: ChunkLimits,
+) -> (Vec<Arc<WatchEvent>>, i64) {
     let mut found = Vec::new();
     let (mut bytes, mut last) = (0, 0);
     for (seen, event) in events.enumerate() {
         let between = event.revision() != last || mutated(StorageMutant::RevisionCut);
-        if between && (bytes >= portion.bytes || seen >= portion.events) {
+        if between && (bytes >= chunk.bytes || seen >= chunk.events) {
             return (found, last);
         }
         last = event.revision();
-        if topic.takes(event) {
+        if topic.matches(event) {
             bytes += event.size();
             found.push(event.clone());
         }

@@ -9,46 +9,46 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use super::mutant::{self, StorageMutant};
-use super::naive::{Client, Do, World};
+use super::naive::{TestClient, Action, Simulation};
 use super::*;
 
-fn steps() -> impl Strategy<Value = Vec<Do>> {
+fn steps() -> impl Strategy<Value = Vec<Action>> {
     let client = 0..2usize;
     let one = prop_oneof![
-        12 => (0..5u8).prop_map(Do::Put),
-        3 => (0..5u8, 0..6u8).prop_map(|(from, end)| Do::Delete(from, end)),
-        3 => (0..3u8).prop_map(Do::Txn),
-        3 => (0..5i64).prop_map(Do::Compact),
-        4 => Just(Do::Sweep),
-        5 => (client.clone(), 0..5u8, 0..6u8, -1..14i64, 0..8u8).prop_map(|(c, f, e, b, w)| Do::Watch(c, f, e, b, w)),
-        1 => (client.clone(), 0..3i64).prop_map(|(client, watch)| Do::Cancel(client, watch)),
-        2 => client.clone().prop_map(Do::Ask),
-        1 => client.clone().prop_map(Do::Remind),
-        8 => Just(Do::Hear),
-        6 => Just(Do::CatchUp),
-        6 => (0..2usize).prop_map(Do::Pass),
-        8 => client.prop_map(Do::Read),
-        1 => Just(Do::Lose),
-        1 => any::<bool>().prop_map(Do::Restart),
-        1 => Just(Do::Replace),
+        12 => (0..5u8).prop_map(Action::Put),
+        3 => (0..5u8, 0..6u8).prop_map(|(from, end)| Action::Delete(from, end)),
+        3 => (0..3u8).prop_map(Action::Txn),
+        3 => (0..5i64).prop_map(Action::Compact),
+        4 => Just(Action::CollectGarbage),
+        5 => (client.clone(), 0..5u8, 0..6u8, -1..14i64, 0..8u8).prop_map(|(c, f, e, b, w)| Action::Watch(c, f, e, b, w)),
+        1 => (client.clone(), 0..3i64).prop_map(|(client, watch)| Action::Cancel(client, watch)),
+        2 => client.clone().prop_map(Action::RequestProgress),
+        1 => client.clone().prop_map(Action::PeriodicProgress),
+        8 => Just(Action::ProcessChanges),
+        6 => Just(Action::CatchUp),
+        6 => (0..2usize).prop_map(Action::Scan),
+        8 => client.prop_map(Action::Read),
+        1 => Just(Action::DropChanges),
+        1 => any::<bool>().prop_map(Action::Restart),
+        1 => Just(Action::InstallSnapshot),
     ];
     prop::collection::vec(one, 1..120)
 }
 
 /// Runs a random sequence of actions, and checks the result.
-fn play(steps: Vec<Do>) {
-    let mut world = World::new();
+fn run_scenario(steps: Vec<Action>) {
+    let mut world = Simulation::new();
     for step in steps {
         world.step(step);
     }
-    world.settle();
+    world.run_until_idle();
     for client in 0..world.clients.len() {
-        world.step(Do::Ask(client));
+        world.step(Action::RequestProgress(client));
     }
-    world.settle();
+    world.run_until_idle();
     let now = world.machine.progress().revision.0;
     for client in &world.clients {
-        assert!(client.asked.is_empty());
+        assert!(client.requested.is_empty());
         for seen in client.watches.values() {
             let missed = seen.expected(&world.history).count();
             assert_eq!(
@@ -68,21 +68,21 @@ proptest! {
 
     /// Each watch always receives every event once and in order, or the error that its revision is compacted.
     #[test]
-    fn watches_tell_what_a_naive_watcher_sees(steps in steps()) {
-        play(steps);
+    fn watches_match_the_reference_model(steps in steps()) {
+        run_scenario(steps);
     }
 }
 
 /// Two watches of the same keys are at different revisions, so each needs its own history scan.
 #[test]
-fn passes_for_the_same_keys_do_not_hold_each_other_up() {
-    use Do::{Ask, Delete, Pass, Put, Sweep, Txn, Watch};
-    let story = [
+fn scans_for_the_same_keys_do_not_block_each_other() {
+    use Action::{RequestProgress, Delete, Scan, Put, CollectGarbage, Txn, Watch};
+    let scenario = [
         Txn(0),
         Txn(0),
         Watch(0, 1, 4, 3, 4),
         Delete(0, 3),
-        Pass(0),
+        Scan(0),
         Put(0),
         Txn(0),
         Watch(0, 3, 5, 2, 0),
@@ -90,42 +90,42 @@ fn passes_for_the_same_keys_do_not_hold_each_other_up() {
         Put(0),
         Put(0),
         Watch(0, 1, 4, 4, 4),
-        Sweep,
-        Ask(0),
-        Sweep,
-        Pass(0),
-        Pass(0),
+        CollectGarbage,
+        RequestProgress(0),
+        CollectGarbage,
+        Scan(0),
+        Scan(0),
         Put(0),
         Put(0),
-        Pass(0),
-        Pass(0),
-        Sweep,
-        Pass(0),
+        Scan(0),
+        Scan(0),
+        CollectGarbage,
+        Scan(0),
         Txn(0),
-        Sweep,
+        CollectGarbage,
     ];
-    play(story.into());
+    run_scenario(scenario.into());
 }
 
 /// Returns actions in which a compaction and its garbage collection overtake a history scan. The random tests rarely
 /// reach this case.
-fn overtaken() -> Vec<Do> {
-    let puts = || (0..4).map(Do::Put);
-    let watch = Do::Watch(0, 0, 5, 20, 4);
-    let begun = puts().chain(puts()).chain([watch, Do::Hear, Do::CatchUp, Do::Pass(0)]);
-    let swept = (0..6).map(|_| Do::Sweep);
+fn overtaken() -> Vec<Action> {
+    let puts = || (0..4).map(Action::Put);
+    let watch = Action::Watch(0, 0, 5, 20, 4);
+    let begun = puts().chain(puts()).chain([watch, Action::ProcessChanges, Action::CatchUp, Action::Scan(0)]);
+    let swept = (0..6).map(|_| Action::CollectGarbage);
     begun
         .chain(puts())
-        .chain([Do::Compact(0), Do::Hear])
+        .chain([Action::Compact(0), Action::ProcessChanges])
         .chain(swept)
         .collect()
 }
 
 /// Checks that the random tests kill every watch mutant.
 #[test]
-fn a_hub_that_breaks_a_rule_is_noticed() {
-    const STORIES: usize = 20_000;
-    play(overtaken());
+fn watch_mutants_are_killed() {
+    const MAX_SCENARIOS: usize = 20_000;
+    run_scenario(overtaken());
     for &broken in StorageMutant::ALL
         .iter()
         .filter(|mutant| mutant.rule().starts_with('W'))
@@ -139,24 +139,24 @@ fn a_hub_that_breaks_a_rule_is_noticed() {
         };
         let notices = |steps| {
             mutant::set(Some(broken));
-            let failure = mutant::panic_message(|| play(steps));
+            let failure = mutant::panic_message(|| run_scenario(steps));
             mutant::set(None);
             failure.is_some_and(|message| message.contains(expected))
         };
         let mut runner = TestRunner::deterministic();
-        let mut story = || {
+        let mut scenario = || {
             steps()
                 .new_tree(&mut runner)
                 .expect("the strategy yields a value")
                 .current()
         };
-        let noticed = notices(overtaken()) || (0..STORIES).any(|_| notices(story()));
+        let noticed = notices(overtaken()) || (0..MAX_SCENARIOS).any(|_| notices(scenario()));
         assert!(noticed, "no scenario fails with {expected:?} under {broken:?}");
     }
 }
 
-fn request(key: &str, range_end: &str, wants: Wants) -> Request {
-    Request {
+fn request(key: &str, range_end: &str, wants: EventFilter) -> WatchSpec {
+    WatchSpec {
         key: Bytes::copy_from_slice(key.as_bytes()),
         range_end: Bytes::copy_from_slice(range_end.as_bytes()),
         start: 0,
@@ -167,7 +167,7 @@ fn request(key: &str, range_end: &str, wants: Wants) -> Request {
     }
 }
 
-fn told(client: &Client) -> Vec<Told> {
+fn payloads(client: &TestClient) -> Vec<WatchPayload> {
     let mut context = Context::from_waker(Waker::noop());
     std::iter::from_fn(|| match client.mailbox.poll(&mut context) {
         Poll::Ready(Ok(delivery)) => Some(delivery.letter.told),
@@ -178,17 +178,17 @@ fn told(client: &Client) -> Vec<Told> {
 
 #[test]
 fn there_is_one_copy_of_an_event_for_all_its_watches() {
-    let mut world = World::new();
+    let mut world = Simulation::new();
     for client in &mut world.clients {
-        client.watch(&mut world.hub, request("a", "c", Wants::CHANGES));
+        client.watch(&mut world.hub, request("a", "c", EventFilter::CHANGES));
     }
-    world.step(Do::Put(0));
-    world.step(Do::Hear);
-    let events = |told| match told {
-        Told::Events { events, .. } => Some(events),
+    world.step(Action::Put(0));
+    world.step(Action::ProcessChanges);
+    let events = |payloads| match payloads {
+        WatchPayload::Events { events, .. } => Some(events),
         _ => None,
     };
-    let lists: Vec<_> = world.clients.iter().flat_map(told).filter_map(events).collect();
+    let lists: Vec<_> = world.clients.iter().flat_map(payloads).filter_map(events).collect();
     let [first, second] = &lists[..] else {
         panic!("{lists:?}")
     };
@@ -196,30 +196,30 @@ fn there_is_one_copy_of_an_event_for_all_its_watches() {
 }
 
 #[test]
-fn a_client_that_never_reads_costs_a_mailbox() {
-    let mut world = World::new();
-    world.clients[0].watch(&mut world.hub, request("a", "z", Wants::CHANGES));
+fn a_client_that_never_reads_uses_only_its_mailbox() {
+    let mut world = Simulation::new();
+    world.clients[0].watch(&mut world.hub, request("a", "z", EventFilter::CHANGES));
     for round in 0..300 {
-        world.step(Do::Put(round as u8 % 5));
-        world.step(Do::Hear);
-        world.step(Do::CatchUp);
+        world.step(Action::Put(round as u8 % 5));
+        world.step(Action::ProcessChanges);
+        world.step(Action::CatchUp);
     }
     assert_eq!(world.hub.counts().behind, 1);
     assert!(world.hub.counts().events < 5, "{:?}", world.hub.counts());
-    world.settle();
+    world.run_until_idle();
     assert_eq!((world.hub.counts().behind, world.hub.counts().events), (0, 300));
 }
 
 #[test]
 fn nothing_is_collected_without_watches() {
-    let mut world = World::new();
+    let mut world = Simulation::new();
     let stream = world.clients[0].stream;
-    world.clients[0].watch(&mut world.hub, request("a", "", Wants::CHANGES));
+    world.clients[0].watch(&mut world.hub, request("a", "", EventFilter::CHANGES));
     world.hub.cancel(stream, 0);
     for _ in 0..20 {
         assert!(world.machine.shared.feed.collect().is_some(), "a client may come back");
-        world.step(Do::Put(1));
-        world.step(Do::Hear);
+        world.step(Action::Put(1));
+        world.step(Action::ProcessChanges);
         if !world.hub.listening {
             break;
         }

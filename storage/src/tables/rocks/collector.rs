@@ -12,28 +12,28 @@ use std::time::{Duration, SystemTime};
 use rocksdb::WriteBatch;
 
 use super::RocksTables;
-use super::links::{Files, Linked};
-use super::references::{Reference, failed, held, holder};
+use super::links::{LinkedFiles, LinkedFile};
+use super::references::{ValueReference, value_log_error, back_ref_target, back_ref_key};
 use crate::step::{self, reached};
-use crate::tables::{Caching, Step, Tables as _, TablesError};
+use crate::tables::{CachePolicy, ScanStep, Tables as _, TablesError};
 use crate::values::mutant::{ValueLogMutant, mutated};
-use crate::values::{self, Fault, Place};
+use crate::values::{self, ValueLogError, ValueLocation};
 
 /// The maximum size of the values that one step moves. It is small, because the applier may have to wait for a step.
-const STRIDE: u64 = 1 << 20;
+const MAX_STEP_BYTES: u64 = 1 << 20;
 
 /// The age of a file at which its values are moved into rows.
-const OLD: Duration = Duration::from_secs(3600);
+const MAX_FILE_AGE: Duration = Duration::from_secs(3600);
 
-impl Linked {
+impl LinkedFile {
     fn is_due(&self, old: Duration) -> bool {
         let is_old = |changed: SystemTime| changed.elapsed().unwrap_or_default() >= old;
-        self.left
+        self.released
             .is_some_and(|(bytes, changed)| 2 * self.live <= bytes || is_old(changed))
     }
 }
 
-impl Files {
+impl LinkedFiles {
     /// Returns the files whose values are being moved, those with the least live data first.
     fn moving(&self) -> Vec<u64> {
         let moving = self.linked.iter().filter(|(_, file)| file.moving);
@@ -46,13 +46,13 @@ impl Files {
 impl RocksTables {
     /// Runs one step of garbage collection. Returns whether there was anything to do.
     pub(super) fn collect_files(&self) -> Result<bool, TablesError> {
-        self.judge_files(OLD)?;
+        self.mark_due_files(MAX_FILE_AGE)?;
         self.empty_due_files()
     }
 
     /// Empties all files that the journal has trimmed so far.
     pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
-        self.judge_files(Duration::ZERO)?;
+        self.mark_due_files(Duration::ZERO)?;
         // Ignore files that become due in the meantime, so that the loop terminates.
         let due = self.links.files().moving();
         let is_left = || self.links.files().moving().iter().any(|file| due.contains(file));
@@ -65,31 +65,31 @@ impl RocksTables {
         let emptied = {
             let mut files = self.links.files();
             let emptied = self.empty_files(&mut files);
-            self.links.count(&files);
+            self.links.update_totals(&files);
             emptied?
         };
         let was_due = emptied.is_some();
         if let Some(emptied) = emptied.filter(|emptied| !emptied.is_empty()) {
-            reached(step::Step::Moved);
+            reached(step::CrashPoint::Moved);
             // C6: flush before deleting the files, so that no durable row refers to them.
             if !mutated(ValueLogMutant::RemovedUnflushed) {
                 self.flush()?;
             }
             let mut files = self.links.files();
-            files.retired.push_back((self.links.readers(), emptied));
+            files.retired.push_back((self.links.rotate_pin(), emptied));
         }
         self.remove_retired()?;
         Ok(was_due)
     }
 
     /// Marks for collection the files that are half garbage, or at least `old` in age.
-    fn judge_files(&self, old: Duration) -> Result<(), TablesError> {
+    fn mark_due_files(&self, old: Duration) -> Result<(), TablesError> {
         let (journal, mut files) = (self.links.journal.get(), self.links.files());
         for (number, file) in &mut files.linked {
-            if file.left.is_none() && journal.is_none_or(|journal| !journal.holds(*number)) {
-                let found = fs::metadata(self.place.join(values::name(*number)));
+            if file.released.is_none() && journal.is_none_or(|journal| !journal.holds(*number)) {
+                let found = fs::metadata(self.dir.join(values::name(*number)));
                 let left = found.and_then(|found| Ok((found.len(), found.modified()?)));
-                file.left = Some(left.map_err(|error| failed(&self.place, Fault::of(*number, &error)))?);
+                file.released = Some(left.map_err(|error| value_log_error(&self.dir, ValueLogError::from_io(*number, &error)))?);
             }
             file.moving |= file.is_due(old);
         }
@@ -97,15 +97,15 @@ impl RocksTables {
     }
 
     /// Moves some values; returns the files that have none left, or `None` if no file is due.
-    fn empty_files(&self, files: &mut Files) -> Result<Option<Vec<u64>>, TablesError> {
+    fn empty_files(&self, files: &mut LinkedFiles) -> Result<Option<Vec<u64>>, TablesError> {
         let due = files.moving();
         if due.is_empty() {
             return Ok(None);
         }
         let mut emptied = Vec::new();
-        let mut room = STRIDE;
+        let mut budget = MAX_STEP_BYTES;
         for number in due {
-            if !self.move_values(files, number, &mut room)? {
+            if !self.move_values(files, number, &mut budget)? {
                 break;
             }
             emptied.push(number);
@@ -116,17 +116,17 @@ impl RocksTables {
 
     /// Replaces references to a file with whole rows, until the byte budget `room` is used up. Returns whether no
     /// references remain.
-    fn move_values(&self, files: &mut Files, file: u64, room: &mut u64) -> Result<bool, TablesError> {
+    fn move_values(&self, files: &mut LinkedFiles, file: u64, budget: &mut u64) -> Result<bool, TablesError> {
         let (mut holders, mut ended) = (Vec::new(), true);
-        let (from, to) = (holder(file, b""), holder(file + 1, b""));
-        self.walk_present(&from, Some(&to), Caching::Once, &mut |holder, row| {
-            if *room == 0 {
+        let (from, to) = (back_ref_key(file, b""), back_ref_key(file + 1, b""));
+        self.walk_current(&from, Some(&to), CachePolicy::Once, &mut |holder, row| {
+            if *budget == 0 {
                 ended = false;
-                return Step::Stop;
+                return ScanStep::Stop;
             }
-            *room = room.saturating_sub(Place::decode(row).map_or(0, |(place, _)| place.length.into()));
+            *budget = budget.saturating_sub(ValueLocation::decode(row).map_or(0, |(place, _)| place.length.into()));
             holders.push(holder.to_vec());
-            Step::Next
+            ScanStep::Next
         })?;
         if holders.is_empty() {
             return Ok(ended);
@@ -134,9 +134,9 @@ impl RocksTables {
         let mut resolver = self.resolver();
         let mut rows = WriteBatch::default();
         for holder in holders {
-            let key = held(&holder);
-            let row = self.stored(key)?;
-            if let Some(reference) = row.as_deref().and_then(|row| Reference::decode(key, row)) {
+            let key = back_ref_target(&holder);
+            let row = self.get_raw(key)?;
+            if let Some(reference) = row.as_deref().and_then(|row| ValueReference::decode(key, row)) {
                 rows.put(key, resolver.resolve(reference)?);
                 files.release(reference.place);
             }
@@ -158,12 +158,12 @@ impl RocksTables {
                 return Ok(());
             };
             for file in unread {
-                fs::remove_file(self.place.join(values::name(file))).map_err(|error| TablesError::Engine {
-                    place: self.place.display().to_string(),
+                fs::remove_file(self.dir.join(values::name(file))).map_err(|error| TablesError::Engine {
+                    place: self.dir.display().to_string(),
                     verb: "written",
                     reason: format!("{}: {error}", values::name(file)),
                 })?;
-                reached(step::Step::Unlinked);
+                reached(step::CrashPoint::Unlinked);
             }
         }
     }

@@ -2,26 +2,26 @@
 
 use rocksdb::Snapshot;
 
-use super::references::{Pin, Resolver};
+use super::references::{FilePin, ValueResolver};
 use super::{RocksTables, walk};
-use crate::tables::{Frozen, Step, TablesError};
+use crate::tables::{TablesSnapshot, ScanStep, TablesError};
 
 /// Read-ahead size for scans of a snapshot.
-const READ_AHEAD: usize = 1 << 20;
+const READ_AHEAD_BYTES: usize = 1 << 20;
 
 /// A state of [`RocksTables`] that RocksDB keeps until this is dropped.
-pub struct FrozenRocks<'t> {
+pub struct RocksSnapshot<'t> {
     snapshot: Snapshot<'t>,
     tables: &'t RocksTables,
-    pin: Pin,
+    pin: FilePin,
 }
 
-impl<'t> FrozenRocks<'t> {
-    pub(super) fn of(tables: &'t RocksTables) -> FrozenRocks<'t> {
+impl<'t> RocksSnapshot<'t> {
+    pub(super) fn new(tables: &'t RocksTables) -> RocksSnapshot<'t> {
         let pin = tables.links.pin();
         // If this fails, the snapshot shows an earlier state, and the tables accept no more writes.
-        let _ = tables.settle();
-        FrozenRocks {
+        let _ = tables.flush_buffer();
+        RocksSnapshot {
             snapshot: tables.db.snapshot(),
             tables,
             pin,
@@ -29,12 +29,12 @@ impl<'t> FrozenRocks<'t> {
     }
 }
 
-impl Frozen for FrozenRocks<'_> {
+impl TablesSnapshot for RocksSnapshot<'_> {
     fn scan(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         if to.is_some_and(|to| from >= to) {
             return Ok(());
@@ -42,9 +42,9 @@ impl Frozen for FrozenRocks<'_> {
         let mut options = walk::options(to);
         // Keep clients' data in the block cache, and read the disk in large blocks.
         options.fill_cache(false);
-        options.set_readahead_size(READ_AHEAD);
+        options.set_readahead_size(READ_AHEAD_BYTES);
         let cursor = self.snapshot.raw_iterator_opt(options);
-        let resolver = Resolver::new(&self.tables.place, self.pin.clone());
+        let resolver = ValueResolver::new(&self.tables.dir, self.pin.clone());
         resolver.scan(visit, |visit| self.tables.walk(cursor, &[], from, visit))
     }
 }

@@ -14,15 +14,15 @@ use rocksdb::WriteBatch;
 use tracing::warn;
 
 use super::RocksTables;
-use super::references::{HOLDERS, HOLDERS_END, Pin, Reference, Resolver, failed, holder};
-use crate::tables::{Caching, Source, Step, TableBatch, TablesError};
-use crate::values::{self, Fault, JournalFiles, Place};
+use super::references::{BACK_REFS, BACK_REFS_END, FilePin, ValueReference, ValueResolver, value_log_error, back_ref_key};
+use crate::tables::{CachePolicy, ValueSource, ScanStep, TableBatch, TablesError};
+use crate::values::{self, ValueLogError, SharedValueLog, ValueLocation};
 
 /// A batch of writes for [`RocksTables`].
 pub struct RocksBatch {
     pub(super) rows: WriteBatch,
     /// Rows with large values: key, head, value.
-    large: Vec<(Vec<u8>, Vec<u8>, Bytes, Source)>,
+    large: Vec<(Vec<u8>, Vec<u8>, Bytes, ValueSource)>,
     /// The keys of removed rows that may be references.
     removed: Vec<Vec<u8>>,
 }
@@ -47,7 +47,7 @@ impl TableBatch for RocksBatch {
         self.rows.put(key, value);
     }
 
-    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, source: Source) {
+    fn put_large(&mut self, key: &[u8], head: &[u8], value: &Bytes, source: ValueSource) {
         self.large.push((key.to_vec(), head.to_vec(), value.clone(), source));
     }
 
@@ -63,19 +63,19 @@ impl TableBatch for RocksBatch {
 
 /// The state's links to value log files.
 #[derive(Default)]
-pub(super) struct Links {
-    pub(super) journal: OnceLock<Arc<JournalFiles>>,
+pub(super) struct ValueLogLinks {
+    pub(super) journal: OnceLock<Arc<SharedValueLog>>,
     /// Locked while references are added, removed or replaced.
-    files: Mutex<Files>,
+    files: Mutex<LinkedFiles>,
     /// The pin that new readers take.
-    pin: RwLock<Pin>,
+    pin: RwLock<FilePin>,
     live: AtomicU64,
     garbage: AtomicU64,
 }
 
 #[derive(Default)]
-pub(super) struct Files {
-    pub(super) linked: BTreeMap<u64, Linked>,
+pub(super) struct LinkedFiles {
+    pub(super) linked: BTreeMap<u64, LinkedFile>,
     /// The journal's files that these tables have tried to link since they were opened, and whether that worked.
     tried: BTreeMap<u64, bool>,
     /// The files without references, oldest first, each with the readers that may still see references to it.
@@ -84,26 +84,26 @@ pub(super) struct Files {
 
 /// A value log file that the state links to.
 #[derive(Default)]
-pub(super) struct Linked {
+pub(super) struct LinkedFile {
     /// The total size of the values in the file that rows refer to.
     pub(super) live: u64,
     /// The file's size and modification time, once the journal has removed its own link.
-    pub(super) left: Option<(u64, SystemTime)>,
+    pub(super) released: Option<(u64, SystemTime)>,
     /// Whether the file's values are being moved into rows.
     pub(super) moving: bool,
 }
 
-impl Links {
-    pub(super) fn files(&self) -> MutexGuard<'_, Files> {
+impl ValueLogLinks {
+    pub(super) fn files(&self) -> MutexGuard<'_, LinkedFiles> {
         self.files.lock().expect("no thread panics while it holds the lock")
     }
 
-    pub(super) fn pin(&self) -> Pin {
+    pub(super) fn pin(&self) -> FilePin {
         self.pin.read().expect("no thread panics with the lock").clone()
     }
 
     /// Starts a new pin for later readers. Returns a handle that stays alive as long as any earlier reader does.
-    pub(super) fn readers(&self) -> Weak<()> {
+    pub(super) fn rotate_pin(&self) -> Weak<()> {
         let mut pin = self.pin.write().expect("no thread panics with the lock");
         Arc::downgrade(&std::mem::take(&mut *pin))
     }
@@ -119,19 +119,19 @@ impl Links {
     }
 
     /// Recomputes the totals of live data and garbage.
-    pub(super) fn count(&self, files: &Files) {
+    pub(super) fn update_totals(&self, files: &LinkedFiles) {
         let linked = files.linked.values();
         let staying = linked.clone().filter(|file| !file.moving);
-        let garbage = staying.filter_map(|file| Some(file.left?.0.saturating_sub(file.live)));
+        let garbage = staying.filter_map(|file| Some(file.released?.0.saturating_sub(file.live)));
         self.garbage.store(garbage.sum(), Ordering::Relaxed);
         self.live.store(linked.map(|file| file.live).sum(), Ordering::Relaxed);
     }
 }
 
-impl Files {
+impl LinkedFiles {
     /// Links this journal file into the state's directory `dir` if necessary. Returns whether a durable link exists
     /// (C6).
-    fn link(&mut self, journal: &JournalFiles, dir: &Path, file: u64) -> bool {
+    fn link(&mut self, journal: &SharedValueLog, dir: &Path, file: u64) -> bool {
         if let Some(linked) = self.tried.get(&file) {
             return *linked;
         }
@@ -152,7 +152,7 @@ impl Files {
     }
 
     /// Records that a reference to `place` was removed.
-    pub(super) fn release(&mut self, place: Place) {
+    pub(super) fn release(&mut self, place: ValueLocation) {
         if let Some(file) = self.linked.get_mut(&place.file) {
             file.live = file.live.saturating_sub(place.length.into());
         }
@@ -161,37 +161,37 @@ impl Files {
 
 impl RocksTables {
     /// Makes new rows refer to large values in this journal's value log instead of copying them.
-    pub(crate) fn share_values(&self, journal: Arc<JournalFiles>) {
+    pub(crate) fn share_values(&self, journal: Arc<SharedValueLog>) {
         // The tables belong to one journal, so a second call changes nothing.
         let _ = self.links.journal.set(journal);
     }
 
-    pub(super) fn resolver(&self) -> Resolver<'_> {
-        Resolver::new(&self.place, self.links.pin())
+    pub(super) fn resolver(&self) -> ValueResolver<'_> {
+        ValueResolver::new(&self.dir, self.links.pin())
     }
 
     /// Finds the value log files of newly opened tables, and checks that each is long enough for all references to it.
     pub(super) fn load_links(&self) -> Result<(), TablesError> {
-        let listed = values::list(&self.place);
-        let listed = listed.map_err(|error| failed(&self.place, Fault::Unreadable(error.to_string())))?;
+        let listed = values::list(&self.dir);
+        let listed = listed.map_err(|error| value_log_error(&self.dir, ValueLogError::Unreadable(error.to_string())))?;
         let mut files = self.links.files();
         files
             .linked
-            .extend(listed.into_iter().map(|file| (file, Linked::default())));
+            .extend(listed.into_iter().map(|file| (file, LinkedFile::default())));
         let mut ends = BTreeMap::<u64, u64>::new();
-        self.walk_present(HOLDERS, Some(HOLDERS_END), Caching::Once, &mut |_, row| {
-            if let Some((place, _)) = Place::decode(row) {
+        self.walk_current(BACK_REFS, Some(BACK_REFS_END), CachePolicy::Once, &mut |_, row| {
+            if let Some((place, _)) = ValueLocation::decode(row) {
                 files.linked.entry(place.file).or_default().live += u64::from(place.length);
                 let end = ends.entry(place.file).or_default();
                 *end = place.end().max(*end);
             }
-            Step::Next
+            ScanStep::Next
         })?;
-        self.links.count(&files);
-        let check = |(file, end)| values::check_length(&self.place, file, end);
+        self.links.update_totals(&files);
+        let check = |(file, end)| values::check_length(&self.dir, file, end);
         ends.into_iter()
             .try_for_each(check)
-            .map_err(|fault| failed(&self.place, fault))
+            .map_err(|fault| value_log_error(&self.dir, fault))
     }
 
     /// Writes a batch that adds or removes references.
@@ -205,7 +205,7 @@ impl RocksTables {
         for (key, head, value, source) in large {
             let place = self.links.journal.get().and_then(|journal| {
                 let place = journal.locate(source, value.len())?;
-                files.link(journal, &self.place, place.file).then_some(place)
+                files.link(journal, &self.dir, place.file).then_some(place)
             });
             let Some(place) = place else {
                 rows.put(key, [&head[..], &value].concat());
@@ -213,19 +213,19 @@ impl RocksTables {
             };
             let mut held = Vec::new();
             place.encode(&mut held);
-            rows.put(holder(place.file, &key), held);
-            rows.put(key, Reference::new(&head, &value, place).encode());
+            rows.put(back_ref_key(place.file, &key), held);
+            rows.put(key, ValueReference::new(&head, &value, place).encode());
             files.linked.entry(place.file).or_default().live += u64::from(place.length);
         }
         for key in removed {
             // The value may have been moved into the row since the garbage collector saw it.
-            let row = self.stored(&key)?;
-            if let Some(reference) = row.as_deref().and_then(|row| Reference::decode(&key, row)) {
-                rows.delete(holder(reference.place.file, &key));
+            let row = self.get_raw(&key)?;
+            if let Some(reference) = row.as_deref().and_then(|row| ValueReference::decode(&key, row)) {
+                rows.delete(back_ref_key(reference.place.file, &key));
                 files.release(reference.place);
             }
         }
-        self.links.count(&files);
+        self.links.update_totals(&files);
         self.write_rows(rows)
     }
 }

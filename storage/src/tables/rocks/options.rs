@@ -3,7 +3,7 @@
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options, SliceTransform};
 
 use crate::background;
-use crate::tables::SUFFIX;
+use crate::tables::SUFFIX_LEN;
 
 /// The memory limits of the state's tables.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -28,24 +28,24 @@ impl Default for StateSettings {
 }
 
 /// A file is compacted if half of this many consecutive entries are deletions.
-const REMOVALS_WINDOW: usize = 1024;
+const DELETION_WINDOW: usize = 1024;
 
 /// The ratio of a memtable's size to the size of its Bloom filter.
-const FILTER: u32 = 64;
+const MEMTABLE_FILTER_DIVISOR: u32 = 64;
 
 /// Returns the part of a table key before the version. The Bloom filters contain these groups, so looking up a missing
 /// key needs no disk access.
 pub(in crate::tables) fn group(key: &[u8]) -> &[u8] {
-    &key[..key.len() - SUFFIX]
+    &key[..key.len() - SUFFIX_LEN]
 }
 
 fn has_group(key: &[u8]) -> bool {
-    key.len() > SUFFIX
+    key.len() > SUFFIX_LEN
 }
 
 /// Returns the bytes of a memtable's filter.
-pub(super) fn filter(settings: StateSettings) -> u64 {
-    settings.memtable_bytes as u64 / u64::from(FILTER)
+pub(super) fn filter_bytes(settings: StateSettings) -> u64 {
+    settings.memtable_bytes as u64 / u64::from(MEMTABLE_FILTER_DIVISOR)
 }
 
 pub(crate) fn options(settings: StateSettings) -> Options {
@@ -68,7 +68,7 @@ pub(crate) fn options(settings: StateSettings) -> Options {
     background::set_common_options(&mut options);
     options.set_block_based_table_factory(&blocks);
     options.set_prefix_extractor(SliceTransform::create("synod.group", group, Some(has_group)));
-    options.set_memtable_prefix_bloom_ratio(1.0 / f64::from(FILTER));
+    options.set_memtable_prefix_bloom_ratio(1.0 / f64::from(MEMTABLE_FILTER_DIVISOR));
     options.set_write_buffer_size(settings.memtable_bytes);
     options.set_max_write_buffer_number(3);
     // The reported size counts whole blocks.
@@ -78,7 +78,7 @@ pub(crate) fn options(settings: StateSettings) -> Options {
     options.set_level_zero_file_num_compaction_trigger(8);
     // Garbage collection leaves files that consist mostly of deletions. Compact such a file even if its level is not
     // full.
-    options.add_compact_on_deletion_collector_factory(REMOVALS_WINDOW, REMOVALS_WINDOW / 2, 0.25);
+    options.add_compact_on_deletion_collector_factory(DELETION_WINDOW, DELETION_WINDOW / 2, 0.25);
     options.set_compression_type(DBCompressionType::Lz4);
     options.set_enable_blob_files(true);
     options.set_min_blob_size(settings.large_value_bytes as u64);

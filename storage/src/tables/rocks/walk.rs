@@ -9,7 +9,7 @@ use rocksdb::{DBRawIterator, ReadOptions};
 
 use super::RocksTables;
 use crate::tables::unwritten::Row;
-use crate::tables::{Caching, Step, TablesError};
+use crate::tables::{CachePolicy, ScanStep, TablesError};
 
 /// Returns the read options for rows before `to`.
 pub(super) fn options(to: Option<&[u8]>) -> ReadOptions {
@@ -23,24 +23,24 @@ pub(super) fn options(to: Option<&[u8]>) -> ReadOptions {
 
 impl RocksTables {
     /// Visits the current rows in the range `from..to`, as `visit` directs, without resolving references.
-    pub(super) fn walk_present(
+    pub(super) fn walk_current(
         &self,
         from: &[u8],
         to: Option<&[u8]>,
-        caching: Caching,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        caching: CachePolicy,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         if to.is_some_and(|to| from >= to) {
             return Ok(());
         }
         loop {
-            let (unwritten, moves) = self.unwritten.between(from, to);
+            let (unwritten, moves) = self.buffer.between(from, to);
             let mut options = options(to);
-            options.fill_cache(caching == Caching::Again);
+            options.fill_cache(caching == CachePolicy::Again);
             let cursor = self.db.raw_iterator_opt(options);
             // Retry if the buffer was written in between, because the cursor's rows may then be newer than the copied
             // ones.
-            if self.unwritten.moves() == moves {
+            if self.buffer.generation() == moves {
                 return self.walk(cursor, &unwritten, from, visit);
             }
         }
@@ -53,7 +53,7 @@ impl RocksTables {
         mut cursor: DBRawIterator<'_>,
         mut unwritten: &[Row],
         from: &[u8],
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> ScanStep,
     ) -> Result<(), TablesError> {
         cursor.seek(from);
         loop {
@@ -69,7 +69,7 @@ impl RocksTables {
                 (_, Some((key, value))) => (&key[..], &value[..], false),
             };
             match visit(key, value) {
-                Step::Next => {
+                ScanStep::Next => {
                     if is_written || is_replaced {
                         cursor.next();
                     }
@@ -77,7 +77,7 @@ impl RocksTables {
                         unwritten = &unwritten[1..];
                     }
                 }
-                Step::Seek(target) => {
+                ScanStep::Seek(target) => {
                     assert!(
                         target.as_slice() > key,
                         "a scan goes forward: to {target:?} from {key:?}"
@@ -86,9 +86,9 @@ impl RocksTables {
                     unwritten = &unwritten[before..];
                     cursor.seek(target);
                 }
-                Step::Stop => return Ok(()),
+                ScanStep::Stop => return Ok(()),
             }
         }
-        cursor.status().map_err(|error| self.failed("read", &error))
+        cursor.status().map_err(|error| self.rocks_error("read", &error))
     }
 }

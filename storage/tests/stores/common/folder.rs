@@ -12,12 +12,12 @@ use quorum::NodeId;
 use storage::machine::{Command, Put};
 use storage::{Store, StoreError, StoreSettings};
 
-use super::{Said, await_write, hooks, identity, write};
+use super::{JournalEvent, await_write, hooks, identity, write};
 
 /// Opens a store, and returns it with the events of its journal.
-pub(crate) fn open(dir: &Path, settings: StoreSettings) -> Result<(Store, Receiver<Said>), StoreError> {
-    let (hooks, heard) = hooks();
-    Store::open(dir, &identity(), settings, hooks, &Registry::new()).map(|store| (store, heard))
+pub(crate) fn open(dir: &Path, settings: StoreSettings) -> Result<(Store, Receiver<JournalEvent>), StoreError> {
+    let (hooks, events) = hooks();
+    Store::open(dir, &identity(), settings, hooks, &Registry::new()).map(|store| (store, events))
 }
 
 /// Returns a slot with one command.
@@ -50,7 +50,7 @@ pub(crate) fn entry(slot: u64) -> Entry {
 }
 
 /// Journals these slots as chosen, and applies them.
-pub(crate) fn run(store: &mut Store, heard: &Receiver<Said>, slots: RangeInclusive<u64>) {
+pub(crate) fn run(store: &mut Store, events: &Receiver<JournalEvent>, slots: RangeInclusive<u64>) {
     for slot in slots {
         let Entry { value, .. } = entry(slot);
         let learned = Record::Learned {
@@ -59,7 +59,7 @@ pub(crate) fn run(store: &mut Store, heard: &Receiver<Said>, slots: RangeInclusi
         };
         let records = vec![learned, Record::Chosen(Slot(slot))];
         store.journal.submit(vec![write(slot, records)]).expect("a short queue");
-        await_write(heard, slot);
+        await_write(events, slot);
         apply(store, slot);
     }
 }

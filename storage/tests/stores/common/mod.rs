@@ -13,11 +13,11 @@ use paxos::{
 };
 use prometheus::Registry;
 use quorum::{Epoch, Incarnation, NodeId};
-use storage::journal::{Hooks, Identity, Journal, JournalError, JournalSettings, OpenError};
+use storage::journal::{JournalHooks, Identity, Journal, JournalError, JournalSettings, OpenError};
 
 /// An event that the journal thread reports.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Said {
+pub(crate) enum JournalEvent {
     Released(Vec<Envelope>),
     Persisted(WriteId),
     Failed(JournalError),
@@ -32,19 +32,19 @@ pub(crate) fn identity() -> Identity {
     }
 }
 
-pub(crate) fn hooks() -> (Hooks, Receiver<Said>) {
-    let (said, heard) = sync_channel(65_536);
-    let (released, persisted, failed) = (said.clone(), said.clone(), said);
-    let hooks = Hooks {
+pub(crate) fn hooks() -> (JournalHooks, Receiver<JournalEvent>) {
+    let (sender, events) = sync_channel(65_536);
+    let (released, persisted, failed) = (sender.clone(), sender.clone(), sender);
+    let hooks = JournalHooks {
         // The test may have dropped the receiver.
-        release: Box::new(move |envelopes| drop(released.send(Said::Released(envelopes)))),
-        persisted: Box::new(move |id| drop(persisted.send(Said::Persisted(id)))),
-        failed: Box::new(move |error| drop(failed.send(Said::Failed(error)))),
+        release: Box::new(move |envelopes| drop(released.send(JournalEvent::Released(envelopes)))),
+        persisted: Box::new(move |id| drop(persisted.send(JournalEvent::Persisted(id)))),
+        failed: Box::new(move |error| drop(failed.send(JournalEvent::Failed(error)))),
     };
-    (hooks, heard)
+    (hooks, events)
 }
 
-pub(crate) fn open(dir: &Path) -> Result<(Journal, Receiver<Said>), OpenError> {
+pub(crate) fn open(dir: &Path) -> Result<(Journal, Receiver<JournalEvent>), OpenError> {
     open_with(
         dir,
         JournalSettings {
@@ -54,16 +54,16 @@ pub(crate) fn open(dir: &Path) -> Result<(Journal, Receiver<Said>), OpenError> {
     )
 }
 
-pub(crate) fn open_with(dir: &Path, settings: JournalSettings) -> Result<(Journal, Receiver<Said>), OpenError> {
-    let (hooks, heard) = hooks();
+pub(crate) fn open_with(dir: &Path, settings: JournalSettings) -> Result<(Journal, Receiver<JournalEvent>), OpenError> {
+    let (hooks, events) = hooks();
     Ok((
         Journal::open(dir, &identity(), settings, hooks, &Registry::new())?,
-        heard,
+        events,
     ))
 }
 
 /// Returns a fresh journal.
-pub(crate) fn fresh(dir: &Path) -> (Journal, Receiver<Said>) {
+pub(crate) fn fresh(dir: &Path) -> (Journal, Receiver<JournalEvent>) {
     Journal::create(dir, &identity()).expect("an empty folder");
     open(dir).expect("a fresh journal")
 }
@@ -122,14 +122,14 @@ pub(crate) fn accepted(id: u64) -> Envelope {
 }
 
 /// Waits until this write is durable; returns the messages released until then.
-pub(crate) fn await_write(heard: &Receiver<Said>, id: u64) -> Vec<Envelope> {
+pub(crate) fn await_write(events: &Receiver<JournalEvent>, id: u64) -> Vec<Envelope> {
     let mut released = Vec::new();
     loop {
-        match heard.recv().expect("the journal thread is running") {
-            Said::Released(envelopes) => released.extend(envelopes),
-            Said::Persisted(persisted) if persisted.0 >= id => return released,
-            Said::Persisted(_) => {}
-            Said::Failed(error) => panic!("{error}"),
+        match events.recv().expect("the journal thread is running") {
+            JournalEvent::Released(envelopes) => released.extend(envelopes),
+            JournalEvent::Persisted(persisted) if persisted.0 >= id => return released,
+            JournalEvent::Persisted(_) => {}
+            JournalEvent::Failed(error) => panic!("{error}"),
         }
     }
 }

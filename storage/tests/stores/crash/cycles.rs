@@ -11,23 +11,23 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use storage::step::Step;
+use storage::step::CrashPoint;
 
-use super::lone::{BOOT, FOLDER, STAGE, STEP};
-use super::model::Model;
+use super::lone::{BOOT_VAR, DIRECTORY_VAR, STAGE_VAR, CRASH_POINT_VAR};
+use super::model::CrashModel;
 use crate::faulty_disk::FaultyDisk;
 
 /// Where the child keeps its data.
-pub(crate) enum Place {
+pub(crate) enum DataLocation {
     /// A normal folder, which keeps all writes of a killed process, synced or not.
-    Folder(PathBuf),
+    Directory(PathBuf),
     /// A disk that drops unsynced data whenever the child exits.
     Disk(FaultyDisk),
 }
 
 /// How a child is killed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kill {
+pub(crate) enum KillMode {
     /// Killed at a random moment: during its start, early, or under full load.
     AtMoment,
     /// The child aborts itself at a named crash point.
@@ -38,7 +38,7 @@ pub(crate) enum Kill {
 
 /// The results of the cycles.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Report {
+pub(crate) struct CrashReport {
     pub(crate) cycles: u64,
     pub(crate) kills: BTreeMap<String, u64>,
     pub(crate) acknowledged: u64,
@@ -52,8 +52,8 @@ pub(crate) struct Report {
     pub(crate) dropped_names: u64,
 }
 
-impl AddAssign for Report {
-    fn add_assign(&mut self, other: Report) {
+impl AddAssign for CrashReport {
+    fn add_assign(&mut self, other: CrashReport) {
         self.cycles += other.cycles;
         for (kind, count) in other.kills {
             *self.kills.entry(kind).or_default() += count;
@@ -69,7 +69,7 @@ impl AddAssign for Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for CrashReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
@@ -105,89 +105,89 @@ impl Random {
 }
 
 /// A running child and its output.
-struct Life {
+struct ChildProcess {
     child: Child,
     lines: Receiver<String>,
     /// The child's standard error, which explains an unexpected exit.
-    grumbles: File,
+    stderr: File,
 }
 
-impl Life {
+impl ChildProcess {
     /// Returns the error message for a child that has exited or stopped responding.
-    fn obituary(&mut self) -> String {
+    fn exit_report(&mut self) -> String {
         let fate = match self.child.try_wait() {
             Ok(Some(status)) => format!("the child exited ({status}) before it was killed"),
-            Ok(None) => format!("the child is running, but has printed nothing for {} s", LONG.as_secs()),
+            Ok(None) => format!("the child is running, but has printed nothing for {} s", PROGRESS_TIMEOUT.as_secs()),
             Err(error) => error.to_string(),
         };
         let mut said = String::new();
         let read = self
-            .grumbles
+            .stderr
             .rewind()
-            .and_then(|()| self.grumbles.read_to_string(&mut said));
+            .and_then(|()| self.stderr.read_to_string(&mut said));
         format!("{fate}. On its standard error: {said:?} {read:?}")
     }
 }
 
 /// Runs the crash cycles of one store.
-pub(crate) struct Cycles {
-    place: Place,
+pub(crate) struct CrashRunner {
+    place: DataLocation,
     random: Random,
-    kills: Vec<Kill>,
-    model: Model,
-    report: Report,
+    kills: Vec<KillMode>,
+    model: CrashModel,
+    report: CrashReport,
     /// The number of children started so far.
-    lives: u64,
+    children_started: u64,
 }
 
 /// SIGABRT, with which a child aborts itself at a crash point.
-const ABORT: i32 = 6;
+const SIGABRT: i32 = 6;
 
 /// Timeout for events that may never happen, such as a rare step, before the child is killed.
-const PATIENCE: Duration = Duration::from_secs(4);
+const RARE_EVENT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Timeout for events that must happen, on a busy machine.
-const LONG: Duration = Duration::from_secs(300);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Number of cycles with one store: a growing state makes every cycle longer.
-const RENEW: u64 = 100;
+const CYCLES_PER_STORE: u64 = 100;
 
 /// The activity during which a crash point is reached.
 #[derive(PartialEq, Eq)]
-enum Work {
-    Making,
+enum Activity {
+    Creating,
     Running,
     Staging,
     Installing,
 }
 
-fn work(step: Step) -> Work {
+fn activity_of(step: CrashPoint) -> Activity {
     match step {
-        Step::Made | Step::StateNamed | Step::JournalNamed => Work::Making,
-        Step::RowsWritten | Step::Built | Step::BuiltSynced | Step::Staged => Work::Staging,
-        Step::Exchange | Step::Exchanged | Step::Installed => Work::Installing,
-        _ => Work::Running,
+        CrashPoint::Made | CrashPoint::StateNamed | CrashPoint::JournalNamed => Activity::Creating,
+        CrashPoint::RowsWritten | CrashPoint::Built | CrashPoint::BuiltSynced | CrashPoint::Staged => Activity::Staging,
+        CrashPoint::Exchange | CrashPoint::Exchanged | CrashPoint::Installed => Activity::Installing,
+        _ => Activity::Running,
     }
 }
 
-impl Cycles {
-    pub(crate) fn new(place: Place, seed: u64, kills: Vec<Kill>) -> Cycles {
-        Cycles {
+impl CrashRunner {
+    pub(crate) fn new(place: DataLocation, seed: u64, kills: Vec<KillMode>) -> CrashRunner {
+        CrashRunner {
             place,
             random: Random(seed),
             kills,
-            model: Model::default(),
-            report: Report::default(),
-            lives: 0,
+            model: CrashModel::default(),
+            report: CrashReport::default(),
+            children_started: 0,
         }
     }
 
-    pub(crate) fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> CrashReport {
         let (so_far, model) = (&self.report, &self.model);
-        Report {
+        CrashReport {
             acknowledged: so_far.acknowledged + model.acknowledged,
             votes: so_far.votes + model.votes_released,
-            compared: so_far.compared + model.lives_told,
+            compared: so_far.compared + model.comparisons,
             installed: so_far.installed + model.installed,
             ..so_far.clone()
         }
@@ -195,29 +195,29 @@ impl Cycles {
 
     /// Returns a unique number for the next child.
     fn boot(&mut self) -> u64 {
-        self.lives += 1;
-        self.lives
+        self.children_started += 1;
+        self.children_started
     }
 
     /// Runs this number of cycles, and a last one that only checks the content. Returns the first contradiction as an
     /// error.
     pub(crate) fn run(&mut self, cycles: u64) -> Result<(), String> {
         for cycle in 0..cycles {
-            if cycle > 0 && cycle % RENEW == 0 {
+            if cycle > 0 && cycle % CYCLES_PER_STORE == 0 {
                 self.compare()?;
                 self.renew();
             }
             let kill = self.kills[usize::try_from(cycle).expect("few") % self.kills.len()];
             self.model.begin();
             let death = match kill {
-                Kill::AtMoment => self.die_at_moment(),
-                Kill::AtStep => self.die_at_step(),
-                Kill::PowerCut => self.die_by_power_cut(),
+                KillMode::AtMoment => self.kill_at_random_moment(),
+                KillMode::AtStep => self.crash_at_random_point(),
+                KillMode::PowerCut => self.cut_power_at_random(),
             };
             let death = death.map_err(|what| format!("cycle {cycle}, {kill:?}: {what}"))?;
             *self.report.kills.entry(death).or_default() += 1;
             self.report.cycles += 1;
-            self.forget();
+            self.drop_unsynced();
             if cycle % 100 == 99 {
                 println!("{}", self.report());
             }
@@ -228,33 +228,33 @@ impl Cycles {
     /// Starts a new store.
     fn renew(&mut self) {
         self.report = self.report();
-        self.model = Model::default();
-        let folder = self.folder();
-        std::fs::remove_dir_all(folder.join("store")).expect("it is there");
+        self.model = CrashModel::default();
+        let directory = self.directory();
+        std::fs::remove_dir_all(directory.join("store")).expect("it is there");
         // Otherwise some of its old names could reappear after the next power cut.
-        let removed = File::open(folder).and_then(|folder| folder.sync_all());
+        let removed = File::open(directory).and_then(|directory| directory.sync_all());
         removed.expect("a working disk");
     }
 
     /// Starts a child that reports the store's content, and compares that with the model.
     fn compare(&mut self) -> Result<(), String> {
         self.model.begin();
-        let compared = self.model.lives_told;
-        let mut life = self.start(None, false);
-        while self.model.lives_told == compared {
-            if !self.listen(&life, LONG)? {
+        let compared = self.model.comparisons;
+        let mut child = self.start(None, false);
+        while self.model.comparisons == compared {
+            if !self.read_line(&child, PROGRESS_TIMEOUT)? {
                 return Err(format!(
                     "the last child, before it reported its content: {}",
-                    life.obituary()
+                    child.exit_report()
                 ));
             }
         }
-        self.end(&mut life).map(|_| ())
+        self.kill_child(&mut child).map(|_| ())
     }
 
-    fn die_at_moment(&mut self) -> Result<String, String> {
+    fn kill_at_random_moment(&mut self) -> Result<String, String> {
         let stage = self.random.below(4) == 0;
-        let mut life = self.start(None, stage);
+        let mut child = self.start(None, stage);
         let lines = match self.random.below(3) {
             0 => {
                 let moment = Duration::from_micros(self.random.below(60_000));
@@ -266,11 +266,11 @@ impl Cycles {
             _ => self.random.below(8_000),
         };
         for _ in 0..lines {
-            if !self.listen(&life, LONG)? {
-                return Err(life.obituary());
+            if !self.read_line(&child, PROGRESS_TIMEOUT)? {
+                return Err(child.exit_report());
             }
         }
-        self.end(&mut life)?;
+        self.kill_child(&mut child)?;
         Ok(if lines == 0 {
             "at-start".to_owned()
         } else {
@@ -279,22 +279,22 @@ impl Cycles {
     }
 
     /// Crashes at a random crash point of an existing store. Rare points are used at their first occurrences.
-    fn die_at_step(&mut self) -> Result<String, String> {
-        let steps: Vec<Step> = Step::ALL
+    fn crash_at_random_point(&mut self) -> Result<String, String> {
+        let steps: Vec<CrashPoint> = CrashPoint::ALL
             .into_iter()
-            .filter(|step| work(*step) != Work::Making)
+            .filter(|step| activity_of(*step) != Activity::Creating)
             .collect();
         let step = steps[usize::try_from(self.random.below(steps.len() as u64)).expect("few")];
-        let occasion = 1 + match step {
-            Step::Commit | Step::Appended | Step::Synced | Step::Released | Step::Persisted => self.soon_or_late(),
-            Step::Apply | Step::TableWrite | Step::TableWritten => self.soon_or_late(),
-            Step::Flush | Step::Flushed => self.random.below(8),
+        let occurrence = 1 + match step {
+            CrashPoint::Commit | CrashPoint::Appended | CrashPoint::Synced | CrashPoint::Released | CrashPoint::Persisted => self.soon_or_late(),
+            CrashPoint::Apply | CrashPoint::TableWrite | CrashPoint::TableWritten => self.soon_or_late(),
+            CrashPoint::Flush | CrashPoint::Flushed => self.random.below(8),
             _ => 0,
         };
-        if work(step) == Work::Installing {
+        if activity_of(step) == Activity::Installing {
             self.stage()?;
         }
-        self.die_at(step, occasion)
+        self.crash_at(step, occurrence)
     }
 
     fn soon_or_late(&mut self) -> u64 {
@@ -302,13 +302,13 @@ impl Cycles {
         self.random.below(if few { 4 } else { 100 })
     }
 
-    pub(crate) fn die_at(&mut self, step: Step, occasion: u64) -> Result<String, String> {
-        let mut life = self.start(Some(format!("{step:?} {occasion}")), work(step) == Work::Staging);
+    pub(crate) fn crash_at(&mut self, step: CrashPoint, occurrence: u64) -> Result<String, String> {
+        let mut child = self.start(Some(format!("{step:?} {occurrence}")), activity_of(step) == Activity::Staging);
         let begun = Instant::now();
         // The creation of a store includes all these steps.
-        let patience = if work(step) == Work::Making { LONG } else { PATIENCE };
-        while begun.elapsed() < patience && self.listen(&life, patience)? {}
-        let aborted = self.end(&mut life)?.signal() == Some(ABORT);
+        let timeout = if activity_of(step) == Activity::Creating { PROGRESS_TIMEOUT } else { RARE_EVENT_TIMEOUT };
+        while begun.elapsed() < timeout && self.read_line(&child, timeout)? {}
+        let aborted = self.kill_child(&mut child)?.signal() == Some(SIGABRT);
         Ok(if aborted {
             format!("{step:?}")
         } else {
@@ -319,55 +319,55 @@ impl Cycles {
     /// Runs a cycle in which the child stages a snapshot of its own state.
     fn stage(&mut self) -> Result<(), String> {
         let staged = self.model.staged;
-        let mut life = self.start(None, true);
+        let mut child = self.start(None, true);
         while self.model.staged == staged {
-            if !self.listen(&life, LONG)? {
-                return Err(format!("before it had staged its state: {}", life.obituary()));
+            if !self.read_line(&child, PROGRESS_TIMEOUT)? {
+                return Err(format!("before it had staged its state: {}", child.exit_report()));
             }
         }
-        self.end(&mut life)?;
-        self.forget();
+        self.kill_child(&mut child)?;
+        self.drop_unsynced();
         self.model.begin();
         Ok(())
     }
 
-    fn die_by_power_cut(&mut self) -> Result<String, String> {
+    fn cut_power_at_random(&mut self) -> Result<String, String> {
         let changes = match self.random.below(3) {
             0 => self.random.below(60),
             1 => self.random.below(600),
             _ => self.random.below(6000),
         };
         let stage = self.random.below(4) == 0;
-        self.die_after(changes, stage)
+        self.cut_power_after(changes, stage)
     }
 
     /// Cuts the disk's power after this number of changes.
-    pub(crate) fn die_after(&mut self, changes: u64, stage: bool) -> Result<String, String> {
+    pub(crate) fn cut_power_after(&mut self, changes: u64, stage: bool) -> Result<String, String> {
         self.disk().order(&format!("cut {changes}"));
-        let mut life = self.start(None, stage);
-        while self.listen_cut(&life)? {}
-        self.end(&mut life)?;
+        let mut child = self.start(None, stage);
+        while self.read_line_until_power_cut(&child)? {}
+        self.kill_child(&mut child)?;
         Ok("power-cut".to_owned())
     }
 
     pub(crate) fn disk(&mut self) -> &mut FaultyDisk {
         match &mut self.place {
-            Place::Disk(disk) => disk,
-            Place::Folder(_) => panic!("only a faulty disk can lose power"),
+            DataLocation::Disk(disk) => disk,
+            DataLocation::Directory(_) => panic!("only a faulty disk can lose power"),
         }
     }
 
     /// Makes the disk drop unsynced data in a random mode, and restores its power.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn drop_unsynced(&mut self) {
         let way = self.random.below(4);
-        let Place::Disk(disk) = &mut self.place else { return };
-        if self.kills.contains(&Kill::PowerCut) {
+        let DataLocation::Disk(disk) = &mut self.place else { return };
+        if self.kills.contains(&KillMode::PowerCut) {
             disk.order("heal");
         }
         let way = match way {
             0 => "all".to_owned(),
-            1 => format!("tail {}", self.lives),
-            _ => format!("scattered {}", self.lives),
+            1 => format!("tail {}", self.children_started),
+            _ => format!("scattered {}", self.children_started),
         };
         let losses = disk.order(&format!("forget {way}"));
         let count = |name| FaultyDisk::count(&losses, name);
@@ -377,30 +377,30 @@ impl Cycles {
         self.report.dropped_names += count("names");
     }
 
-    fn folder(&self) -> PathBuf {
+    fn directory(&self) -> PathBuf {
         match &self.place {
-            Place::Folder(folder) => folder.clone(),
-            Place::Disk(disk) => disk.folder().to_owned(),
+            DataLocation::Directory(directory) => directory.clone(),
+            DataLocation::Disk(disk) => disk.folder().to_owned(),
         }
     }
 
-    fn start(&mut self, step: Option<String>, stage: bool) -> Life {
+    fn start(&mut self, step: Option<String>, stage: bool) -> ChildProcess {
         let boot = self.boot();
-        let folder = self.folder();
-        std::fs::create_dir_all(&folder).expect("a folder");
-        let grumbles = tempfile::tempfile().expect("a file");
+        let directory = self.directory();
+        std::fs::create_dir_all(&directory).expect("a folder");
+        let stderr = tempfile::tempfile().expect("a file");
         let mut command = Command::new(std::env::current_exe().expect("this test"));
         command
             .args(["--exact", "crash::child", "--nocapture"])
-            .env(FOLDER, folder)
-            .env(BOOT, boot.to_string())
+            .env(DIRECTORY_VAR, directory)
+            .env(BOOT_VAR, boot.to_string())
             .stdout(Stdio::piped())
-            .stderr(grumbles.try_clone().expect("a second handle"));
+            .stderr(stderr.try_clone().expect("a second handle"));
         if let Some(step) = step {
-            command.env(STEP, step);
+            command.env(CRASH_POINT_VAR, step);
         }
         if stage {
-            command.env(STAGE, "1");
+            command.env(STAGE_VAR, "1");
         }
         let mut child = command.spawn().expect("the child starts");
         let stdout = child.stdout.take().expect("it is piped");
@@ -416,25 +416,25 @@ impl Cycles {
                 line.clear();
             }
         });
-        Life { child, lines, grumbles }
+        ChildProcess { child, lines, stderr }
     }
 
     /// Reads the next line; returns false at the end or after a timeout.
-    fn listen(&mut self, life: &Life, patience: Duration) -> Result<bool, String> {
-        match life.lines.recv_timeout(patience) {
+    fn read_line(&mut self, child: &ChildProcess, timeout: Duration) -> Result<bool, String> {
+        match child.lines.recv_timeout(timeout) {
             Ok(line) => {
                 if let Some(reason) = line.strip_prefix("ended ") {
                     return Err(format!("the store was refused, or failed: {reason}"));
                 }
-                self.model.hear(&line).map(|()| true)
+                self.model.process_line(&line).map(|()| true)
             }
             Err(RecvTimeoutError::Timeout | RecvTimeoutError::Disconnected) => Ok(false),
         }
     }
 
     /// Reads the next line while the power may fail, in which case the child may exit by itself.
-    fn listen_cut(&mut self, life: &Life) -> Result<bool, String> {
-        match life.lines.recv_timeout(PATIENCE) {
+    fn read_line_until_power_cut(&mut self, child: &ChildProcess) -> Result<bool, String> {
+        match child.lines.recv_timeout(RARE_EVENT_TIMEOUT) {
             Ok(line) if line.starts_with("ended ") => {
                 let cut = FaultyDisk::count(&self.disk().order("count"), "cut") == 1;
                 if cut {
@@ -443,19 +443,19 @@ impl Cycles {
                     Err(format!("with power on: {line}"))
                 }
             }
-            Ok(line) => self.model.hear(&line).map(|()| true),
+            Ok(line) => self.model.process_line(&line).map(|()| true),
             Err(_) => Ok(false),
         }
     }
 
     /// Kills the child if it runs, and reads its earlier output.
-    fn end(&mut self, life: &mut Life) -> Result<ExitStatus, String> {
+    fn kill_child(&mut self, child: &mut ChildProcess) -> Result<ExitStatus, String> {
         // It may have ended by itself.
-        let _ = life.child.kill();
-        let status = life.child.wait().expect("it ended");
-        while let Ok(line) = life.lines.recv() {
+        let _ = child.child.kill();
+        let status = child.child.wait().expect("it ended");
+        while let Ok(line) = child.lines.recv() {
             if !line.starts_with("ended ") {
-                self.model.hear(&line)?;
+                self.model.process_line(&line)?;
             }
         }
         Ok(status)

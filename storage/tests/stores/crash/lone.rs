@@ -17,31 +17,31 @@ use paxos::{
 };
 use prometheus::Registry;
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
-use storage::journal::{Hooks, Identity, JournalSettings};
-use storage::machine::{Command, Machine, Put, Range, Reader};
-use storage::snapshot::{Origin, RocksSink, RocksSinkOptions, SnapshotError, Source, Staging, installed};
-use storage::step::{self, Step};
+use storage::journal::{JournalHooks, Identity, JournalSettings};
+use storage::machine::{Command, StateMachine, Put, Range, Reader};
+use storage::snapshot::{SnapshotOrigin, RocksSink, RocksSinkOptions, SnapshotError, SnapshotSource, SnapshotStager, installed};
+use storage::step::{self, CrashPoint};
 use storage::tables::{RocksTables, StateSettings, Tables as _};
-use storage::{Content, Store, StoreSettings};
+use storage::{DirectoryStatus, Store, StoreSettings};
 
 /// The child's data folder; without this variable the child does nothing.
-pub(crate) const FOLDER: &str = "SYNOD_TEST_CRASH_FOLDER";
+pub(crate) const DIRECTORY_VAR: &str = "SYNOD_TEST_CRASH_FOLDER";
 /// A number that no other child of the run has.
-pub(crate) const BOOT: &str = "SYNOD_TEST_CRASH_BOOT";
+pub(crate) const BOOT_VAR: &str = "SYNOD_TEST_CRASH_BOOT";
 /// The crash point at which the child aborts, and its occurrence, for example `Commit 17`.
-pub(crate) const STEP: &str = "SYNOD_TEST_CRASH_STEP";
+pub(crate) const CRASH_POINT_VAR: &str = "SYNOD_TEST_CRASH_STEP";
 
 /// If set, the child stages a snapshot of its own state, which the next start installs.
-pub(crate) const STAGE: &str = "SYNOD_TEST_CRASH_STAGE";
+pub(crate) const STAGE_VAR: &str = "SYNOD_TEST_CRASH_STAGE";
 
 /// The number of slots applied before a snapshot is staged.
-const BEFORE_STAGING: u64 = 200;
+const SLOTS_BEFORE_STAGING: u64 = 200;
 /// How many keys there are.
 const KEYS: u64 = 200;
 /// Some values are padded to this size, at which they go to the value log.
-const LARGE: usize = 48;
+const LARGE_VALUE_BYTES: usize = 48;
 /// Puts in flight.
-const WINDOW: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 const ME: MemberId = MemberId {
     node: NodeId(1),
     incarnation: Incarnation(1),
@@ -91,7 +91,7 @@ fn settings() -> StoreSettings {
     StoreSettings {
         journal: JournalSettings {
             memtable_bytes: 1 << 20,
-            large_value_bytes: LARGE,
+            large_value_bytes: LARGE_VALUE_BYTES,
             value_file_bytes: 8 << 10,
             ..JournalSettings::default()
         },
@@ -104,17 +104,17 @@ fn settings() -> StoreSettings {
 }
 
 /// Prints lines with a single write to the pipe, so that a kill cannot split a line.
-fn say(lines: &str) {
+fn print_lines(lines: &str) {
     let mut out = std::io::stdout().lock();
     // The parent may be gone.
     let _ = out.write_all(lines.as_bytes()).and_then(|()| out.flush());
 }
 
-static DEADLY: OnceLock<(Step, AtomicI64)> = OnceLock::new();
+static ABORT_AT: OnceLock<(CrashPoint, AtomicI64)> = OnceLock::new();
 
 /// Aborts the process at the selected crash point, without unwinding or flushing, like a kill.
-fn die_at_step(step: Step) {
-    if let Some((deadly, occasions)) = DEADLY.get()
+fn abort_at_crash_point(step: CrashPoint) {
+    if let Some((deadly, occasions)) = ABORT_AT.get()
         && *deadly == step
         && occasions.fetch_sub(1, Ordering::Relaxed) <= 1
     {
@@ -123,22 +123,22 @@ fn die_at_step(step: Step) {
 }
 
 /// Prints the reason, and exits.
-fn give_up(what: &str) -> ! {
-    say(&format!("\nended {what}\n"));
+fn exit_with_error(what: &str) -> ! {
+    print_lines(&format!("\nended {what}\n"));
     std::process::exit(3)
 }
 
-pub(crate) fn run_if_told() {
-    let Some(folder) = std::env::var_os(FOLDER) else { return };
-    let boot = std::env::var(BOOT).expect("a boot").parse().expect("a number");
-    if let Ok(text) = std::env::var(STEP) {
+pub(crate) fn run_if_requested() {
+    let Some(directory) = std::env::var_os(DIRECTORY_VAR) else { return };
+    let boot = std::env::var(BOOT_VAR).expect("a boot").parse().expect("a number");
+    if let Ok(text) = std::env::var(CRASH_POINT_VAR) {
         let (name, occasion) = text.split_once(' ').expect("a step and its occasion");
-        let found = Step::ALL.into_iter().find(|step| format!("{step:?}") == name);
+        let found = CrashPoint::ALL.into_iter().find(|step| format!("{step:?}") == name);
         let occasion = AtomicI64::new(occasion.parse().expect("a number"));
-        let _ = DEADLY.set((found.expect("a step"), occasion));
-        step::watch(die_at_step);
+        let _ = ABORT_AT.set((found.expect("a step"), occasion));
+        step::set_observer(abort_at_crash_point);
     }
-    Lone::open(&PathBuf::from(folder), boot).run();
+    SingleNode::open(&PathBuf::from(directory), boot).run();
 }
 
 type Votes = Arc<Mutex<HashMap<(Ballot, Slot), u64>>>;
@@ -152,9 +152,9 @@ fn fingerprint(value: &Value) -> u64 {
 }
 
 /// Returns the journal's hooks, which make inputs and output lines.
-fn hooks(votes: Votes, inputs: SyncSender<Input>) -> Hooks {
+fn hooks(votes: Votes, inputs: SyncSender<Input>) -> JournalHooks {
     let persisted = inputs.clone();
-    Hooks {
+    JournalHooks {
         release: Box::new(move |envelopes| {
             let mut lines = String::new();
             let mut known = votes.lock().expect("no other thread panicked");
@@ -169,19 +169,19 @@ fn hooks(votes: Votes, inputs: SyncSender<Input>) -> Hooks {
                 };
             }
             drop(known);
-            say(&lines);
+            print_lines(&lines);
             for envelope in envelopes {
                 let _ = inputs.send(Input::Receive(envelope));
             }
         }),
         persisted: Box::new(move |write| drop(persisted.send(Input::Persisted(write)))),
-        failed: Box::new(|error| give_up(&error.to_string())),
+        failed: Box::new(|error| exit_with_error(&error.to_string())),
     }
 }
 
 /// The thread that applies, as the node's applier does.
 fn apply(
-    mut machine: Machine<RocksTables>,
+    mut machine: StateMachine<RocksTables>,
     boot: u64,
     entries: &Receiver<Entry>,
     inputs: &SyncSender<Input>,
@@ -201,37 +201,37 @@ fn apply(
             },
         );
         if let Err(error) = applied {
-            give_up(&error.to_string());
+            exit_with_error(&error.to_string());
         }
         let progress = machine.progress();
         let _ = writeln!(lines, "applied {} {}", progress.applied, progress.digest);
-        say(&lines);
+        print_lines(&lines);
         let _ = inputs.send(Input::Applied(progress.applied));
     }
 }
 
 /// Stages a snapshot of the state, as if a peer had sent it. Nothing is flushed once `frozen` is set, so that after a
 /// crash the current state is older than the snapshot.
-fn stage(reader: &Reader<RocksTables>, folder: &Path, found: Slot, frozen: &AtomicBool) {
-    while reader.applied().0 < found.0 + BEFORE_STAGING {
+fn stage(reader: &Reader<RocksTables>, directory: &Path, found: Slot, frozen: &AtomicBool) {
+    while reader.applied().0 < found.0 + SLOTS_BEFORE_STAGING {
         thread::sleep(Duration::from_millis(1));
     }
     frozen.store(true, Ordering::SeqCst);
-    let staged = copy(reader, folder).unwrap_or_else(|error| give_up(&error.to_string()));
-    say(&format!("staged {staged}\n"));
+    let staged = copy(reader, directory).unwrap_or_else(|error| exit_with_error(&error.to_string()));
+    print_lines(&format!("staged {staged}\n"));
 }
 
-fn copy(reader: &Reader<RocksTables>, folder: &Path) -> Result<Slot, SnapshotError> {
+fn copy(reader: &Reader<RocksTables>, directory: &Path) -> Result<Slot, SnapshotError> {
     let cluster = ClusterId(0xc4a5);
-    let origin = Origin {
+    let origin = SnapshotOrigin {
         cluster: "crash".to_owned(),
         cluster_id: cluster,
         epoch: Epoch(1),
     };
-    let mut source = Source::new(reader.freeze(), origin, reader.rows(), 64 << 10)?;
+    let mut source = SnapshotSource::new(reader.freeze(), origin, reader.rows(), 64 << 10)?;
     let options = RocksSinkOptions::new(settings().state);
-    let sink = RocksSink::begin(folder, &identity(), &options)?;
-    let mut staging = Staging::new(cluster, source.header().progress.applied, sink);
+    let sink = RocksSink::begin(directory, &identity(), &options)?;
+    let mut staging = SnapshotStager::new(cluster, source.header().progress.applied, sink);
     let mut number = 0;
     while let Some(piece) = source.piece(number)? {
         staging.take(&piece.payload)?;
@@ -240,7 +240,7 @@ fn copy(reader: &Reader<RocksTables>, folder: &Path) -> Result<Slot, SnapshotErr
     staging.finish().map(|(slot, _)| slot)
 }
 
-struct Lone {
+struct SingleNode {
     journal: storage::journal::Journal,
     replica: Replica,
     boot: u64,
@@ -256,25 +256,25 @@ struct Lone {
     in_flight: Arc<AtomicUsize>,
 }
 
-impl Lone {
-    fn open(folder: &Path, boot: u64) -> Lone {
-        let folder = &folder.join("store");
-        if Store::found(folder) != Content::Something {
-            Store::create(folder, &identity()).unwrap_or_else(|error| give_up(&error.to_string()));
+impl SingleNode {
+    fn open(directory: &Path, boot: u64) -> SingleNode {
+        let directory = &directory.join("store");
+        if Store::directory_status(directory) != DirectoryStatus::Something {
+            Store::create(directory, &identity()).unwrap_or_else(|error| exit_with_error(&error.to_string()));
         }
         let votes = Votes::default();
         let (sender, inputs) = sync_channel(1 << 16);
         let hooks = hooks(Arc::clone(&votes), sender.clone());
-        let store = Store::open(folder, &identity(), settings(), hooks, &Registry::new());
-        let store = store.unwrap_or_else(|error| give_up(&format!("refused: {error}")));
+        let store = Store::open(directory, &identity(), settings(), hooks, &Registry::new());
+        let store = store.unwrap_or_else(|error| exit_with_error(&format!("refused: {error}")));
         store.journal.allow_value_files();
-        if folder.join("state.damaged").exists() {
-            give_up("refused: the state was set aside");
+        if directory.join("state.damaged").exists() {
+            exit_with_error("refused: the state was set aside");
         }
         let recovered = store.recovered;
         let found = recovered.log.last().map_or(recovered.applied, |(slot, _)| *slot);
-        let from_peer = installed(store.machine.tables()).unwrap_or_else(|error| give_up(&error.to_string()));
-        say(&format!(
+        let from_peer = installed(store.machine.tables()).unwrap_or_else(|error| exit_with_error(&error.to_string()));
+        print_lines(&format!(
             "\nopen {} {} {}\ninstalled {from_peer}\n",
             recovered.promised.round, recovered.applied, found
         ));
@@ -285,23 +285,23 @@ impl Lone {
         let answered = Arc::clone(&in_flight);
         thread::spawn(move || apply(machine, boot, &to_apply, &applied, &answered));
         let frozen = Arc::new(AtomicBool::new(false));
-        if std::env::var_os(STAGE).is_some() {
-            let (reader, folder, frozen) = (reader.clone(), folder.clone(), Arc::clone(&frozen));
-            thread::spawn(move || stage(&reader, &folder, found, &frozen));
+        if std::env::var_os(STAGE_VAR).is_some() {
+            let (reader, directory, frozen) = (reader.clone(), directory.clone(), Arc::clone(&frozen));
+            thread::spawn(move || stage(&reader, &directory, found, &frozen));
         }
         let collector = reader.clone();
         thread::spawn(move || {
             while !frozen.load(Ordering::SeqCst) {
                 thread::sleep(Duration::from_millis(25));
-                let slot = flusher.flush().unwrap_or_else(|error| give_up(&error.to_string()));
-                say(&format!("flushed {slot}\n"));
+                let slot = flusher.flush().unwrap_or_else(|error| exit_with_error(&error.to_string()));
+                print_lines(&format!("flushed {slot}\n"));
                 let _ = sender.send(Input::Flushed(slot));
                 // The value log files that the journal has trimmed are mostly garbage.
                 let collected = collector.tables().collect();
-                collected.unwrap_or_else(|error| give_up(&error.to_string()));
+                collected.unwrap_or_else(|error| exit_with_error(&error.to_string()));
             }
         });
-        Lone {
+        SingleNode {
             journal: store.journal,
             replica: Replica::new(options(boot), recovered, boot, Time(0)),
             boot,
@@ -321,15 +321,15 @@ impl Lone {
     }
 
     fn run(mut self) {
-        let mut told = false;
+        let mut reported = false;
         loop {
             self.drain();
             let status = self.replica.status();
-            if !told && status.standing == ReplicaRole::Leading && status.applied >= self.found {
-                self.tell_all();
-                told = true;
+            if !reported && status.standing == ReplicaRole::Leading && status.applied >= self.found {
+                self.print_content();
+                reported = true;
             }
-            if told {
+            if reported {
                 self.put();
                 self.drain();
             }
@@ -338,7 +338,7 @@ impl Lone {
             match self.inputs.recv_timeout(Duration::from_nanos(wait)) {
                 Ok(input) => self.replica.step(self.now(), input),
                 Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => give_up("a thread is gone"),
+                Err(RecvTimeoutError::Disconnected) => exit_with_error("a thread is gone"),
             }
             while let Ok(input) = self.inputs.try_recv() {
                 self.replica.step(self.now(), input);
@@ -353,13 +353,13 @@ impl Lone {
     fn put(&mut self) {
         let mut lines = String::new();
         let mut proposals = Vec::new();
-        while self.in_flight.load(Ordering::Relaxed) < WINDOW {
+        while self.in_flight.load(Ordering::Relaxed) < MAX_IN_FLIGHT {
             self.in_flight.fetch_add(1, Ordering::Relaxed);
             self.last_request += 1;
             let (request, key) = (self.last_request, (self.last_request * 7919 + self.boot) % KEYS);
             // Produce commits with only large values, with none, and with both kinds.
             let is_large = request % 256 < 128 && request % 4 == 0;
-            let filled = if is_large { LARGE } else { 0 };
+            let filled = if is_large { LARGE_VALUE_BYTES } else { 0 };
             let value = format!("{:.<filled$}", format!("{}.{request}", self.boot));
             let _ = writeln!(lines, "put {request} {key} {value}");
             let put = Put {
@@ -369,7 +369,7 @@ impl Lone {
             };
             proposals.push((RequestId(request), Command::Put(put).encode()));
         }
-        say(&lines);
+        print_lines(&lines);
         let now = self.now();
         for (id, payload) in proposals {
             let deadline = Time(now.0 + 60_000_000_000);
@@ -393,7 +393,7 @@ impl Lone {
                 }
                 Output::Apply(entry) => drop(self.entries.send(entry)),
                 Output::Trim(slot) => self.journal.trim(slot),
-                Output::Answer(id, outcome) => give_up(&format!("request {} was answered with {outcome:?}", id.0)),
+                Output::Answer(id, outcome) => exit_with_error(&format!("request {} was answered with {outcome:?}", id.0)),
                 _ => {}
             }
         }
@@ -404,7 +404,7 @@ impl Lone {
     }
 
     /// Prints the complete content of the store, after the replay.
-    fn tell_all(&self) {
+    fn print_content(&self) {
         let range = Range {
             key: "k".into(),
             range_end: "l".into(),
@@ -413,7 +413,7 @@ impl Lone {
         let (reply, _) = self
             .reader
             .range(&range)
-            .unwrap_or_else(|error| give_up(&error.to_string()));
+            .unwrap_or_else(|error| exit_with_error(&error.to_string()));
         let mut lines = String::new();
         for kv in reply.kvs {
             let (key, value) = (
@@ -423,6 +423,6 @@ impl Lone {
             let _ = writeln!(lines, "kv {key} {value}");
         }
         lines.push_str("told\n");
-        say(&lines);
+        print_lines(&lines);
     }
 }

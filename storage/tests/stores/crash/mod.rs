@@ -21,40 +21,40 @@ mod lone;
 mod model;
 
 use crate::faulty_disk::FaultyDisk;
-use cycles::{Cycles, Kill, Place, Report};
-use storage::step::Step;
+use cycles::{CrashRunner, KillMode, DataLocation, CrashReport};
+use storage::step::CrashPoint;
 
 /// Default number of cycles.
-const CYCLES: u64 = 50;
+const DEFAULT_CYCLES: u64 = 50;
 
 fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
 fn cycles() -> u64 {
-    number("CRASH_CYCLES", CYCLES)
+    number("CRASH_CYCLES", DEFAULT_CYCLES)
 }
 
 /// The number of stores that are tested in parallel.
-const AT_ONCE: u64 = 4;
+const PARALLEL_STORES: u64 = 4;
 
 /// Runs the configured number of cycles, divided among several stores. Returns `None` if a store's disk cannot be
 /// mounted.
-fn run(kills: &[Kill], place: impl Fn(u64) -> Option<Place> + Sync) -> Option<Report> {
+fn run(kills: &[KillMode], place: impl Fn(u64) -> Option<DataLocation> + Sync) -> Option<CrashReport> {
     let (all, place) = (cycles(), &place);
-    let share = |store| all / AT_ONCE + u64::from(store < all % AT_ONCE);
-    let reports: Vec<Option<Report>> = std::thread::scope(|scope| {
+    let share = |store| all / PARALLEL_STORES + u64::from(store < all % PARALLEL_STORES);
+    let reports: Vec<Option<CrashReport>> = std::thread::scope(|scope| {
         let work = |store| {
-            let mut cycles = Cycles::new(place(store)?, seed() * AT_ONCE + store, kills.to_vec());
+            let mut cycles = CrashRunner::new(place(store)?, seed() * PARALLEL_STORES + store, kills.to_vec());
             let done = cycles.run(share(store));
             done.unwrap_or_else(|what| panic!("store {store} of seed {}: {what}", seed()));
             Some(cycles.report())
         };
-        let threads: Vec<_> = (0..AT_ONCE).map(|store| scope.spawn(move || work(store))).collect();
+        let threads: Vec<_> = (0..PARALLEL_STORES).map(|store| scope.spawn(move || work(store))).collect();
         let reports = threads.into_iter().map(|thread| thread.join());
         reports.map(|report| report.expect("nothing is lost")).collect()
     });
-    let mut sum = Report::default();
+    let mut sum = CrashReport::default();
     for report in reports {
         sum += report?;
     }
@@ -71,26 +71,26 @@ fn seed() -> u64 {
 /// The child; without its variables, it does nothing.
 #[test]
 fn child() {
-    lone::run_if_told();
+    lone::run_if_requested();
 }
 
 #[test]
 fn what_was_acknowledged_survives_kill_9_at_every_step() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let place = |store: u64| Some(Place::Folder(folder.path().join(store.to_string())));
-    let report = run(&[Kill::AtMoment, Kill::AtStep], place).expect("there is a folder");
+    let directory = tempfile::tempdir().expect("a folder");
+    let place = |store: u64| Some(DataLocation::Directory(directory.path().join(store.to_string())));
+    let report = run(&[KillMode::AtMoment, KillMode::AtStep], place).expect("there is a folder");
     // A few cycles may miss this event.
-    assert!(report.installed > 0 || cycles() <= CYCLES, "states were installed");
+    assert!(report.installed > 0 || cycles() <= DEFAULT_CYCLES, "states were installed");
 }
 
 /// After the crash, the directory is either created again or already complete. Neither case needs an administrator.
 #[test]
-fn a_store_that_died_while_it_was_made_comes_up() {
-    for step in [Step::Made, Step::StateNamed, Step::JournalNamed] {
-        let folder = tempfile::tempdir().expect("a folder");
-        let place = Place::Folder(folder.path().join("data"));
-        let mut cycles = Cycles::new(place, seed(), vec![Kill::AtMoment]);
-        assert_eq!(cycles.die_at(step, 1), Ok(format!("{step:?}")));
+fn a_store_that_crashed_during_creation_starts() {
+    for step in [CrashPoint::Made, CrashPoint::StateNamed, CrashPoint::JournalNamed] {
+        let directory = tempfile::tempdir().expect("a folder");
+        let place = DataLocation::Directory(directory.path().join("data"));
+        let mut cycles = CrashRunner::new(place, seed(), vec![KillMode::AtMoment]);
+        assert_eq!(cycles.crash_at(step, 1), Ok(format!("{step:?}")));
         cycles.run(1).expect("it comes up");
     }
     let mut changes = 0;
@@ -98,9 +98,9 @@ fn a_store_that_died_while_it_was_made_comes_up() {
         let Some(disk) = FaultyDisk::mount(env!("CARGO"), None) else {
             return;
         };
-        let mut cycles = Cycles::new(Place::Disk(disk), seed() + changes, vec![Kill::PowerCut]);
-        cycles.die_after(changes, false).expect("nothing to contradict");
-        cycles.forget();
+        let mut cycles = CrashRunner::new(DataLocation::Disk(disk), seed() + changes, vec![KillMode::PowerCut]);
+        cycles.cut_power_after(changes, false).expect("nothing to contradict");
+        cycles.drop_unsynced();
         let opened = cycles.report().votes > 0;
         cycles
             .run(1)
@@ -116,8 +116,8 @@ fn a_store_that_died_while_it_was_made_comes_up() {
 
 #[test]
 fn what_was_acknowledged_survives_a_power_cut() {
-    let place = |_| FaultyDisk::mount(env!("CARGO"), None).map(Place::Disk);
-    let Some(report) = run(&[Kill::AtMoment, Kill::AtStep, Kill::PowerCut], place) else {
+    let place = |_| FaultyDisk::mount(env!("CARGO"), None).map(DataLocation::Disk);
+    let Some(report) = run(&[KillMode::AtMoment, KillMode::AtStep, KillMode::PowerCut], place) else {
         return;
     };
     assert!(report.dropped_writes > 0, "the disk forgot something");
@@ -133,7 +133,7 @@ fn notice_lies_about(files: &str) {
     let Some(disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
-    let mut cycles = Cycles::new(Place::Disk(disk), seed(), vec![Kill::AtMoment]);
+    let mut cycles = CrashRunner::new(DataLocation::Disk(disk), seed(), vec![KillMode::AtMoment]);
     cycles.run(3).expect("so far the disk is honest");
     cycles.disk().order(&format!("lie {files}"));
     let noticed = cycles.run(20).expect_err("acknowledged writes were lost unnoticed");

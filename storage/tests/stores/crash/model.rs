@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 
 /// Number of recent slots that are compared over cycles; older ones are trimmed.
-const SLOTS: usize = 400_000;
+const MAX_TRACKED_SLOTS: usize = 400_000;
 
 /// The expected content.
 #[derive(Debug, Default)]
-pub(crate) struct Model {
-    keys: HashMap<String, Key>,
+pub(crate) struct CrashModel {
+    keys: HashMap<String, KeyHistory>,
     /// The key and value of each unacknowledged put of the current cycle.
     puts: HashMap<u64, (String, String)>,
-    told: HashMap<String, String>,
+    reported: HashMap<String, String>,
     /// The highest released ballot.
     promised: u64,
     /// The voted value for each ballot and slot.
@@ -21,7 +21,7 @@ pub(crate) struct Model {
     flushed: u64,
     pub(crate) acknowledged: u64,
     pub(crate) votes_released: u64,
-    pub(crate) lives_told: u64,
+    pub(crate) comparisons: u64,
     /// The number of staged snapshots.
     pub(crate) staged: u64,
     /// The number of starts that installed a snapshot.
@@ -32,22 +32,22 @@ pub(crate) struct Model {
 
 /// The known values of a key.
 #[derive(Debug, Default)]
-struct Key {
+struct KeyHistory {
     /// The last acknowledged value, which must exist unless a later one does.
     certain: Option<String>,
     /// Later values that were not acknowledged, oldest first.
-    doubtful: Vec<String>,
+    unacknowledged: Vec<String>,
 }
 
-impl Model {
+impl CrashModel {
     /// Begins a new cycle. The unacknowledged puts of the previous one will never be acknowledged.
     pub(crate) fn begin(&mut self) {
         self.puts.clear();
-        self.told.clear();
+        self.reported.clear();
     }
 
     /// Processes a line of the child's output. Returns an error if it contradicts an earlier acknowledgement.
-    pub(crate) fn hear(&mut self, line: &str) -> Result<(), String> {
+    pub(crate) fn process_line(&mut self, line: &str) -> Result<(), String> {
         let words: Vec<&str> = line.split(' ').collect();
         let number = |text: &str| text.parse::<u64>().map_err(|_| format!("\"{line}\" is not understood"));
         match words.as_slice() {
@@ -75,7 +75,7 @@ impl Model {
             ["vote", round, slot, hash] => self.voted(number(round)?, number(slot)?, number(hash)?),
             ["put", request, key, value] => {
                 let put = ((*key).to_owned(), (*value).to_owned());
-                self.keys.entry(put.0.clone()).or_default().doubtful.push(put.1.clone());
+                self.keys.entry(put.0.clone()).or_default().unacknowledged.push(put.1.clone());
                 self.puts.insert(number(request)?, put);
                 Ok(())
             }
@@ -86,7 +86,7 @@ impl Model {
                 Ok(())
             }
             ["kv", key, value] => {
-                self.told.insert((*key).to_owned(), (*value).to_owned());
+                self.reported.insert((*key).to_owned(), (*value).to_owned());
                 Ok(())
             }
             ["told"] => self.compare(),
@@ -126,7 +126,7 @@ impl Model {
                 "two values in slot {slot} of ballot {round}: after a promise went back"
             ));
         }
-        while self.votes.len() > SLOTS {
+        while self.votes.len() > MAX_TRACKED_SLOTS {
             self.votes.pop_first();
         }
         Ok(())
@@ -139,8 +139,8 @@ impl Model {
         self.acknowledged += 1;
         let key = self.keys.entry(key).or_default();
         // Puts of one client are done in order.
-        if let Some(at) = key.doubtful.iter().position(|doubtful| *doubtful == value) {
-            key.doubtful.drain(..=at);
+        if let Some(at) = key.unacknowledged.iter().position(|unacknowledged| *unacknowledged == value) {
+            key.unacknowledged.drain(..=at);
         }
         key.certain = Some(value);
         Ok(())
@@ -154,7 +154,7 @@ impl Model {
                 "slot {slot} was acknowledged with another state: digest {other}, now {digest}"
             ));
         }
-        while self.digests.len() > SLOTS {
+        while self.digests.len() > MAX_TRACKED_SLOTS {
             self.digests.pop_first();
         }
         Ok(())
@@ -162,20 +162,20 @@ impl Model {
 
     /// Compares the model with the complete content that the child reported after the replay.
     fn compare(&mut self) -> Result<(), String> {
-        self.lives_told += 1;
+        self.comparisons += 1;
         for (name, key) in &mut self.keys {
-            let found = self.told.get(name).cloned();
-            if found != key.certain && !found.as_ref().is_some_and(|value| key.doubtful.contains(value)) {
+            let found = self.reported.get(name).cloned();
+            if found != key.certain && !found.as_ref().is_some_and(|value| key.unacknowledged.contains(value)) {
                 return Err(format!(
                     "key {name} was acknowledged as {:?}, and {found:?} is there ({} more were put and not answered)",
                     key.certain,
-                    key.doubtful.len()
+                    key.unacknowledged.len()
                 ));
             }
             key.certain = found;
-            key.doubtful.clear();
+            key.unacknowledged.clear();
         }
-        if let Some(name) = self.told.keys().find(|name| !self.keys.contains_key(*name)) {
+        if let Some(name) = self.reported.keys().find(|name| !self.keys.contains_key(*name)) {
             return Err(format!("key {name} is there, and no client put it"));
         }
         Ok(())
@@ -185,12 +185,12 @@ impl Model {
 #[test]
 fn the_model_notices_what_is_lost() {
     let heard = |lines: &[&str]| {
-        let mut model = Model::default();
+        let mut model = CrashModel::default();
         lines.iter().try_for_each(|line| {
             if line.starts_with("open") {
                 model.begin();
             }
-            model.hear(line)
+            model.process_line(line)
         })
     };
     let life = [

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use storage::machine::*;
 
 #[derive(Clone)]
-struct Version {
+struct StoredVersion {
     key: Vec<u8>,
     revision: i64,
     /// `None`: deleted.
@@ -15,8 +15,8 @@ struct Version {
 }
 
 /// The reference store, which keeps its whole history.
-pub(crate) struct Naive {
-    history: Vec<Version>,
+pub(crate) struct ReferenceStore {
+    history: Vec<StoredVersion>,
     revision: i64,
     /// No version is removed here; reads below this revision are only refused.
     compacted: i64,
@@ -25,9 +25,9 @@ pub(crate) struct Naive {
     term: (u64, u64),
 }
 
-impl Naive {
-    pub(crate) fn new() -> Naive {
-        Naive {
+impl ReferenceStore {
+    pub(crate) fn new() -> ReferenceStore {
+        ReferenceStore {
             history: Vec::new(),
             revision: 1,
             compacted: -1,
@@ -114,9 +114,9 @@ impl Naive {
         Ok(RangeReply { kvs, more, count })
     }
 
-    pub(crate) fn apply(&mut self, command: &Command, slot: u64) -> Applied {
+    pub(crate) fn apply(&mut self, command: &Command, slot: u64) -> CommandResult {
         let result = self.apply_inner(command, slot);
-        Applied {
+        CommandResult {
             revision: self.revision(),
             result,
         }
@@ -201,7 +201,7 @@ impl Naive {
     pub(crate) fn read(&self, txn: &Txn) -> Result<TxnReply, KvError> {
         let plan = self.plan(txn);
         self.check_ranges(&plan)?;
-        let mut copy = Naive {
+        let mut copy = ReferenceStore {
             history: self.history.clone(),
             revision: self.revision,
             compacted: self.compacted,
@@ -217,7 +217,7 @@ impl Naive {
         self.leases.remove(&id);
         let next = self.revision + 1;
         for kv in self.state(self.revision).into_values().filter(|kv| kv.lease == id) {
-            self.history.push(Version {
+            self.history.push(StoredVersion {
                 key: kv.key.to_vec(),
                 revision: next,
                 kv: None,
@@ -261,7 +261,7 @@ impl Naive {
                 _ => put.lease,
             },
         };
-        self.history.push(Version {
+        self.history.push(StoredVersion {
             key: put.key.to_vec(),
             revision,
             kv: Some(kv),
@@ -274,7 +274,7 @@ impl Naive {
     fn delete(&mut self, delete: &DeleteRange, revision: i64) -> DeleteRangeReply {
         let found = self.within(&delete.key, &delete.range_end, revision);
         for kv in &found {
-            self.history.push(Version {
+            self.history.push(StoredVersion {
                 key: kv.key.to_vec(),
                 revision,
                 kv: None,
@@ -287,17 +287,17 @@ impl Naive {
         }
     }
 
-    fn plan<'t>(&self, txn: &'t Txn) -> Plan<'t> {
+    fn plan<'t>(&self, txn: &'t Txn) -> TxnPlan<'t> {
         let succeeded = txn.compare.iter().all(|compare| self.holds(compare));
         let branch = if succeeded { &txn.success } else { &txn.failure };
         let steps = branch
             .iter()
             .map(|op| match op {
-                Op::Txn(nested) => Step::Nested(self.plan(nested)),
-                other => Step::Plain(other),
+                Op::Txn(nested) => PlannedOp::Nested(self.plan(nested)),
+                other => PlannedOp::Plain(other),
             })
             .collect();
-        Plan { succeeded, steps }
+        TxnPlan { succeeded, steps }
     }
 
     fn holds(&self, compare: &Compare) -> bool {
@@ -311,46 +311,46 @@ impl Naive {
         kvs.iter().all(|kv| relates(compare, kv))
     }
 
-    fn check_puts(&self, plan: &Plan<'_>) -> Result<(), KvError> {
+    fn check_puts(&self, plan: &TxnPlan<'_>) -> Result<(), KvError> {
         for step in &plan.steps {
             match step {
-                Step::Plain(Op::Put(put)) => {
+                PlannedOp::Plain(Op::Put(put)) => {
                     self.needs(put)?;
                     self.needs_lease(put)?;
                 }
-                Step::Plain(_) => {}
-                Step::Nested(plan) => self.check_puts(plan)?,
+                PlannedOp::Plain(_) => {}
+                PlannedOp::Nested(plan) => self.check_puts(plan)?,
             }
         }
         Ok(())
     }
 
-    fn check_ranges(&self, plan: &Plan<'_>) -> Result<(), KvError> {
+    fn check_ranges(&self, plan: &TxnPlan<'_>) -> Result<(), KvError> {
         for step in &plan.steps {
             match step {
-                Step::Plain(Op::Range(range)) if range.revision > self.revision => {
+                PlannedOp::Plain(Op::Range(range)) if range.revision > self.revision => {
                     return Err(KvError::FutureRevision);
                 }
-                Step::Plain(Op::Range(range)) if range.revision != 0 && range.revision < self.compacted => {
+                PlannedOp::Plain(Op::Range(range)) if range.revision != 0 && range.revision < self.compacted => {
                     return Err(KvError::Compacted);
                 }
-                Step::Plain(_) => {}
-                Step::Nested(plan) => self.check_ranges(plan)?,
+                PlannedOp::Plain(_) => {}
+                PlannedOp::Nested(plan) => self.check_ranges(plan)?,
             }
         }
         Ok(())
     }
 
-    fn run(&mut self, plan: &Plan<'_>, next: i64, length: usize) -> TxnReply {
+    fn run(&mut self, plan: &TxnPlan<'_>, next: i64, length: usize) -> TxnReply {
         let mut responses = Vec::new();
         for step in &plan.steps {
             let now = if self.history.len() > length { next } else { next - 1 };
             let result = match step {
-                Step::Plain(Op::Range(range)) => OpResult::Range(self.range_at(range, now).expect("it was checked")),
-                Step::Plain(Op::Put(put)) => OpResult::Put(self.put(put, next)),
-                Step::Plain(Op::DeleteRange(delete)) => OpResult::DeleteRange(self.delete(delete, next)),
-                Step::Plain(Op::Txn(_)) => unreachable!("nested transactions are planned"),
-                Step::Nested(plan) => OpResult::Txn(self.run(plan, next, length)),
+                PlannedOp::Plain(Op::Range(range)) => OpResult::Range(self.range_at(range, now).expect("it was checked")),
+                PlannedOp::Plain(Op::Put(put)) => OpResult::Put(self.put(put, next)),
+                PlannedOp::Plain(Op::DeleteRange(delete)) => OpResult::DeleteRange(self.delete(delete, next)),
+                PlannedOp::Plain(Op::Txn(_)) => unreachable!("nested transactions are planned"),
+                PlannedOp::Nested(plan) => OpResult::Txn(self.run(plan, next, length)),
             };
             let now = if self.history.len() > length { next } else { next - 1 };
             responses.push(OpReply {
@@ -365,14 +365,14 @@ impl Naive {
     }
 }
 
-struct Plan<'t> {
+struct TxnPlan<'t> {
     succeeded: bool,
-    steps: Vec<Step<'t>>,
+    steps: Vec<PlannedOp<'t>>,
 }
 
-enum Step<'t> {
+enum PlannedOp<'t> {
     Plain(&'t Op),
-    Nested(Plan<'t>),
+    Nested(TxnPlan<'t>),
 }
 
 fn relates(compare: &Compare, kv: &KeyValue) -> bool {

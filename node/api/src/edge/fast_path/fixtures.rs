@@ -13,7 +13,7 @@ use prometheus::IntGauge;
 use proto::etcdserverpb::kv_server::{Kv, KvServer};
 use proto::etcdserverpb::*;
 use proto::mvccpb::KeyValue;
-use storage::machine::{Found, Page, Summary};
+use storage::machine::{KeyValueRef, Page, RangeSummary};
 use tokio::sync::watch;
 use tokio::task::yield_now;
 use tonic::body::Body;
@@ -66,7 +66,7 @@ impl Kv for Echo {
         let mut keys = Keys::new(usize::MAX);
         let value = vec![b'v'; usize::try_from(limit).unwrap_or(0).min(MAX_VALUE_BYTES)];
         for key in [&key, &note] {
-            keys.take(&Found {
+            keys.take(&KeyValueRef {
                 key,
                 value: &value,
                 create_revision: 1,
@@ -77,7 +77,7 @@ impl Kv for Echo {
         }
         keys.send(
             &ResponseHeader::default(),
-            Summary { more: false, count: 2 },
+            RangeSummary { more: false, count: 2 },
             &self.budget,
         )
     }

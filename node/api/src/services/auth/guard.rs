@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Extensions;
-use storage::machine::auth::{Access, Auth};
-use storage::machine::{Command, Guarded, KvError};
+use storage::machine::auth::{Access, AuthState};
+use storage::machine::{Command, GuardedCommand, KvError};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Code, Request, Response, Status};
 
@@ -38,11 +38,11 @@ pub(crate) struct Guard {
 /// The authenticated user of a request.
 pub(super) struct Asker<'a> {
     pub(super) user: &'a str,
-    auth: &'a Auth,
+    auth: &'a AuthState,
 }
 
 impl<'a> Asker<'a> {
-    pub(super) fn new(user: &'a str, auth: &'a Auth) -> Asker<'a> {
+    pub(super) fn new(user: &'a str, auth: &'a AuthState) -> Asker<'a> {
         Asker { user, auth }
     }
 
@@ -105,7 +105,7 @@ impl Proof {
     }
 
     /// Returns the user name from the token or, if there is no token, from the certificate.
-    pub(super) fn name(&self, auth: &Auth) -> Result<String, Status> {
+    pub(super) fn name(&self, auth: &AuthState) -> Result<String, Status> {
         let invalid = || Status::unauthenticated("etcdserver: invalid auth token");
         if let Some(token) = &self.token {
             let sent = token.to_str().map_err(|_| invalid())?;
@@ -127,7 +127,7 @@ impl Api {
     pub(crate) fn encode(&self, command: &Command) -> Bytes {
         let payload = command.encode();
         match self.rights {
-            Some(Rights(auth)) => Command::Guarded(Guarded { auth, payload }).encode(),
+            Some(Rights(auth)) => Command::Guarded(GuardedCommand { auth, payload }).encode(),
             None => payload,
         }
     }

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use storage::machine::KvError;
-use storage::machine::auth::{Access, Auth as Users, AuthChange, Keys};
+use storage::machine::auth::{Access, AuthState as Users, AuthChange, KeyRange};
 use tonic::{Request, Response, Status};
 
 use guard::{Asker, Proof};
@@ -360,7 +360,7 @@ impl Auth for Guard {
             };
             Ok(AuthChange::GrantPermission {
                 role: grant.name,
-                keys: Keys { key, range_end },
+                keys: KeyRange { key, range_end },
                 access,
             })
         };
@@ -375,7 +375,7 @@ impl Auth for Guard {
         let revoke = |_, revoke: AuthRoleRevokePermissionRequest| async {
             Ok(AuthChange::RevokePermission {
                 role: revoke.role,
-                keys: Keys {
+                keys: KeyRange {
                     key: revoke.key,
                     range_end: revoke.range_end,
                 },
@@ -386,7 +386,7 @@ impl Auth for Guard {
     }
 }
 
-fn told(keys: &Keys, access: Access) -> Permission {
+fn told(keys: &KeyRange, access: Access) -> Permission {
     let kind = match access {
         Access::Read => permission::Type::Read,
         Access::Write => permission::Type::Write,

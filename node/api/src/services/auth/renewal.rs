@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ring::rand::{SecureRandom, SystemRandom};
-use storage::machine::auth::{Auth, AuthChange};
+use storage::machine::auth::{AuthState, AuthChange};
 use tonic::Status;
 
 use crate::Api;
@@ -23,7 +23,7 @@ pub(super) fn draw() -> Result<Bytes, Status> {
 
 impl Api {
     /// Returns the users and roles, after creating a signing secret if there is none.
-    pub(super) async fn signing(&self, deadline: Duration) -> Result<Arc<Auth>, Status> {
+    pub(super) async fn signing(&self, deadline: Duration) -> Result<Arc<AuthState>, Status> {
         let auth = self.inner.store.auth();
         if !auth.enabled || auth.signing_key().is_some() {
             return Ok(auth);

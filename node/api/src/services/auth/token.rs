@@ -1,15 +1,15 @@
 //! Authentication tokens: a signed user name that every node can verify locally.
 //!
-//! The format is `EXPIRES.SINCE.NAME.TAG`, all in hexadecimal: the expiry as a Unix timestamp, the auth revision at
+//! The format is `EXPIRES.SINCE.NAME.REFERENCE_TAG`, all in hexadecimal: the expiry as a Unix timestamp, the auth revision at
 //! which the password was set, the user name, and a MAC over these three. The MAC's secret is part of the replicated
 //! state. A token becomes invalid when it expires, the password changes, the user is deleted, or authentication is
 //! disabled.
 
 use ring::hmac;
-use storage::machine::auth::Auth;
+use storage::machine::auth::AuthState;
 
 /// Issues a token that is valid until `expires`. The caller must have verified the user's password.
-pub(super) fn issue(auth: &Auth, user: &str, expires: u64) -> String {
+pub(super) fn issue(auth: &AuthState, user: &str, expires: u64) -> String {
     let since = auth.users.get(user).map_or(0, |user| user.since);
     let claim = format!("{expires:x}.{since:x}.{}", hex(user.as_bytes()));
     // Without a signing secret the tag is empty, and no node accepts the token.
@@ -26,7 +26,7 @@ pub(super) fn bare(sent: &str) -> &str {
 }
 
 /// Returns the token's user if the token is valid at `now`.
-pub(super) fn verify(auth: &Auth, token: &str, now: u64) -> Option<String> {
+pub(super) fn verify(auth: &AuthState, token: &str, now: u64) -> Option<String> {
     let (claim, tag) = token.rsplit_once('.')?;
     hmac::verify(&key(auth)?, claim.as_bytes(), &from_hex(tag)?).ok()?;
     let [expires, since, name] = claim.split('.').collect::<Vec<_>>()[..] else {
@@ -38,7 +38,7 @@ pub(super) fn verify(auth: &Auth, token: &str, now: u64) -> Option<String> {
     good.then_some(name)
 }
 
-fn key(auth: &Auth) -> Option<hmac::Key> {
+fn key(auth: &AuthState) -> Option<hmac::Key> {
     let secret = auth.signing_key()?;
     Some(hmac::Key::new(hmac::HMAC_SHA256, secret))
 }
@@ -68,16 +68,16 @@ mod tests {
 
     use super::*;
 
-    fn auth(secret: &'static [u8], since: u64) -> Auth {
+    fn auth(secret: &'static [u8], since: u64) -> AuthState {
         let user = User {
             since,
             ..User::default()
         };
-        Auth {
+        AuthState {
             enabled: true,
             secret: Bytes::from_static(secret),
             users: [("ann.é".to_owned(), user)].into(),
-            ..Auth::default()
+            ..AuthState::default()
         }
     }
 

@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use storage::machine::Revision;
-use storage::machine::watch::{Request, Told, Wants, WatchError};
+use storage::machine::watch::{WatchSpec, WatchPayload, EventFilter, WatchError};
 use tonic::Status;
 
 use super::dispatcher::Command;
@@ -21,12 +21,12 @@ impl Api {
         let registration = watches.open(false).await?;
         watches.ask(Command::Watch(
             registration.number,
-            Request {
+            WatchSpec {
                 key: key.clone(),
                 range_end: range_end.clone(),
                 start: revision.0 + 1,
                 watch: 0,
-                wants: Wants {
+                wants: EventFilter {
                     puts: true,
                     deletions: true,
                     previous: false,
@@ -42,11 +42,11 @@ impl Api {
                     Err(closed) => return Poll::Ready(Err(of_closed(closed))),
                 };
                 return Poll::Ready(match notification {
-                    Told::Created(_) | Told::Progress(_) => continue,
-                    Told::Refused(WatchError::TooMany) => {
+                    WatchPayload::Created(_) | WatchPayload::Progress(_) => continue,
+                    WatchPayload::Refused(WatchError::TooMany) => {
                         Err(Status::resource_exhausted("etcdserver: too many requests"))
                     }
-                    Told::Events { .. } | Told::Compacted { .. } | Told::Refused(_) | Told::Cancelled(_) => Ok(()),
+                    WatchPayload::Events { .. } | WatchPayload::Compacted { .. } | WatchPayload::Refused(_) | WatchPayload::Cancelled(_) => Ok(()),
                 });
             }
         })

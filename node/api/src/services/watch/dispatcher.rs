@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::metrics::WatchMetrics;
 use settings::Timing;
-use storage::machine::watch::{Closed, Hub, Mailbox, OpenWatches, Pass, Request};
+use storage::machine::watch::{CloseReason, WatchHub, Mailbox, OpenWatches, HistoryScan, WatchSpec};
 use storage::tables::{Tables, TablesError};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -75,13 +75,13 @@ impl Drop for Seat {
 pub(super) enum Command {
     Open(bool, oneshot::Sender<Seat>),
     Close(u64),
-    Watch(u64, Request),
+    Watch(u64, WatchSpec),
     Deny(u64),
     Cancel(u64, i64),
     Progress(u64),
     Remind(u64),
     Room(u64),
-    Dismiss(Closed),
+    Dismiss(CloseReason),
 }
 
 #[derive(Default)]
@@ -142,13 +142,13 @@ impl Watches {
     /// Fails if the OS cannot create a thread.
     pub fn serve<T: Tables>(
         &self,
-        hub: Hub<T>,
+        hub: WatchHub<T>,
         metrics: WatchMetrics,
         failed: impl Fn(&TablesError) + Send + 'static,
     ) -> std::io::Result<Dispatcher> {
         let inbox = self.inbox.clone();
         let news = inbox.clone();
-        hub.on_news(move || news.nudge());
+        hub.set_waker(move || news.nudge());
         let work = DispatcherThread {
             hub,
             inbox: inbox.clone(),
@@ -180,7 +180,7 @@ impl Watches {
     pub(super) async fn open(&self, needs_leader: bool) -> Result<Seat, Status> {
         let (sender, opened) = oneshot::channel();
         self.ask(Command::Open(needs_leader, sender))?;
-        opened.await.map_err(|_ended| of_closed(Closed::Stopping))
+        opened.await.map_err(|_ended| of_closed(CloseReason::Stopping))
     }
 
     /// Queues a client's command, or rejects it if the queue is full.
@@ -198,14 +198,14 @@ impl Watches {
         self.inbox.tell(command);
     }
 
-    pub(super) fn dismiss(&self, why: Closed) {
+    pub(super) fn dismiss(&self, why: CloseReason) {
         self.tell(Command::Dismiss(why));
     }
 }
 
 impl Dispatcher {
     /// Stops the thread and releases the state. Clients stay connected, and a new hub can [resume their
-    /// watches](Hub::take_over).
+    /// watches](WatchHub::take_over).
     #[must_use]
     pub fn leave(mut self) -> OpenWatches {
         self.inbox.waiting().leave = true;
@@ -230,10 +230,10 @@ impl Drop for Dispatcher {
 }
 
 /// History scans that have finished a step or failed.
-type Returned<T> = Arc<Mutex<Vec<Result<Box<Pass<T>>, TablesError>>>>;
+type Returned<T> = Arc<Mutex<Vec<Result<Box<HistoryScan<T>>, TablesError>>>>;
 
 struct DispatcherThread<T: Tables> {
-    hub: Hub<T>,
+    hub: WatchHub<T>,
     inbox: Arc<Inbox>,
     returned: Returned<T>,
     runtime: Handle,
@@ -254,13 +254,13 @@ impl<T: Tables> DispatcherThread<T> {
             ended = self.round(commands).map(|more| busy = more);
         }
         if ended.is_ok() && std::mem::take(&mut self.inbox.waiting().leave) {
-            return Ok(self.hub.leave());
+            return Ok(self.hub.detach());
         }
         // Reject further commands, so that no client waits forever.
         self.inbox.waiting().stop = true;
         let late = std::mem::take(&mut self.inbox.waiting().commands);
         drop(late);
-        self.hub.dismiss(Closed::Stopping);
+        self.hub.close_streams(CloseReason::Stopping);
         self.metrics.set(self.hub.counts());
         ended.map(|()| OpenWatches::default())
     }
@@ -278,17 +278,17 @@ impl<T: Tables> DispatcherThread<T> {
 
     /// Does all urgent work and part of the catch-up work. Returns whether more work is left.
     fn round(&mut self, commands: Vec<Command>) -> Result<bool, TablesError> {
-        self.hub.hear()?;
+        self.hub.process_changes()?;
         commands.into_iter().for_each(|command| self.obey(command));
         let returned = std::mem::take(&mut *self.returned.lock().unwrap_or_else(PoisonError::into_inner));
         for pass in returned {
-            self.hub.passed(pass?);
+            self.hub.return_scan(pass?);
         }
         let mut busy = true;
         for _ in 0..TURNS {
             busy = busy && self.hub.catch_up()?;
         }
-        while let Some(pass) = self.hub.next_pass() {
+        while let Some(pass) = self.hub.next_scan() {
             self.read(pass);
         }
         self.metrics.set(self.hub.counts());
@@ -312,18 +312,18 @@ impl<T: Tables> DispatcherThread<T> {
             Command::Watch(stream, request) => self.hub.watch(stream, request),
             Command::Deny(stream) => self.hub.deny(stream),
             Command::Cancel(stream, watch) => self.hub.cancel(stream, watch),
-            Command::Progress(stream) => self.hub.ask_progress(stream),
-            Command::Remind(stream) => self.hub.remind(stream),
-            Command::Room(stream) => self.hub.on_room(stream),
+            Command::Progress(stream) => self.hub.request_progress(stream),
+            Command::Remind(stream) => self.hub.send_periodic_progress(stream),
+            Command::Room(stream) => self.hub.on_mailbox_space(stream),
             Command::Dismiss(why) => {
-                self.shut |= why == Closed::Stopping;
-                self.hub.dismiss(why);
+                self.shut |= why == CloseReason::Stopping;
+                self.hub.close_streams(why);
             }
         }
     }
 
     /// Runs the next step of a history scan on a blocking thread.
-    fn read(&self, mut pass: Box<Pass<T>>) {
+    fn read(&self, mut pass: Box<HistoryScan<T>>) {
         let (returned, inbox) = (self.returned.clone(), self.inbox.clone());
         self.runtime.spawn_blocking(move || {
             let read = pass.step(STRIDE).map(|()| pass);

@@ -20,7 +20,7 @@ mod stream;
 use std::future::pending;
 use std::time::Duration;
 
-use storage::machine::watch::Closed;
+use storage::machine::watch::CloseReason;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -86,7 +86,7 @@ impl Api {
         };
         tokio::select! {
             () = first => {}
-            () = self.look_after(watches, &mut stop) => watches.dismiss(Closed::Stopping),
+            () = self.look_after(watches, &mut stop) => watches.dismiss(CloseReason::Stopping),
         }
     }
 
@@ -100,13 +100,13 @@ impl Api {
                 break;
             }
             if status.handed_back {
-                watches.dismiss(Closed::Stopping);
+                watches.dismiss(CloseReason::Stopping);
                 self.inner.handed_back.notify_waiters();
             }
             if status.is_led() {
                 self.note_leader();
             } else if self.last_led().elapsed() > watches.intervals().leaderless {
-                watches.dismiss(Closed::NoLeader);
+                watches.dismiss(CloseReason::NoLeader);
                 self.inner.leaderless.notify_waiters();
             }
         }
@@ -114,9 +114,9 @@ impl Api {
 }
 
 /// Converts the reason why a stream was closed to etcd's error.
-pub(crate) fn of_closed(closed: Closed) -> Status {
+pub(crate) fn of_closed(closed: CloseReason) -> Status {
     Status::unavailable(match closed {
-        Closed::Stopping => "etcdserver: server stopped",
-        Closed::NoLeader => "etcdserver: no leader",
+        CloseReason::Stopping => "etcdserver: server stopped",
+        CloseReason::NoLeader => "etcdserver: no leader",
     })
 }

@@ -7,7 +7,7 @@ use prost::Message;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use proto::mvccpb;
-use storage::machine::watch::{Event, Letter, Told, Wants, WatchError};
+use storage::machine::watch::{WatchEvent, WatchMessage, WatchPayload, EventFilter, WatchError};
 use storage::machine::{KeyValue, KvError, watch};
 use tonic::Status;
 
@@ -15,10 +15,10 @@ use tonic::Status;
 const NONE: i64 = -1;
 
 /// Converts a client's request to the hub's type.
-pub(super) fn request(wire: WatchCreateRequest) -> watch::Request {
+pub(super) fn request(wire: WatchCreateRequest) -> watch::WatchSpec {
     let leaves_out = |filter: FilterType| wire.filters.contains(&filter.into());
-    watch::Request {
-        wants: Wants {
+    watch::WatchSpec {
+        wants: EventFilter {
             puts: !leaves_out(FilterType::Noput),
             deletions: !leaves_out(FilterType::Nodelete),
             previous: wire.prev_kv,
@@ -40,7 +40,7 @@ pub(super) fn request(wire: WatchCreateRequest) -> watch::Request {
 /// Converts a notification from the hub to one or more `responses`. Events are split into responses of about `most`
 /// bytes.
 pub(super) fn of_letter(
-    letter: Letter,
+    letter: WatchMessage,
     header: ResponseHeader,
     most: usize,
     responses: &mut impl Extend<WatchResponse>,
@@ -51,33 +51,33 @@ pub(super) fn of_letter(
         ..WatchResponse::default()
     };
     let response = match letter.told {
-        Told::Created(watch_id) => WatchResponse {
+        WatchPayload::Created(watch_id) => WatchResponse {
             watch_id,
             created: true,
             ..empty
         },
-        Told::Refused(refusal) => WatchResponse {
+        WatchPayload::Refused(refusal) => WatchResponse {
             created: true,
             canceled: true,
             cancel_reason: reason(refusal),
             ..empty
         },
-        Told::Cancelled(watch_id) => WatchResponse {
+        WatchPayload::Cancelled(watch_id) => WatchResponse {
             watch_id,
             canceled: true,
             ..empty
         },
-        Told::Compacted { watch, revision } => WatchResponse {
+        WatchPayload::Compacted { watch, revision } => WatchResponse {
             watch_id: watch,
             canceled: true,
             compact_revision: revision,
             ..empty
         },
-        Told::Progress(watch) => WatchResponse {
+        WatchPayload::Progress(watch) => WatchResponse {
             watch_id: watch.unwrap_or(NONE),
             ..empty
         },
-        Told::Events {
+        WatchPayload::Events {
             watch,
             events,
             previous,
@@ -109,7 +109,7 @@ fn reason(refusal: WatchError) -> String {
 
 /// Encodes events and splits them into parts of about `most` bytes. A single revision is split only for clients that
 /// accept fragments.
-fn cut(events: &[Arc<Event>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
+fn cut(events: &[Arc<WatchEvent>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
     let mut parts = vec![Vec::new()];
     let (mut bytes, mut last) = (0, 0);
     for event in events {
@@ -125,7 +125,7 @@ fn cut(events: &[Arc<Event>], previous: bool, fragment: bool, most: usize) -> Ve
     parts
 }
 
-fn encode(event: &Event, with_previous: bool) -> Bytes {
+fn encode(event: &WatchEvent, with_previous: bool) -> Bytes {
     let kind = if event.deleted {
         mvccpb::event::EventType::Delete
     } else {
@@ -170,7 +170,7 @@ mod tests {
 
     use paxos::{Batch, Command, CommandId, Entry, Slot, Value};
     use quorum::NodeId;
-    use storage::machine::{Machine, Op, Put, Txn};
+    use storage::machine::{StateMachine, Op, Put, Txn};
     use storage::tables::MemoryTables;
 
     use super::*;
@@ -191,7 +191,7 @@ mod tests {
             storage::machine::Command::Put(put("a")),
             storage::machine::Command::Txn(three),
         ];
-        let mut machine = Machine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail");
+        let mut machine = StateMachine::open(MemoryTables::new(), 1 << 10).expect("memory does not fail");
         for (slot, command) in (1..).zip(commands) {
             let id = CommandId {
                 origin: NodeId(1),
@@ -207,7 +207,7 @@ mod tests {
             let applied = machine.apply(&[entry], |_| false, |_, _| {});
             applied.expect("memory does not fail");
         }
-        let mut hub = machine.hub(watch::Bounds::default());
+        let mut hub = machine.hub(watch::WatchLimits::default());
         let (stream, mailbox) = hub.open(false);
         let wanted = WatchCreateRequest {
             range_end: Bytes::from_static(&[0]),
@@ -217,11 +217,11 @@ mod tests {
         };
         hub.watch(stream, request(wanted));
         hub.catch_up().expect("memory does not fail");
-        let mut pass = hub.next_pass().expect("a client watches old events");
+        let mut pass = hub.next_scan().expect("a client watches old events");
         while !pass.is_done() {
             pass.step(100).expect("memory does not fail");
         }
-        hub.passed(pass);
+        hub.return_scan(pass);
         hub.catch_up().expect("memory does not fail");
         let mut responses: Vec<WatchResponse> = Vec::new();
         while let Poll::Ready(Ok(delivery)) = mailbox.poll(&mut Context::from_waker(Waker::noop())) {

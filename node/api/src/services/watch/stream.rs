@@ -9,7 +9,7 @@ use engine::metrics::OpenStream;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchRequest, WatchResponse};
 use storage::machine::Revision;
-use storage::machine::watch::{Told, WatchError};
+use storage::machine::watch::{WatchPayload, WatchError};
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
@@ -158,7 +158,7 @@ impl tokio_stream::Stream for Stream {
                         this.watches.tell(Command::Room(this.registration.number));
                     }
                     let header = this.api.header(Revision(delivery.letter.revision));
-                    if let Told::Refused(WatchError::Denied) = delivery.letter.told {
+                    if let WatchPayload::Refused(WatchError::Denied) = delivery.letter.told {
                         let reason = this.denied.pop_front().expect("each denial has a queued error");
                         this.ready.push_back(responses::denied(header, &reason));
                         continue;

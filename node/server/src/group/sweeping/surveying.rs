@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use base::failure::{Failure, during};
 use base::worker::Worker;
 use engine::guard::StateGuard;
-use storage::machine::Surveyor;
+use storage::machine::KeyCounter;
 use storage::tables::{RocksTables, TablesError};
 
 /// The bounds of the interval at which the thread checks for uncounted keys. The interval grows while there are none.
@@ -14,7 +14,7 @@ const ROUND: Duration = Duration::from_millis(200);
 const LONGEST_ROUND: Duration = Duration::from_secs(1);
 
 /// Starts the thread. Dropping the handle stops it.
-pub(in crate::group) fn start(mut surveyor: Surveyor<RocksTables>, guard: StateGuard) -> Result<Worker, Failure> {
+pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: StateGuard) -> Result<Worker, Failure> {
     let run = move |stopped: &Receiver<()>| {
         base::worker::yield_to_others();
         let mut rest = ROUND;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use storage::machine::{KeyspaceChange, Reads};
+use storage::machine::{KeyspaceChange, ReadMode};
 use transport::wire::READS_EVERYWHERE_SINCE;
 
 use super::{Desk, Refused};
@@ -34,7 +34,7 @@ impl Desk {
             (Err(_), None) if !log.status().reads.everywhere => Ok(()),
             _ if dry_run => Ok(()),
             _ => {
-                let reads = write_within.map_or(Reads::AtLeader, |write_within| Reads::Everywhere { write_within });
+                let reads = write_within.map_or(ReadMode::AtLeader, |write_within| ReadMode::Everywhere { write_within });
                 self.write(name, &log, KeyspaceChange::Reads(reads)).await
             }
         }

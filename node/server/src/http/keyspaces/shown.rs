@@ -58,7 +58,7 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
     let leaving = newest.members().iter();
     let leaving = leaving.filter(|member| cluster.member(member.node).is_none());
     shown.leaving = leaving.map(|member| member.name.clone()).collect();
-    let wanted = match row.following(newest, cluster) {
+    let wanted = match row.target_configuration(newest, cluster) {
         Ok(wanted) if wanted.is_same(newest) => return,
         Ok(wanted) => wanted,
         Err(_) => return block(shown, newest, "does not fit the members of the cluster"),

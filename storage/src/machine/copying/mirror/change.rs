@@ -6,8 +6,8 @@ use thiserror::Error;
 
 use super::super::super::auth::{Role, User};
 use super::super::super::digest::Digest;
-use super::super::super::view::Found;
-use super::super::{CopiedVersion, Inventory};
+use super::super::super::view::KeyValueRef;
+use super::super::{CopiedVersion, CopyTotals};
 
 /// One step of a mirror, with the sender's turn and its last observation of the source.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -15,14 +15,14 @@ pub struct MirrorChange {
     /// The sender's turn. In a claim, this is the turn that the claim ends, or 0 for the first claim.
     pub turn: u64,
     /// The source as the sender last observed it.
-    pub sighting: Sighting,
+    pub sighting: SourceObservation,
     /// The step.
     pub step: MirrorStep,
 }
 
 /// An observation of the source. It is only informational: no rule depends on it.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Sighting {
+pub struct SourceObservation {
     /// The time on the sender's clock, in seconds since 1970.
     pub time: u64,
     /// The source's revision.
@@ -31,7 +31,7 @@ pub struct Sighting {
 
 /// The description of a mirror's source, which the first claim sets.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Origin {
+pub struct MirrorOrigin {
     /// The source's address, for display.
     pub address: String,
     /// A random number that distinguishes the turns of this mirror from those of other mirrors.
@@ -46,7 +46,7 @@ pub struct Origin {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MirrorStep {
     /// Begins the next turn, and drops the copied users and leases. The first claim closes an empty store to clients.
-    Claim(Origin),
+    Claim(MirrorOrigin),
     /// Only records the observation of the source.
     Report,
     /// Adds the source's next changes, in order.
@@ -68,9 +68,9 @@ pub enum MirrorStep {
         revision: i64,
     },
     /// Makes the next key range of the round equal to the source's.
-    Page(Extent, Vec<CopiedVersion>),
+    Page(MirrorRange, Vec<CopiedVersion>),
     /// Accepts the next key range of the round as equal, if it has this [`Fingerprint`].
-    Compare(Extent, Fingerprint),
+    Compare(MirrorRange, Fingerprint),
     /// Compacts the store at this revision.
     Compact(i64),
     /// Adds users and roles, each with its name.
@@ -87,7 +87,7 @@ pub enum MirrorStep {
         /// The source's last revision.
         at: i64,
         /// The source's totals at that revision, counting one version for each key.
-        inventory: Inventory,
+        inventory: CopyTotals,
     },
     /// Abandons the mirror permanently.
     Abandon,
@@ -95,7 +95,7 @@ pub enum MirrorStep {
 
 /// A range of keys at one revision.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Extent {
+pub struct MirrorRange {
     /// The revision.
     pub at: i64,
     /// The first key of the range; empty for the start of the key space.
@@ -117,12 +117,12 @@ impl Fingerprint {
     #[must_use]
     pub fn of(versions: &[CopiedVersion]) -> Fingerprint {
         let mut fingerprint = Fingerprint::default();
-        let found = versions.iter().filter_map(CopiedVersion::found);
+        let found = versions.iter().filter_map(CopiedVersion::as_key_value);
         found.for_each(|found| fingerprint.add(found));
         fingerprint
     }
 
-    pub(super) fn add(&mut self, found: Found<'_>) {
+    pub(super) fn add(&mut self, found: KeyValueRef<'_>) {
         let mut digest = Digest(self.hash);
         digest.bytes(found.key);
         for number in [found.mod_revision, found.create_revision, found.version, found.lease] {
@@ -135,7 +135,7 @@ impl Fingerprint {
 
 /// Why a step of a mirror had no effect.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Error, Serialize, Deserialize)]
-pub enum Objection {
+pub enum MirrorRejection {
     /// The store already has data (B1).
     #[error("the keyspace has data")]
     NotEmpty,

@@ -1,32 +1,32 @@
 //! Applies the source's changes to a mirror, revision by revision (B7).
 
-use super::super::super::heads::Head;
+use super::super::super::heads::KeyMetadata;
 use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::CopiedVersion;
-use super::{Mirroring, Objection, Round, Verdict};
+use super::{MirrorUpdate, MirrorRejection, SyncRound, StepResult};
 use crate::tables::Tables;
 
-impl<T: Tables> Mirroring<'_, '_, T> {
-    pub(super) fn take_changes(&mut self, after: i64, part: u64, versions: &[CopiedVersion], more: bool) -> Verdict {
+impl<T: Tables> MirrorUpdate<'_, '_, T> {
+    pub(super) fn apply_changes(&mut self, after: i64, part: u64, versions: &[CopiedVersion], more: bool) -> StepResult {
         let (Some(first), Some(last)) = (versions.first(), versions.last()) else {
-            return Ok(Err(Objection::Malformed));
+            return Ok(Err(MirrorRejection::Malformed));
         };
         if !versions.iter().all(|version| version.is_possible(i64::MAX - 1)) {
-            return Ok(Err(Objection::Malformed));
+            return Ok(Err(MirrorRejection::Malformed));
         }
         let is_next = (after, part) == (self.machine.revision, self.mirror.part) && first.revision - 1 == after;
         let is_dense = versions.is_sorted_by(|a, b| matches!(b.revision - a.revision, 0 | 1));
         if !(is_next && is_dense || mutated(StorageMutant::RevisionMissed)) {
-            return Ok(Err(Objection::Misplaced));
+            return Ok(Err(MirrorRejection::Misplaced));
         }
         for version in versions {
             // Skip keys that the first round has not reached, because it will copy them later.
             if self.mirror.covers(&version.key) {
                 let before = self.machine.head(&version.key, self.finder)?;
-                if !succeeds(before, version) && !mutated(StorageMutant::LossUnnoticed) {
-                    self.spoil();
+                if !is_successor(before, version) && !mutated(StorageMutant::LossUnnoticed) {
+                    self.mark_unequal();
                 }
-                self.adopt(version, before);
+                self.import_version(version, before);
             }
         }
         let unfinished = versions.iter().filter(|version| version.revision == last.revision);
@@ -36,29 +36,29 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         Ok(Ok(()))
     }
 
-    pub(super) fn skip(&mut self, after: i64, revision: i64) -> Result<(), Objection> {
+    pub(super) fn skip(&mut self, after: i64, revision: i64) -> Result<(), MirrorRejection> {
         if (after != self.machine.revision || revision <= after) && !mutated(StorageMutant::SkipUnguarded) {
-            return Err(Objection::Misplaced);
+            return Err(MirrorRejection::Misplaced);
         }
         (self.machine.revision, self.mirror.part) = (revision, 0);
-        self.mirror.round = Round::default();
-        self.spoil();
+        self.mirror.round = SyncRound::default();
+        self.mark_unequal();
         Ok(())
     }
 
     /// Gives a key its newest version. The key count index is rebuilt when the mirror opens.
-    pub(super) fn adopt(&mut self, version: &CopiedVersion, before: Option<Head>) {
+    pub(super) fn import_version(&mut self, version: &CopiedVersion, before: Option<KeyMetadata>) {
         let (key, head) = (&version.key, version.head());
         self.machine.add_version(key, version.revision, version.record());
         let lease = before.map_or(0, |head| head.lease);
-        self.machine.leases.moves(key, lease, version.lease());
-        self.machine.heads.note(key, head);
+        self.machine.leases.move_key(key, lease, version.lease());
+        self.machine.heads.insert(key, head);
         self.mirror.keys = self.mirror.keys + u64::from(head.is_some()) - u64::from(before.is_some());
     }
 }
 
 /// Returns whether `version` directly follows `before`, with no change of the key missing in between.
-fn succeeds(before: Option<Head>, version: &CopiedVersion) -> bool {
+fn is_successor(before: Option<KeyMetadata>, version: &CopiedVersion) -> bool {
     match (before, &version.put) {
         (before, None) => before.is_some(),
         (None, Some(put)) => put.version == 1,

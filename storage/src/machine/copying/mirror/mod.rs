@@ -18,27 +18,27 @@ mod tests;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use change::{Extent, Fingerprint, MirrorChange, MirrorStep, Objection, Origin, Sighting};
+pub use change::{MirrorRange, Fingerprint, MirrorChange, MirrorStep, MirrorRejection, MirrorOrigin, SourceObservation};
 pub use rounds::MirrorPage;
-pub use switch::{Outcome, Switch};
+pub use switch::{SwitchOutcome, SwitchStep};
 
-use super::super::apply::Machine;
+use super::super::apply::StateMachine;
 use super::super::mutant::{StorageMutant, mutated};
 use super::super::reply::{Reply, Revision};
-use super::{Copied, Inventory};
-use crate::tables::{Finder, Tables, TablesError};
+use super::{CopyProgress, CopyTotals};
+use crate::tables::{RowFinder, Tables, TablesError};
 
 /// The progress of a mirror, in addition to the [progress of any copy](CopyProgress).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Mirror {
     /// The description of the source, from the first claim.
-    pub origin: Origin,
+    pub origin: MirrorOrigin,
     /// The current turn. The upper 32 bits are the origin's mark, and the lower 32 bits count the claims.
     pub turn: u64,
     /// Whether the mirror was abandoned, so that it never opens.
     pub abandoned: bool,
     /// The observation of the source in the last step.
-    pub sighting: Sighting,
+    pub sighting: SourceObservation,
     /// The number of changes of the next revision that the mirror already has.
     pub part: u64,
     /// The number of keys in the mirror.
@@ -46,7 +46,7 @@ pub struct Mirror {
     /// The first key that the first round has not copied yet, or `None` after the first round.
     pub unfilled: Option<Bytes>,
     /// The current round.
-    pub round: Round,
+    pub round: SyncRound,
     /// The revision at which the last complete round began. No change up to this revision is missing.
     pub verified: i64,
     /// The time of the last round that found all keys equal, or `None` if anything was missed since.
@@ -55,7 +55,7 @@ pub struct Mirror {
 
 /// One pass over all keys that copies or compares them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Round {
+pub struct SyncRound {
     /// The revision of the round's first page.
     pub began: i64,
     /// The first key of the next page; empty before the first page.
@@ -67,7 +67,7 @@ pub struct Round {
 }
 
 /// The result of a step: the outer error is a storage failure, and the inner one a rejection of the step.
-type Verdict = Result<Result<(), Objection>, TablesError>;
+type StepResult = Result<Result<(), MirrorRejection>, TablesError>;
 
 impl Mirror {
     /// Returns whether the first round has reached this key.
@@ -78,37 +78,37 @@ impl Mirror {
 }
 
 /// The working state while one step is applied to a mirror.
-struct Mirroring<'m, 't, T: Tables> {
-    machine: &'m mut Machine<T>,
-    finder: &'m mut Finder<'t>,
-    copied: Copied,
+struct MirrorUpdate<'m, 't, T: Tables> {
+    machine: &'m mut StateMachine<T>,
+    finder: &'m mut RowFinder<'t>,
+    copied: CopyProgress,
     mirror: Mirror,
 }
 
-impl<T: Tables> Machine<T> {
+impl<T: Tables> StateMachine<T> {
     pub(super) fn apply_mirror_step(
         &mut self,
         source: u64,
         change: MirrorChange,
-        finder: &mut Finder<'_>,
+        finder: &mut RowFinder<'_>,
     ) -> Result<Reply, TablesError> {
         let (copied, mut mirror) = match self.admit(source, &change) {
             Ok(admitted) => admitted,
             Err(objection) => return Ok(Reply::Objection(objection)),
         };
         mirror.sighting = change.sighting;
-        let mut mirroring = Mirroring {
+        let mut update = MirrorUpdate {
             machine: self,
             finder,
             copied,
             mirror,
         };
-        if let Err(objection) = mirroring.step(change.step)? {
+        if let Err(objection) = update.step(change.step)? {
             return Ok(Reply::Objection(objection));
         }
-        let Mirroring { copied, mirror, .. } = mirroring;
+        let MirrorUpdate { copied, mirror, .. } = update;
         let (revision, mirror) = (self.revision, Some(mirror));
-        Ok(self.note_copy(Copied {
+        Ok(self.record_copy_progress(CopyProgress {
             revision,
             mirror,
             ..copied
@@ -116,9 +116,9 @@ impl<T: Tables> Machine<T> {
     }
 
     /// B6: checks that a step belongs to this mirror and turn. Returns a copy of the progress for the step to modify.
-    fn admit(&self, source: u64, change: &MirrorChange) -> Result<(Copied, Mirror), Objection> {
-        let (mut copied, mirror) = match (self.copying.copied.as_deref(), &change.step) {
-            (Some(copied), _) => (copied.clone(), copied.mirror.clone().ok_or(Objection::OtherSource)?),
+    fn admit(&self, source: u64, change: &MirrorChange) -> Result<(CopyProgress, Mirror), MirrorRejection> {
+        let (mut copied, mirror) = match (self.copying.progress.as_deref(), &change.step) {
+            (Some(copied), _) => (copied.clone(), copied.mirror.clone().ok_or(MirrorRejection::OtherSource)?),
             (None, MirrorStep::Claim(origin)) => {
                 let first = Revision::FIRST.0;
                 let copied = self.begin_copy(source, first, self.compacted);
@@ -127,28 +127,28 @@ impl<T: Tables> Machine<T> {
                     unfilled: Some(Bytes::new()),
                     ..Mirror::default()
                 };
-                (copied.map_err(|_| Objection::NotEmpty)?, mirror)
+                (copied.map_err(|_| MirrorRejection::NotEmpty)?, mirror)
             }
-            (None, _) => return Err(Objection::OtherSource),
+            (None, _) => return Err(MirrorRejection::OtherSource),
         };
         copied.mirror = None;
         if copied.source != source && !mutated(StorageMutant::StrangerFollowed) {
-            Err(Objection::OtherSource)
+            Err(MirrorRejection::OtherSource)
         } else if copied.open && !mutated(StorageMutant::OpenReclaimed) {
-            Err(Objection::Open)
+            Err(MirrorRejection::Open)
         } else if mirror.abandoned && !mutated(StorageMutant::AbandonForgotten) {
-            Err(Objection::Abandoned)
+            Err(MirrorRejection::Abandoned)
         } else if mirror.turn != change.turn && !mutated(StorageMutant::TurnIgnored) {
-            Err(Objection::OtherTurn)
+            Err(MirrorRejection::OtherTurn)
         } else {
             Ok((copied, mirror))
         }
     }
 }
 
-impl<T: Tables> Mirroring<'_, '_, T> {
+impl<T: Tables> MirrorUpdate<'_, '_, T> {
     /// Applies a step. Every rejection is detected before the first change.
-    fn step(&mut self, step: MirrorStep) -> Verdict {
+    fn step(&mut self, step: MirrorStep) -> StepResult {
         match step {
             MirrorStep::Claim(_) => {
                 let first = u64::from(self.mirror.origin.mark) << u32::BITS;
@@ -162,14 +162,14 @@ impl<T: Tables> Mirroring<'_, '_, T> {
                 part,
                 versions,
                 more,
-            } => return self.take_changes(after, part, &versions, more),
+            } => return self.apply_changes(after, part, &versions, more),
             MirrorStep::Skip { after, revision } => return Ok(self.skip(after, revision)),
-            MirrorStep::Page(extent, versions) => return self.take_page(&extent, &versions),
+            MirrorStep::Page(extent, versions) => return self.apply_page(&extent, &versions),
             MirrorStep::Compare(extent, fingerprint) => return self.compare(&extent, fingerprint),
             MirrorStep::Compact(revision) => return Ok(self.compact(revision)),
-            MirrorStep::Users { users, roles } => self.machine.adopt_users(users, roles),
+            MirrorStep::Users { users, roles } => self.machine.import_users(users, roles),
             MirrorStep::Leases(leases) => {
-                return Ok(self.machine.adopt_leases(&leases).map_err(|_| Objection::Malformed));
+                return Ok(self.machine.import_leases(&leases).map_err(|_| MirrorRejection::Malformed));
             }
             MirrorStep::Open { at, inventory } => return self.open(at, inventory),
             MirrorStep::Abandon => self.mirror.abandoned = true,
@@ -183,25 +183,25 @@ impl<T: Tables> Mirroring<'_, '_, T> {
     }
 
     /// Records that the mirror differs, or may differ, from its source.
-    fn spoil(&mut self) {
+    fn mark_unequal(&mut self) {
         self.mirror.equal = None;
         self.mirror.round.is_spoiled = true;
     }
 
     /// B10: opens the mirror to clients, if it is complete and equal to its source.
-    fn open(&mut self, at: i64, inventory: Inventory) -> Verdict {
+    fn open(&mut self, at: i64, inventory: CopyTotals) -> StepResult {
         if !self.is_at(at) && !mutated(StorageMutant::OpenedBehind) {
-            return Ok(Err(Objection::Misplaced));
+            return Ok(Err(MirrorRejection::Misplaced));
         }
         if self.mirror.equal.is_none() && !mutated(StorageMutant::OpenedUncompared) {
-            return Ok(Err(Objection::Uncompared));
+            return Ok(Err(MirrorRejection::Uncompared));
         }
         if self.machine.leases.has_orphans(self.machine.tables())? && !mutated(StorageMutant::OrphanOpened) {
-            return Ok(Err(Objection::Incomplete));
+            return Ok(Err(MirrorRejection::Incomplete));
         }
         self.copied.versions = self.mirror.keys;
         self.copied.revision = self.machine.revision;
         let opened = self.machine.open_copy(&mut self.copied, inventory);
-        Ok(opened.map_err(|_| Objection::Incomplete))
+        Ok(opened.map_err(|_| MirrorRejection::Incomplete))
     }
 }

@@ -8,22 +8,22 @@ use serde::{Deserialize, Serialize};
 
 use super::super::super::keys;
 use super::super::super::mutant::{StorageMutant, mutated};
-use super::super::super::span::Span;
+use super::super::super::span::KeySpan;
 use super::super::CopiedVersion;
-use super::{Extent, Fingerprint, Mirroring, Objection, Round, Verdict};
+use super::{MirrorRange, Fingerprint, MirrorUpdate, MirrorRejection, SyncRound, StepResult};
 use crate::machine::reader::Reader;
-use crate::machine::view::{Values, View};
+use crate::machine::view::{ValueMode, ReadView};
 use crate::tables::{Tables, TablesError};
 
 /// The limits of a [`MirrorPage`]. They are small, because comparing a page blocks the applier.
-const PAGE_KEYS: u64 = 5000;
-const PAGE_BYTES: usize = 8 << 20;
+const MAX_PAGE_KEYS: u64 = 5000;
+const MAX_PAGE_BYTES: usize = 8 << 20;
 
 /// A range of the mirror's own keys. If the source is lost, rounds of such pages allow the mirror to open without it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorPage {
     /// The range.
-    pub extent: Extent,
+    pub extent: MirrorRange,
     /// The fingerprint of the keys in the range.
     pub fingerprint: Fingerprint,
     /// The leases that those keys are attached to.
@@ -39,9 +39,9 @@ impl<T: Tables> Reader<T> {
         let at = self.revision().0;
         let (mut fingerprint, mut leases) = (Fingerprint::default(), BTreeSet::new());
         let (mut bytes, mut end) = (0, None);
-        let view = View::new(self.tables(), None, at).once();
-        view.walk(Span::From(&first), at, Values::Needed, &mut |found| {
-            if fingerprint.keys >= PAGE_KEYS || bytes >= PAGE_BYTES {
+        let view = ReadView::new(self.tables(), None, at).without_caching();
+        view.walk(KeySpan::From(&first), at, ValueMode::Needed, &mut |found| {
+            if fingerprint.keys >= MAX_PAGE_KEYS || bytes >= MAX_PAGE_BYTES {
                 end = Some(Bytes::copy_from_slice(found.key));
                 return ControlFlow::Break(());
             }
@@ -51,23 +51,23 @@ impl<T: Tables> Reader<T> {
             ControlFlow::Continue(())
         })?;
         Ok(MirrorPage {
-            extent: Extent { at, first, end },
+            extent: MirrorRange { at, first, end },
             fingerprint,
             leases,
         })
     }
 }
 
-impl Extent {
-    fn span(&self) -> Span<'_> {
+impl MirrorRange {
+    fn span(&self) -> KeySpan<'_> {
         let first = &self.first[..];
         let end = self.end.as_ref();
-        end.map_or(Span::From(first), |end| Span::Between(first, end))
+        end.map_or(KeySpan::From(first), |end| KeySpan::Between(first, end))
     }
 }
 
-impl<T: Tables> Mirroring<'_, '_, T> {
-    pub(super) fn take_page(&mut self, extent: &Extent, versions: &[CopiedVersion]) -> Verdict {
+impl<T: Tables> MirrorUpdate<'_, '_, T> {
+    pub(super) fn apply_page(&mut self, extent: &MirrorRange, versions: &[CopiedVersion]) -> StepResult {
         if let Err(objection) = self.check(extent) {
             return Ok(Err(objection));
         }
@@ -75,7 +75,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
             version.put.is_some() && version.is_possible(extent.at) && extent.span().contains(&version.key)
         };
         if !versions.iter().all(belongs) || !versions.is_sorted_by(|a, b| a.key < b.key) {
-            return Ok(Err(Objection::Malformed));
+            return Ok(Err(MirrorRejection::Malformed));
         }
         let repairs = self.repairs(extent, versions)?;
         // B9: a repair must also be newer than the compacted revision, because some nodes may have removed the versions
@@ -83,28 +83,28 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         for repair in &repairs {
             let newest = self.newest_revision(&repair.key)?.max(self.machine.compacted);
             if repair.revision <= newest && !mutated(StorageMutant::PastRewritten) {
-                return Ok(Err(Objection::Diverged));
+                return Ok(Err(MirrorRejection::Diverged));
             }
         }
         for repair in &repairs {
             let is_known = self.mirror.covers(&repair.key);
             let before = is_known.then(|| self.machine.head(&repair.key, self.finder));
-            self.adopt(repair, before.transpose()?.flatten());
+            self.import_version(repair, before.transpose()?.flatten());
         }
         if !repairs.is_empty() {
-            self.spoil();
+            self.mark_unequal();
         }
-        self.pass(extent, versions.len() as u64);
+        self.advance_round(extent, versions.len() as u64);
         Ok(Ok(()))
     }
 
-    pub(super) fn compare(&mut self, extent: &Extent, original: Fingerprint) -> Verdict {
+    pub(super) fn compare(&mut self, extent: &MirrorRange, original: Fingerprint) -> StepResult {
         if let Err(objection) = self.check(extent) {
             return Ok(Err(objection));
         }
         let mut own = Fingerprint::default();
-        let view = self.machine.view(extent.at).once();
-        view.walk(extent.span(), extent.at, Values::Needed, &mut |found| {
+        let view = self.machine.view(extent.at).without_caching();
+        view.walk(extent.span(), extent.at, ValueMode::Needed, &mut |found| {
             own.add(found);
             if own.keys > original.keys {
                 ControlFlow::Break(())
@@ -113,39 +113,39 @@ impl<T: Tables> Mirroring<'_, '_, T> {
             }
         })?;
         if own != original && !mutated(StorageMutant::DifferenceIgnored) {
-            return Ok(Err(Objection::Differs));
+            return Ok(Err(MirrorRejection::Differs));
         }
-        self.pass(extent, own.keys);
+        self.advance_round(extent, own.keys);
         Ok(Ok(()))
     }
 
     /// B9: compacts the mirror, but only so far that every version that a later page may add is newer than the
     /// compacted revision.
-    pub(super) fn compact(&mut self, revision: i64) -> Result<(), Objection> {
+    pub(super) fn compact(&mut self, revision: i64) -> Result<(), MirrorRejection> {
         if revision > self.mirror.verified && !mutated(StorageMutant::CompactedUnverified) {
-            return Err(Objection::Misplaced);
+            return Err(MirrorRejection::Misplaced);
         }
-        self.machine.compact(revision).map_err(|_| Objection::Misplaced)
+        self.machine.compact(revision).map_err(|_| MirrorRejection::Misplaced)
     }
 
     /// B8: checks that `extent` is the next range of the round, at the mirror's revision.
-    fn check(&self, extent: &Extent) -> Result<(), Objection> {
+    fn check(&self, extent: &MirrorRange) -> Result<(), MirrorRejection> {
         if extent.end.as_ref().is_some_and(|end| *end <= extent.first) {
-            return Err(Objection::Malformed);
+            return Err(MirrorRejection::Malformed);
         }
         let is_present = self.is_at(extent.at) || mutated(StorageMutant::PageOvertaken);
         let is_next = extent.first == self.mirror.round.next || mutated(StorageMutant::RangeOmitted);
-        (is_present && is_next).then_some(()).ok_or(Objection::Misplaced)
+        (is_present && is_next).then_some(()).ok_or(MirrorRejection::Misplaced)
     }
 
     /// Returns the versions that must be added to make the keys in `extent` equal to `versions`.
-    fn repairs(&self, extent: &Extent, versions: &[CopiedVersion]) -> Result<Vec<CopiedVersion>, TablesError> {
+    fn repairs(&self, extent: &MirrorRange, versions: &[CopiedVersion]) -> Result<Vec<CopiedVersion>, TablesError> {
         let mut missing: BTreeMap<&[u8], _> = versions.iter().map(|version| (&version.key[..], version)).collect();
         let (mut repairs, revision) = (Vec::new(), self.machine.revision);
-        let view = self.machine.view(revision).once();
-        view.walk(extent.span(), revision, Values::Needed, &mut |found| {
+        let view = self.machine.view(revision).without_caching();
+        view.walk(extent.span(), revision, ValueMode::Needed, &mut |found| {
             match missing.remove(found.key) {
-                Some(version) if version.found() == Some(found) => {}
+                Some(version) if version.as_key_value() == Some(found) => {}
                 Some(version) => repairs.push(version.clone()),
                 None => repairs.push(CopiedVersion::new(Bytes::copy_from_slice(found.key), revision, None)),
             }
@@ -172,7 +172,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
     }
 
     /// Advances the round past `extent`, whose `keys` keys now equal the source's.
-    fn pass(&mut self, extent: &Extent, keys: u64) {
+    fn advance_round(&mut self, extent: &MirrorRange, keys: u64) {
         if extent.first.is_empty() {
             self.mirror.round.began = extent.at;
         }
@@ -185,7 +185,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
         {
             // Changes of these keys were ignored until now.
             self.mirror.unfilled = extent.end.clone();
-            self.spoil();
+            self.mark_unequal();
         }
         let mirror = &mut self.mirror;
         if let Some(end) = end {
@@ -193,7 +193,7 @@ impl<T: Tables> Mirroring<'_, '_, T> {
             mirror.round.keys += keys;
             return;
         }
-        let Round { began, is_spoiled, .. } = std::mem::take(&mut mirror.round);
+        let SyncRound { began, is_spoiled, .. } = std::mem::take(&mut mirror.round);
         mirror.verified = began;
         mirror.equal = (!is_spoiled).then_some(mirror.sighting.time);
         // B10: some keys were missing or stale until now, so the earlier history is reported to clients as compacted.

@@ -7,12 +7,12 @@
 
 use super::super::super::alarms::{Alarm, AlarmChange, Alarms};
 use super::super::super::mutant::{StorageMutant, mutated};
-use super::super::Copied;
-use super::{Mirror, Objection};
+use super::super::CopyProgress;
+use super::{Mirror, MirrorRejection};
 
 /// The next step of the migration process during a switch.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Switch {
+pub enum SwitchStep {
     /// Raise the fence for this turn.
     Fence,
     /// Bring the mirror up to the source's last revision, and copy the leases.
@@ -31,33 +31,33 @@ pub enum Switch {
 
 /// The result of a step of a switch.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum SwitchOutcome {
     /// The step has taken effect.
     Done,
     /// The mirror rejected the last attempt of the step.
-    Refused(Objection),
+    Refused(MirrorRejection),
     /// The step failed, but may have taken effect or may still do so.
     Unknown,
 }
 
-impl Switch {
+impl SwitchStep {
     /// Returns the step that follows this one, given its outcome.
     #[must_use]
-    pub fn after(self, outcome: Outcome) -> Switch {
-        use Outcome::{Done, Refused, Unknown};
+    pub fn after(self, outcome: SwitchOutcome) -> SwitchStep {
+        use SwitchOutcome::{Done, Refused, Unknown};
         match (self, outcome) {
-            (Switch::Opened | Switch::Undone, _) => self,
-            (_, Refused(Objection::Open)) | (Switch::Open, Done) => Switch::Opened,
-            (Switch::Fence, Unknown) if mutated(StorageMutant::FenceAssumed) => Switch::Drain,
-            (Switch::Fence, Done) => Switch::Drain,
-            (Switch::Drain, Done) => Switch::Open,
+            (SwitchStep::Opened | SwitchStep::Undone, _) => self,
+            (_, Refused(MirrorRejection::Open)) | (SwitchStep::Open, Done) => SwitchStep::Opened,
+            (SwitchStep::Fence, Unknown) if mutated(StorageMutant::FenceAssumed) => SwitchStep::Drain,
+            (SwitchStep::Fence, Done) => SwitchStep::Drain,
+            (SwitchStep::Drain, Done) => SwitchStep::Open,
             // Lifting the fence is safe, because no other process proposes `Open` in this turn.
-            (Switch::Fence | Switch::Drain, _) => Switch::Lift,
-            (Switch::Open, Unknown) if mutated(StorageMutant::LiftedFirst) => Switch::Lift,
-            (Switch::Void, Done | Refused(Objection::OtherTurn | Objection::Abandoned)) => Switch::Lift,
-            (Switch::Open | Switch::Void, _) => Switch::Void,
-            (Switch::Lift, Done) => Switch::Undone,
-            (Switch::Lift, _) => Switch::Lift,
+            (SwitchStep::Fence | SwitchStep::Drain, _) => SwitchStep::Lift,
+            (SwitchStep::Open, Unknown) if mutated(StorageMutant::LiftedFirst) => SwitchStep::Lift,
+            (SwitchStep::Void, Done | Refused(MirrorRejection::OtherTurn | MirrorRejection::Abandoned)) => SwitchStep::Lift,
+            (SwitchStep::Open | SwitchStep::Void, _) => SwitchStep::Void,
+            (SwitchStep::Lift, Done) => SwitchStep::Undone,
+            (SwitchStep::Lift, _) => SwitchStep::Lift,
         }
     }
 }
@@ -72,12 +72,12 @@ impl Mirror {
     /// Returns whether this alarm is an obsolete fence that any process may remove. A `true` result stays valid,
     /// however old this progress is.
     #[must_use]
-    pub fn has_outlived(&self, alarm: u64) -> bool {
+    pub fn is_obsolete_fence(&self, alarm: u64) -> bool {
         self.has_fence(alarm) && (self.abandoned || alarm < self.turn || mutated(StorageMutant::FenceShared))
     }
 }
 
-impl Copied {
+impl CopyProgress {
     /// Returns the alarm that fences an open mirror in its current turn, for a rollback to etcd.
     #[must_use]
     pub fn fence(&self) -> Option<AlarmChange> {
@@ -91,7 +91,7 @@ impl Copied {
 
     /// Returns whether the [rollback fence](CopyProgress::fence) is among these alarms.
     #[must_use]
-    pub fn is_handed_back(&self, alarms: &Alarms) -> bool {
+    pub fn is_rolled_back(&self, alarms: &Alarms) -> bool {
         self.fence()
             .is_some_and(|fence| alarms.0.contains(&(fence.alarm, fence.member)))
     }

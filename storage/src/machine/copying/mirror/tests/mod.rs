@@ -7,64 +7,64 @@ use proptest::prelude::*;
 use super::super::super::auth::User;
 use super::super::super::command::{Command, Compact, DeleteRange, LeaseRevoke};
 use super::super::super::testing::{apply, reopened};
-use super::super::super::{Alarm, AlarmChange, Content, KvError, Stride, mutant};
-use super::super::tests::{SOURCE, Store, after, at_once, commands, delete, empty, grant, put, rows, seen};
+use super::super::super::{Alarm, AlarmChange, StateRow, KvError, GcLimits, mutant};
+use super::super::tests::{SOURCE, TestStore, store_after, apply_in_one_batch, commands, delete, empty, grant, put, rows, read_all};
 use super::super::{CopiedVersion, CopyChange, CopyStep};
 use super::*;
 
 /// A source, its mirror, and the mirror's log.
-struct Pair {
-    old: Store,
-    new: Store,
+struct MirrorFixture {
+    source: TestStore,
+    target: TestStore,
     log: Vec<Command>,
 }
 
 fn of(source: u64, turn: u64, step: MirrorStep) -> Command {
-    let sighting = Sighting::default();
+    let sighting = SourceObservation::default();
     let step = CopyStep::Mirror(Box::new(MirrorChange { turn, sighting, step }));
     Command::Copy(CopyChange { source, step })
 }
 
 fn claim() -> MirrorStep {
-    MirrorStep::Claim(Origin {
+    MirrorStep::Claim(MirrorOrigin {
         mark: 5,
-        ..Origin::default()
+        ..MirrorOrigin::default()
     })
 }
 
-impl Pair {
+impl MirrorFixture {
     /// Returns a pair whose mirror is at the source's revision, but has no keys yet.
-    fn begun(commands: &[Command]) -> Pair {
-        let (old, new, log) = (after(commands), empty(), Vec::new());
-        let mut pair = Pair { old, new, log };
+    fn begun(commands: &[Command]) -> MirrorFixture {
+        let (source, target, log) = (store_after(commands), empty(), Vec::new());
+        let mut pair = MirrorFixture { source, target, log };
         assert_eq!(pair.propose(of(SOURCE, 0, claim())), Ok(()));
         pair.skip();
         pair
     }
 
     /// Returns a pair at revision 3 in which `a` and `b` are copied and compared.
-    fn compared() -> Pair {
-        let mut pair = Pair::begun(&[put("a", 0), put("b", 0)]);
-        assert_eq!(pair.take(pair.page(9)), Ok(()));
-        pair.settle();
+    fn compared() -> MirrorFixture {
+        let mut pair = MirrorFixture::begun(&[put("a", 0), put("b", 0)]);
+        assert_eq!(pair.send(pair.page(9)), Ok(()));
+        pair.converge();
         pair
     }
 
     fn mirror(&self) -> Mirror {
-        let copied = self.new.reader().copied().expect("a copy");
+        let copied = self.target.reader().copy_progress().expect("a copy");
         copied.mirror.clone().expect("a mirror")
     }
 
     fn at(&self) -> i64 {
-        self.new.progress().revision.0
+        self.target.progress().revision.0
     }
 
     fn write(&mut self, commands: &[Command]) {
-        commands.iter().for_each(|command| _ = apply(&mut self.old, command));
+        commands.iter().for_each(|command| _ = apply(&mut self.source, command));
     }
 
-    fn propose(&mut self, command: Command) -> Result<(), Objection> {
-        let reply = apply(&mut self.new, &command).result.expect("a reply");
+    fn propose(&mut self, command: Command) -> Result<(), MirrorRejection> {
+        let reply = apply(&mut self.target, &command).result.expect("a reply");
         self.log.push(command);
         match reply {
             Reply::Objection(objection) => Err(objection),
@@ -72,19 +72,19 @@ impl Pair {
         }
     }
 
-    fn take(&mut self, step: MirrorStep) -> Result<(), Objection> {
+    fn send(&mut self, step: MirrorStep) -> Result<(), MirrorRejection> {
         self.propose(of(SOURCE, self.mirror().turn, step))
     }
 
     /// Returns all versions of the source, sorted by revision and key.
     fn history(&self) -> Vec<CopiedVersion> {
-        let version = |(key, value): &(Vec<u8>, Vec<u8>)| match Content::read(key, value).expect("a row") {
-            Some(Content::Version { key, revision, put }) => {
+        let version = |(key, value): &(Vec<u8>, Vec<u8>)| match StateRow::read(key, value).expect("a row") {
+            Some(StateRow::Version { key, revision, put }) => {
                 Some(CopiedVersion::new(key.into_owned().into(), revision, put))
             }
             _ => None,
         };
-        let mut versions: Vec<_> = rows(&self.old).iter().filter_map(version).collect();
+        let mut versions: Vec<_> = rows(&self.source).iter().filter_map(version).collect();
         versions.sort_by_key(|version| version.revision);
         versions
     }
@@ -107,7 +107,7 @@ impl Pair {
 
     fn follow(&mut self, most: usize) {
         if let Some(changes) = self.changes(most) {
-            assert_eq!(self.take(changes), Ok(()));
+            assert_eq!(self.send(changes), Ok(()));
         }
     }
 
@@ -117,19 +117,19 @@ impl Pair {
         if let MirrorStep::Changes { versions, .. } = &mut changes {
             versions.retain(|version| version.key != key);
         }
-        assert_eq!(self.take(changes), Ok(()));
+        assert_eq!(self.send(changes), Ok(()));
     }
 
     fn skip(&mut self) {
-        let (after, revision) = (self.at(), self.old.progress().revision.0);
+        let (after, revision) = (self.at(), self.source.progress().revision.0);
         assert_eq!(
-            self.take(MirrorStep::Skip { after, revision }).is_ok(),
+            self.send(MirrorStep::Skip { after, revision }).is_ok(),
             revision > after
         );
     }
 
     /// Returns the next `most` keys of the round.
-    fn range(&self, most: usize) -> (Extent, Vec<CopiedVersion>) {
+    fn range(&self, most: usize) -> (MirrorRange, Vec<CopiedVersion>) {
         let (at, first) = (self.at(), self.mirror().round.next);
         let history = self.history().into_iter().filter(|version| version.revision <= at);
         let newest: std::collections::BTreeMap<_, _> = history.map(|version| (version.key.clone(), version)).collect();
@@ -137,7 +137,7 @@ impl Pair {
         versions.retain(|version| version.put.is_some() && version.key >= first);
         let end = versions.get(most).map(|next| next.key.clone());
         versions.truncate(most);
-        (Extent { at, first, end }, versions)
+        (MirrorRange { at, first, end }, versions)
     }
 
     fn page(&self, most: usize) -> MirrorStep {
@@ -151,52 +151,52 @@ impl Pair {
     }
 
     /// Compares the next keys, and repairs them if they differ.
-    fn pass(&mut self, most: usize) {
-        match self.take(self.comparison(most)) {
-            Err(Objection::Differs) => assert_eq!(self.take(self.page(most)), Ok(())),
-            Err(objection) => assert!(objection == Objection::Misplaced && self.mirror().part > 0),
+    fn compare_next(&mut self, most: usize) {
+        match self.send(self.comparison(most)) {
+            Err(MirrorRejection::Differs) => assert_eq!(self.send(self.page(most)), Ok(())),
+            Err(objection) => assert!(objection == MirrorRejection::Misplaced && self.mirror().part > 0),
             Ok(()) => {}
         }
     }
 
     /// Applies all changes, and runs rounds until one finds all keys equal.
-    fn settle(&mut self) {
+    fn converge(&mut self) {
         self.follow(usize::MAX);
         for _ in 0..3 {
             if self.mirror().equal.is_none() {
-                self.pass(usize::MAX);
+                self.compare_next(usize::MAX);
             }
         }
         assert!(self.mirror().equal.is_some());
     }
 
     fn open(&self) -> MirrorStep {
-        let inventory = Inventory {
-            versions: seen(&self.old, 0, 0).expect("keys").count as u64,
-            leases: self.old.leases().count() as u64,
-            ..Inventory::default()
+        let inventory = CopyTotals {
+            versions: read_all(&self.source, 0, 0).expect("keys").count as u64,
+            leases: self.source.leases().count() as u64,
+            ..CopyTotals::default()
         };
-        let at = self.old.progress().revision.0;
+        let at = self.source.progress().revision.0;
         MirrorStep::Open { at, inventory }
     }
 
     fn switch(&mut self) {
-        let leases = self.old.leases().map(|lease| (lease.id, lease.ttl)).collect();
-        assert_eq!(self.take(MirrorStep::Leases(leases)), Ok(()));
-        assert_eq!(self.take(self.open()), Ok(()));
+        let leases = self.source.leases().map(|lease| (lease.id, lease.ttl)).collect();
+        assert_eq!(self.send(MirrorStep::Leases(leases)), Ok(()));
+        assert_eq!(self.send(self.open()), Ok(()));
     }
 
     /// Asserts that both stores are equal at every revision that both still have.
     fn assert_same(&self) {
-        let (old, new) = (self.old.progress(), self.new.progress());
-        assert_eq!(old.revision, new.revision);
-        for revision in old.compacted.max(new.compacted).max(1)..=old.revision.0 {
+        let (source, target) = (self.source.progress(), self.target.progress());
+        assert_eq!(source.revision, target.revision);
+        for revision in source.compacted.max(target.compacted).max(1)..=source.revision.0 {
             for limit in [0, 1] {
-                assert_eq!(seen(&self.new, revision, limit), seen(&self.old, revision, limit));
+                assert_eq!(read_all(&self.target, revision, limit), read_all(&self.source, revision, limit));
             }
         }
         for id in 1..3 {
-            assert_eq!(self.new.reader().lease_keys(id), self.old.reader().lease_keys(id));
+            assert_eq!(self.target.reader().lease_keys(id), self.source.reader().lease_keys(id));
         }
     }
 }
@@ -210,7 +210,7 @@ fn delete_all() -> Command {
 }
 
 #[derive(Clone, Debug)]
-enum Doing {
+enum Action {
     Write(Vec<Command>),
     DeleteAll,
     Follow(usize),
@@ -223,119 +223,119 @@ enum Doing {
     Restart,
 }
 
-fn doing() -> impl Strategy<Value = Doing> {
+fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
-        4 => commands().prop_map(|commands| Doing::Write(commands.into_iter().take(4).collect())),
-        1 => Just(Doing::DeleteAll),
-        6 => (1..5usize).prop_map(Doing::Follow),
-        8 => (1..5usize).prop_map(Doing::Pass),
-        3 => any::<prop::sample::Index>().prop_map(Doing::Repeat),
-        1 => Just(Doing::Skip),
-        1 => Just(Doing::Claim),
-        2 => Just(Doing::Compact),
-        1 => Just(Doing::Restart),
+        4 => commands().prop_map(|commands| Action::Write(commands.into_iter().take(4).collect())),
+        1 => Just(Action::DeleteAll),
+        6 => (1..5usize).prop_map(Action::Follow),
+        8 => (1..5usize).prop_map(Action::Pass),
+        3 => any::<prop::sample::Index>().prop_map(Action::Repeat),
+        1 => Just(Action::Skip),
+        1 => Just(Action::Claim),
+        2 => Just(Action::Compact),
+        1 => Just(Action::Restart),
     ]
 }
 
 proptest! {
     #[test]
-    fn a_mirror_is_its_original_at_every_revision_that_it_has_and_lives_on_like_it(
+    fn a_mirror_equals_its_source_at_every_revision_and_after_later_writes(
         before in commands(),
-        during in prop::collection::vec(doing(), 0..60),
+        during in prop::collection::vec(action(), 0..60),
         later in commands(),
     ) {
-        let mut pair = Pair::begun(&before);
-        for doing in during {
-            match doing {
-                Doing::Write(commands) => pair.write(&commands),
-                Doing::DeleteAll => pair.write(&[delete_all()]),
-                Doing::Follow(most) => pair.follow(most),
-                Doing::Pass(most) => pair.pass(most),
-                Doing::Repeat(index) => _ = pair.propose(index.get(&pair.log).clone()),
-                Doing::Skip => pair.skip(),
-                Doing::Claim => {
-                    prop_assert_eq!(pair.take(MirrorStep::Leases(vec![(9, 9)])), Ok(()));
-                    prop_assert_eq!(pair.take(claim()), Ok(()));
+        let mut pair = MirrorFixture::begun(&before);
+        for action in during {
+            match action {
+                Action::Write(commands) => pair.write(&commands),
+                Action::DeleteAll => pair.write(&[delete_all()]),
+                Action::Follow(most) => pair.follow(most),
+                Action::Pass(most) => pair.compare_next(most),
+                Action::Repeat(index) => _ = pair.propose(index.get(&pair.log).clone()),
+                Action::Skip => pair.skip(),
+                Action::Claim => {
+                    prop_assert_eq!(pair.send(MirrorStep::Leases(vec![(9, 9)])), Ok(()));
+                    prop_assert_eq!(pair.send(claim()), Ok(()));
                 }
-                Doing::Compact => {
-                    let _ = pair.take(MirrorStep::Compact(pair.mirror().verified));
-                    let mut sweeper = pair.new.sweeper().expect("memory");
-                    while sweeper.step(Stride::default()).expect("memory").is_some() {}
+                Action::Compact => {
+                    let _ = pair.send(MirrorStep::Compact(pair.mirror().verified));
+                    let mut sweeper = pair.target.garbage_collector().expect("memory");
+                    while sweeper.step(GcLimits::default()).expect("memory").is_some() {}
                 }
-                Doing::Restart => pair.new = reopened(&pair.new),
+                Action::Restart => pair.target = reopened(&pair.target),
             }
             #[cfg(feature = "rocks")]
-            prop_assert_eq!(pair.new.reader().examine(b"", u64::MAX).expect("memory").fault, None);
+            prop_assert_eq!(pair.target.reader().scrub(b"", u64::MAX).expect("memory").fault, None);
         }
-        pair.settle();
+        pair.converge();
         pair.switch();
         pair.assert_same();
         // Compare with a node that applies all entries at once, and never collects garbage.
-        let follower = at_once(&pair.log);
-        prop_assert_eq!(follower.progress(), pair.new.progress());
-        prop_assert_eq!(seen(&follower, 0, 0), seen(&pair.old, 0, 0));
+        let follower = apply_in_one_batch(&pair.log);
+        prop_assert_eq!(follower.progress(), pair.target.progress());
+        prop_assert_eq!(read_all(&follower, 0, 0), read_all(&pair.source, 0, 0));
         for command in later.iter().filter(|command| !matches!(command, Command::Compact(_))) {
-            prop_assert_eq!(apply(&mut pair.new, command), apply(&mut pair.old, command));
+            prop_assert_eq!(apply(&mut pair.target, command), apply(&mut pair.source, command));
         }
         pair.assert_same();
     }
 }
 
 fn a_store_with_data_does_not_become_a_mirror() {
-    let (old, new, log) = (empty(), after(&[put("x", 0)]), Vec::new());
-    let mut pair = Pair { old, new, log };
-    assert_eq!(pair.propose(of(SOURCE, 0, claim())), Err(Objection::NotEmpty));
+    let (source, target, log) = (empty(), store_after(&[put("x", 0)]), Vec::new());
+    let mut pair = MirrorFixture { source, target, log };
+    assert_eq!(pair.propose(of(SOURCE, 0, claim())), Err(MirrorRejection::NotEmpty));
 }
 
-fn a_mirror_has_one_original() {
-    let mut pair = Pair::compared();
+fn a_mirror_has_one_source() {
+    let mut pair = MirrorFixture::compared();
     assert_eq!(
         pair.propose(of(8, pair.mirror().turn, claim())),
-        Err(Objection::OtherSource)
+        Err(MirrorRejection::OtherSource)
     );
     let (source, step) = (SOURCE, CopyStep::Leases(vec![(1, 1)]));
-    let restored = apply(&mut pair.new, &Command::Copy(CopyChange { source, step }));
+    let restored = apply(&mut pair.target, &Command::Copy(CopyChange { source, step }));
     assert_eq!(restored.result, Err(KvError::NotEmpty));
 }
 
-fn an_open_mirror_is_neither_claimed_nor_given_up() {
-    let mut pair = Pair::compared();
+fn an_open_mirror_cannot_be_claimed_or_abandoned() {
+    let mut pair = MirrorFixture::compared();
     pair.switch();
     for step in [claim(), MirrorStep::Abandon] {
-        assert_eq!(pair.take(step), Err(Objection::Open));
+        assert_eq!(pair.send(step), Err(MirrorRejection::Open));
     }
 }
 
-fn a_mirror_that_was_given_up_never_opens() {
-    let mut pair = Pair::compared();
+fn an_abandoned_mirror_never_opens() {
+    let mut pair = MirrorFixture::compared();
     let (raise, alarm, member) = (true, Alarm::NoSpace, 1);
     let full = AlarmChange { raise, alarm, member };
-    pair.new.change_alarm(full);
-    assert_eq!(pair.take(MirrorStep::Abandon), Ok(()), "even during a NOSPACE alarm");
-    pair.new.change_alarm(AlarmChange { raise: false, ..full });
+    pair.target.change_alarm(full);
+    assert_eq!(pair.send(MirrorStep::Abandon), Ok(()), "even during a NOSPACE alarm");
+    pair.target.change_alarm(AlarmChange { raise: false, ..full });
     for step in [claim(), pair.open()] {
-        assert_eq!(pair.take(step), Err(Objection::Abandoned));
+        assert_eq!(pair.send(step), Err(MirrorRejection::Abandoned));
     }
 }
 
 fn a_claim_voids_the_steps_of_earlier_turns() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     let (users, roles) = (vec![("u".to_owned(), User::default())], Vec::new());
-    assert_eq!(pair.take(MirrorStep::Users { users, roles }), Ok(()));
-    assert_eq!(pair.take(claim()), Ok(()));
+    assert_eq!(pair.send(MirrorStep::Users { users, roles }), Ok(()));
+    assert_eq!(pair.send(claim()), Ok(()));
     for step in [pair.open(), claim()] {
         assert_eq!(
             pair.propose(of(SOURCE, pair.mirror().turn - 1, step)),
-            Err(Objection::OtherTurn)
+            Err(MirrorRejection::OtherTurn)
         );
     }
-    pair.new = reopened(&pair.new);
+    pair.target = reopened(&pair.target);
     pair.switch();
-    assert!(pair.new.reader().auth().users.is_empty());
+    assert!(pair.target.reader().auth().users.is_empty());
 }
 
 fn changes_are_taken_once_and_without_a_gap() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[put("a", 0), put("b", 0), delete_all()]);
     let history = pair.history();
     for (after, part, chosen) in [
@@ -351,7 +351,7 @@ fn changes_are_taken_once_and_without_a_gap() {
             versions: chosen.iter().map(|index| history[*index].clone()).collect(),
             more: false,
         };
-        assert_eq!(pair.take(changes), Err(Objection::Misplaced), "{after} {chosen:?}");
+        assert_eq!(pair.send(changes), Err(MirrorRejection::Misplaced), "{after} {chosen:?}");
     }
     pair.follow(3);
     assert_eq!(
@@ -359,51 +359,51 @@ fn changes_are_taken_once_and_without_a_gap() {
         (5, 1),
         "half of a revision does not count"
     );
-    assert_eq!(pair.take(pair.page(9)), Err(Objection::Misplaced));
+    assert_eq!(pair.send(pair.page(9)), Err(MirrorRejection::Misplaced));
 }
 
 fn a_late_skip_has_no_effect() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     for (after, revision) in [(1, 2), (1, 9), (3, 2)] {
         assert_eq!(
-            pair.take(MirrorStep::Skip { after, revision }),
-            Err(Objection::Misplaced)
+            pair.send(MirrorStep::Skip { after, revision }),
+            Err(MirrorRejection::Misplaced)
         );
     }
 }
 
 fn a_lost_event_shows_in_the_next_change_of_its_key() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[delete_all()]);
     pair.follow_without("a");
     pair.write(&[put("a", 0)]);
     pair.follow(9);
-    assert_eq!(pair.take(pair.open()), Err(Objection::Uncompared));
+    assert_eq!(pair.send(pair.open()), Err(MirrorRejection::Uncompared));
 }
 
 fn a_page_of_an_earlier_revision_has_no_effect() {
-    let mut pair = Pair::begun(&[put("a", 0), put("b", 0)]);
+    let mut pair = MirrorFixture::begun(&[put("a", 0), put("b", 0)]);
     let page = pair.page(9);
     pair.write(&[delete("a")]);
     pair.follow(9);
-    assert_eq!(pair.take(page), Err(Objection::Misplaced));
+    assert_eq!(pair.send(page), Err(MirrorRejection::Misplaced));
 }
 
 fn a_round_omits_no_range() {
-    let mut pair = Pair::begun(&[put("a", 0), put("b", 0)]);
+    let mut pair = MirrorFixture::begun(&[put("a", 0), put("b", 0)]);
     let (mut extent, versions) = pair.range(9);
     extent.first = "b".into();
     let page = MirrorStep::Page(extent, versions[1..].to_vec());
-    assert_eq!(pair.take(page), Err(Objection::Misplaced));
+    assert_eq!(pair.send(page), Err(MirrorRejection::Misplaced));
 }
 
 fn a_round_finds_and_repairs_a_lost_event() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[delete_all(), put("c", 0)]);
     pair.follow_without("a");
-    pair.pass(9);
+    pair.compare_next(9);
     assert_eq!(pair.mirror().equal, None);
-    pair.settle();
+    pair.converge();
     pair.switch();
     pair.assert_same();
 }
@@ -418,88 +418,88 @@ fn a_fingerprint_has_every_part_of_a_key() {
         |version| version.put.as_mut().expect("a put").lease += 1,
         |version| version.put.as_mut().expect("a put").value = "w".into(),
     ];
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     for change in changes {
         let (extent, mut versions) = pair.range(9);
         change(&mut versions[1]);
         let comparison = MirrorStep::Compare(extent, Fingerprint::of(&versions));
-        assert_eq!(pair.take(comparison), Err(Objection::Differs));
+        assert_eq!(pair.send(comparison), Err(MirrorRejection::Differs));
     }
 }
 
 fn a_page_does_not_bring_a_deleted_key_back() {
     for swept in [false, true] {
-        let mut pair = Pair::compared();
+        let mut pair = MirrorFixture::compared();
         let (_, versions) = pair.range(9);
         pair.write(&[delete("a"), put("c", 0)]);
         pair.follow(9);
-        pair.pass(9);
+        pair.compare_next(9);
         if swept {
-            assert_eq!(pair.take(MirrorStep::Compact(5)), Ok(()));
-            let mut sweeper = pair.new.sweeper().expect("memory");
-            while sweeper.step(Stride::default()).expect("memory").is_some() {}
+            assert_eq!(pair.send(MirrorStep::Compact(5)), Ok(()));
+            let mut sweeper = pair.target.garbage_collector().expect("memory");
+            while sweeper.step(GcLimits::default()).expect("memory").is_some() {}
         }
         let (extent, present) = pair.range(9);
         let page = MirrorStep::Page(extent, [&versions[..1], &present].concat());
-        assert_eq!(pair.take(page), Err(Objection::Diverged));
+        assert_eq!(pair.send(page), Err(MirrorRejection::Diverged));
     }
 }
 
 fn a_compaction_leaves_room_for_repairs() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[put("a", 0), put("b", 0)]);
     pair.skip();
-    let _ = pair.take(MirrorStep::Compact(5));
-    pair.settle();
+    let _ = pair.send(MirrorStep::Compact(5));
+    pair.converge();
     let compact = Command::Compact(Compact { revision: 5 });
-    assert_eq!(apply(&mut pair.new, &compact).result, Err(KvError::Restoring));
+    assert_eq!(apply(&mut pair.target, &compact).result, Err(KvError::Restoring));
 }
 
 fn a_mirror_opens_only_at_the_last_revision() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[put("a", 0)]);
-    assert_eq!(pair.take(pair.open()), Err(Objection::Misplaced));
+    assert_eq!(pair.send(pair.open()), Err(MirrorRejection::Misplaced));
 }
 
 fn a_mirror_opens_only_after_an_equal_round() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[put("a", 0)]);
     pair.skip();
     for _ in 0..2 {
-        assert_eq!(pair.take(pair.open()), Err(Objection::Uncompared));
-        pair.pass(9);
+        assert_eq!(pair.send(pair.open()), Err(MirrorRejection::Uncompared));
+        pair.compare_next(9);
     }
     pair.switch();
 }
 
 fn a_mirror_opens_only_with_as_many_keys_as_its_original() {
-    let mut pair = Pair::compared();
+    let mut pair = MirrorFixture::compared();
     pair.write(&[delete_all()]);
     pair.follow_without("a");
-    assert_eq!(pair.take(pair.open()), Err(Objection::Incomplete));
+    assert_eq!(pair.send(pair.open()), Err(MirrorRejection::Incomplete));
 }
 
 fn a_mirror_opens_only_with_the_lease_of_every_key() {
-    let mut pair = Pair::begun(&[grant(-1), put("a", -1)]);
-    pair.settle();
-    assert_eq!(pair.take(MirrorStep::Leases(vec![(2, 60)])), Ok(()));
-    assert_eq!(pair.take(pair.open()), Err(Objection::Incomplete));
-    assert_eq!(pair.take(claim()), Ok(()));
+    let mut pair = MirrorFixture::begun(&[grant(-1), put("a", -1)]);
+    pair.converge();
+    assert_eq!(pair.send(MirrorStep::Leases(vec![(2, 60)])), Ok(()));
+    assert_eq!(pair.send(pair.open()), Err(MirrorRejection::Incomplete));
+    assert_eq!(pair.send(claim()), Ok(()));
     pair.switch();
-    apply(&mut pair.new, &Command::LeaseRevoke(LeaseRevoke { id: -1 }));
-    assert_eq!(seen(&pair.new, 0, 0).map(|seen| seen.count), Ok(0));
+    apply(&mut pair.target, &Command::LeaseRevoke(LeaseRevoke { id: -1 }));
+    assert_eq!(read_all(&pair.target, 0, 0).map(|seen| seen.count), Ok(0));
 }
 
-fn history_begins_where_it_is_whole() {
-    let mut pair = Pair::begun(&[put("a", 0), put("b", 0)]);
-    pair.pass(1);
+fn history_begins_where_it_is_complete() {
+    let mut pair = MirrorFixture::begun(&[put("a", 0), put("b", 0)]);
+    pair.compare_next(1);
     pair.write(&[delete("b"), put("a", 0)]);
-    pair.settle();
+    pair.converge();
     pair.write(&[put("a", 0)]);
     pair.follow(9);
     pair.switch();
     pair.assert_same();
-    assert_eq!(pair.new.progress().compacted, 5);
+    assert_eq!(pair.target.progress().compacted, 5);
 }
 
 #[test]
@@ -512,17 +512,17 @@ fn each_condition_holds_and_its_mutant_dies() {
         ),
         (
             StorageMutant::StrangerFollowed,
-            a_mirror_has_one_original,
+            a_mirror_has_one_source,
             "left: Ok(())\n right: Err(OtherSource)",
         ),
         (
             StorageMutant::OpenReclaimed,
-            an_open_mirror_is_neither_claimed_nor_given_up,
+            an_open_mirror_cannot_be_claimed_or_abandoned,
             "left: Ok(())\n right: Err(Open)",
         ),
         (
             StorageMutant::AbandonForgotten,
-            a_mirror_that_was_given_up_never_opens,
+            an_abandoned_mirror_never_opens,
             "left: Ok(())\n right: Err(Abandoned)",
         ),
         (
@@ -592,7 +592,7 @@ fn each_condition_holds_and_its_mutant_dies() {
         ),
         (
             StorageMutant::HistoryClaimed,
-            history_begins_where_it_is_whole,
+            history_begins_where_it_is_complete,
             "count: 1 })\n right: Ok(RangeReply",
         ),
     ]);

@@ -7,14 +7,14 @@ use super::*;
 
 /// A request in flight.
 #[derive(Clone, Debug)]
-enum Request {
+enum SwitchRequest {
     Raise(u64),
     Lift(u64),
     Propose(u64, MirrorStep),
 }
 
 #[derive(Copy, Clone, Debug)]
-enum Event {
+enum SwitchEvent {
     /// A process claims the next turn, in order to switch.
     Start,
     /// A process takes a step, and receives the response.
@@ -24,27 +24,27 @@ enum Event {
     /// A delayed request arrives.
     Arrive(usize),
     /// A process reads the mirror's progress, which a later cleanup uses to find obsolete fences.
-    Look,
-    Tidy,
+    ReadProgress,
+    RemoveFences,
     Abandon,
     /// A client writes to the source.
     Write,
 }
 
-struct World {
-    pair: Pair,
+struct Simulation {
+    pair: MirrorFixture,
     fences: BTreeSet<u64>,
     /// For each process: its turn, its next step, and its `Open` step.
-    commands: Vec<(u64, Switch, MirrorStep)>,
-    delayed: Vec<Request>,
-    looked: Mirror,
+    commands: Vec<(u64, SwitchStep, MirrorStep)>,
+    delayed: Vec<SwitchRequest>,
+    seen_progress: Mirror,
 }
 
-impl World {
-    fn after(events: &[Event]) -> World {
-        let pair = Pair::compared();
-        let mut world = World {
-            looked: pair.mirror(),
+impl Simulation {
+    fn after(events: &[SwitchEvent]) -> Simulation {
+        let pair = MirrorFixture::compared();
+        let mut world = Simulation {
+            seen_progress: pair.mirror(),
             pair,
             fences: BTreeSet::new(),
             commands: Vec::new(),
@@ -55,78 +55,78 @@ impl World {
     }
 
     fn is_open(&self) -> bool {
-        !self.pair.new.copying.is_closed()
+        !self.pair.target.copying.is_closed()
     }
 
-    fn on(&mut self, event: Event) {
+    fn on(&mut self, event: SwitchEvent) {
         match event {
-            Event::Start if self.pair.take(claim()).is_ok() => {
+            SwitchEvent::Start if self.pair.send(claim()).is_ok() => {
                 let turn = self.pair.mirror().turn;
-                self.commands.push((turn, Switch::Fence, MirrorStep::Report));
+                self.commands.push((turn, SwitchStep::Fence, MirrorStep::Report));
             }
-            Event::Step(index) | Event::Stall(index) if !self.commands.is_empty() => {
-                self.step(index % self.commands.len(), matches!(event, Event::Stall(_)));
+            SwitchEvent::Step(index) | SwitchEvent::Stall(index) if !self.commands.is_empty() => {
+                self.step(index % self.commands.len(), matches!(event, SwitchEvent::Stall(_)));
             }
-            Event::Arrive(index) if !self.delayed.is_empty() => {
+            SwitchEvent::Arrive(index) if !self.delayed.is_empty() => {
                 let request = self.delayed.remove(index % self.delayed.len());
                 self.deliver(request);
             }
-            Event::Look => self.looked = self.pair.mirror(),
-            Event::Tidy => self.fences.retain(|fence| !self.looked.has_outlived(*fence)),
-            Event::Abandon => _ = self.pair.take(MirrorStep::Abandon),
-            Event::Write if self.fences.is_empty() => self.pair.write(&[put("a", 0)]),
+            SwitchEvent::ReadProgress => self.seen_progress = self.pair.mirror(),
+            SwitchEvent::RemoveFences => self.fences.retain(|fence| !self.seen_progress.is_obsolete_fence(*fence)),
+            SwitchEvent::Abandon => _ = self.pair.send(MirrorStep::Abandon),
+            SwitchEvent::Write if self.fences.is_empty() => self.pair.write(&[put("a", 0)]),
             _ => {}
         }
         if self.is_open() {
             assert!(!self.fences.is_empty(), "both stores accept writes");
             self.pair.assert_same();
         }
-        let is_told = self.commands.iter().any(|(_, next, _)| *next == Switch::Opened);
+        let is_told = self.commands.iter().any(|(_, next, _)| *next == SwitchStep::Opened);
         assert!(self.is_open() || !is_told);
     }
 
     fn step(&mut self, index: usize, is_late: bool) {
         let (turn, next, open) = self.commands[index].clone();
         let request = match next {
-            Switch::Fence => Request::Raise(turn),
-            Switch::Drain => {
+            SwitchStep::Fence => SwitchRequest::Raise(turn),
+            SwitchStep::Drain => {
                 self.commands[index].2 = self.pair.open();
-                Request::Propose(turn, self.pair.changes(usize::MAX).unwrap_or(MirrorStep::Report))
+                SwitchRequest::Propose(turn, self.pair.changes(usize::MAX).unwrap_or(MirrorStep::Report))
             }
-            Switch::Open => Request::Propose(turn, open),
-            Switch::Void => Request::Propose(turn, claim()),
-            Switch::Lift => Request::Lift(turn),
-            Switch::Opened | Switch::Undone => return,
+            SwitchStep::Open => SwitchRequest::Propose(turn, open),
+            SwitchStep::Void => SwitchRequest::Propose(turn, claim()),
+            SwitchStep::Lift => SwitchRequest::Lift(turn),
+            SwitchStep::Opened | SwitchStep::Undone => return,
         };
         let outcome = if is_late {
             self.delayed.push(request);
-            Outcome::Unknown
+            SwitchOutcome::Unknown
         } else {
             self.deliver(request)
         };
         self.commands[index].1 = next.after(outcome);
     }
 
-    fn deliver(&mut self, request: Request) -> Outcome {
+    fn deliver(&mut self, request: SwitchRequest) -> SwitchOutcome {
         let result = match request {
-            Request::Raise(turn) => Ok(self.fences.insert(turn)),
-            Request::Lift(turn) => Ok(self.fences.remove(&turn)),
-            Request::Propose(turn, step) => self.pair.propose(of(SOURCE, turn, step)).map(|()| true),
+            SwitchRequest::Raise(turn) => Ok(self.fences.insert(turn)),
+            SwitchRequest::Lift(turn) => Ok(self.fences.remove(&turn)),
+            SwitchRequest::Propose(turn, step) => self.pair.propose(of(SOURCE, turn, step)).map(|()| true),
         };
-        result.map_or_else(Outcome::Refused, |_| Outcome::Done)
+        result.map_or_else(SwitchOutcome::Refused, |_| SwitchOutcome::Done)
     }
 }
 
-fn event() -> impl Strategy<Value = Event> {
+fn event() -> impl Strategy<Value = SwitchEvent> {
     prop_oneof![
-        6 => Just(Event::Start),
-        24 => (0..6usize).prop_map(Event::Step),
-        9 => (0..6usize).prop_map(Event::Stall),
-        6 => (0..6usize).prop_map(Event::Arrive),
-        4 => Just(Event::Look),
-        4 => Just(Event::Tidy),
-        1 => Just(Event::Abandon),
-        6 => Just(Event::Write),
+        6 => Just(SwitchEvent::Start),
+        24 => (0..6usize).prop_map(SwitchEvent::Step),
+        9 => (0..6usize).prop_map(SwitchEvent::Stall),
+        6 => (0..6usize).prop_map(SwitchEvent::Arrive),
+        4 => Just(SwitchEvent::ReadProgress),
+        4 => Just(SwitchEvent::RemoveFences),
+        1 => Just(SwitchEvent::Abandon),
+        6 => Just(SwitchEvent::Write),
     ]
 }
 
@@ -136,38 +136,38 @@ proptest! {
         events in prop::collection::vec(event(), 0..30),
         gives_up: bool,
     ) {
-        let mut world = World::after(&events);
+        let mut world = Simulation::after(&events);
         while !world.delayed.is_empty() {
-            world.on(Event::Arrive(0));
+            world.on(SwitchEvent::Arrive(0));
         }
         if gives_up {
-            [Event::Abandon, Event::Look, Event::Tidy].into_iter().for_each(|event| world.on(event));
+            [SwitchEvent::Abandon, SwitchEvent::ReadProgress, SwitchEvent::RemoveFences].into_iter().for_each(|event| world.on(event));
             prop_assert!(world.is_open() || world.fences.is_empty());
         } else {
             world.commands.clear();
-            [Event::Start, Event::Step(0), Event::Step(0), Event::Step(0)].into_iter().for_each(|event| world.on(event));
+            [SwitchEvent::Start, SwitchEvent::Step(0), SwitchEvent::Step(0), SwitchEvent::Step(0)].into_iter().for_each(|event| world.on(event));
             prop_assert!(world.is_open() || world.pair.mirror().abandoned);
         }
     }
 }
 
 fn a_fence_without_an_answer_does_not_count() {
-    use Event::{Stall, Start, Step};
-    let world = World::after(&[Start, Stall(0), Step(0), Step(0)]);
-    assert_eq!(world.commands[0].1, Switch::Undone);
+    use SwitchEvent::{Stall, Start, Step};
+    let world = Simulation::after(&[Start, Stall(0), Step(0), Step(0)]);
+    assert_eq!(world.commands[0].1, SwitchStep::Undone);
 }
 
 fn the_fence_stays_while_an_open_is_under_way() {
-    use Event::{Arrive, Stall, Start, Step};
-    let voided = World::after(&[Start, Step(0), Step(0), Stall(0), Step(0), Arrive(0), Step(0)]);
+    use SwitchEvent::{Arrive, Stall, Start, Step};
+    let voided = Simulation::after(&[Start, Step(0), Step(0), Stall(0), Step(0), Arrive(0), Step(0)]);
     assert!(!voided.is_open() && voided.fences.is_empty());
-    let opened = World::after(&[Start, Step(0), Step(0), Stall(0), Arrive(0), Step(0)]);
-    assert_eq!(opened.commands[0].1, Switch::Opened);
+    let opened = Simulation::after(&[Start, Step(0), Step(0), Stall(0), Arrive(0), Step(0)]);
+    assert_eq!(opened.commands[0].1, SwitchStep::Opened);
 }
 
 fn a_slow_command_does_not_remove_the_fence_of_a_later_switch() {
-    use Event::{Look, Start, Step, Tidy};
-    let world = World::after(&[Start, Step(0), Start, Look, Start, Step(2), Step(2), Tidy, Step(2)]);
+    use SwitchEvent::{ReadProgress, Start, Step, RemoveFences};
+    let world = Simulation::after(&[Start, Step(0), Start, ReadProgress, Start, Step(2), Step(2), RemoveFences, Step(2)]);
     assert!(world.is_open() && world.fences.len() == 1);
 }
 
