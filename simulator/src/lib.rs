@@ -34,16 +34,16 @@ mod scene;
 mod world;
 
 pub use judge::checker::{Property, Violation};
-pub use judge::coverage::{Counts, CoveragePoint, CrashPoint, Fault, Tally};
+pub use judge::coverage::{Counts, CoveragePoint, CrashPoint, Fault, RunCounters};
 pub use judge::linearizable;
 pub use mutant::{
-    CATALOGUE, CatalogueError, Chapter, Entry, Expected, Kill, MISSING, MUTANTS, Missing, Mutant, Recorded, Row, book,
+    CATALOGUE, CatalogueError, Chapter, CatalogueEntry, ExpectedResult, MutantKill, BUGS_WITHOUT_MUTANTS, MUTANTS, BugWithoutMutant, Mutant, RecordedKill, MutantResult, book,
     book_file, entries, record, recorded,
 };
 pub use paxos::MUTANTS_ENABLED;
 pub use plan::reduction::{ParseReductionError, Reduction};
-pub use plan::shrink::{Shrunk, shrink};
+pub use plan::shrink::{ShrunkFailure, shrink};
 pub use plan::swarm::Plan;
-pub use run::{Failure, run, tell, transcribe};
-pub use scene::{ParseScenarioError, ParseSketchError, Played, Scene, Story, play};
-pub use world::cluster::Summary;
+pub use run::{RunFailure, run, run_traced, to_tla_trace};
+pub use scene::{ParseScenarioError, ParseSketchError, ScenarioResult, Scenario, Transcript, play};
+pub use world::cluster::RunSummary;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Identifies an independent stream of random numbers within a run.
 #[derive(Copy, Clone, Debug)]
-pub enum Concern {
+pub enum RandomStream {
     /// The plan of a run.
     Swarm,
     /// Message loss, duplication and delay.
@@ -40,9 +40,9 @@ pub struct Random {
 
 impl Random {
     /// Creates the generator of one stream in the run of `seed`.
-    pub fn new(seed: u64, concern: Concern) -> Random {
+    pub fn new(seed: u64, concern: RandomStream) -> Random {
         let mut mix = seed ^ (concern as u64 + 1).wrapping_mul(0xA076_1D64_78BD_642F);
-        let mut word = || {
+        let mut next_u64 = || {
             mix = mix.wrapping_add(0x9E37_79B9_7F4A_7C15);
             let mut z = mix;
             z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
@@ -50,13 +50,13 @@ impl Random {
             z ^ (z >> 31)
         };
         Random {
-            state: [word(), word(), word(), word()],
+            state: [next_u64(), next_u64(), next_u64(), next_u64()],
         }
     }
 
     /// Creates an independent generator, seeded with this one's next output.
     pub fn fork(&mut self) -> Random {
-        Random::new(self.word(), Concern::Swarm)
+        Random::new(self.next_u64(), RandomStream::Swarm)
     }
 
     /// Shuffles a slice.
@@ -67,7 +67,7 @@ impl Random {
     }
 
     /// Returns the next 64 random bits.
-    pub fn word(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         let s = &mut self.state;
         let result = s[0].wrapping_add(s[3]).rotate_left(23).wrapping_add(s[0]);
         let shifted = s[1] << 17;
@@ -82,7 +82,7 @@ impl Random {
 
     /// Returns a number below `bound`, which must be at least 1.
     pub fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.word()) * u128::from(bound)) >> 64) as u64
+        ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
     /// Returns an index into a slice of length `len`, which must be at least 1.
@@ -113,16 +113,16 @@ impl Random {
     }
 
     /// Returns a duration from `low` to `high`, inclusive.
-    pub fn span(&mut self, low: Duration, high: Duration) -> Duration {
+    pub fn duration_between(&mut self, low: Duration, high: Duration) -> Duration {
         Duration::from_nanos(self.between(nanos(low), nanos(high).max(nanos(low))))
     }
 
     /// Returns an exponentially distributed duration with this mean. It uses only integers and approximates the
     /// logarithm's mantissa linearly, which is at most 9 % off and gives the same result on every machine.
     pub fn exponential(&mut self, mean: Duration) -> Duration {
-        let word = self.word() | 1;
-        let zeros = word.leading_zeros();
-        let mantissa = (word << zeros) << 1 >> 32;
+        let next_u64 = self.next_u64() | 1;
+        let zeros = next_u64.leading_zeros();
+        let mantissa = (next_u64 << zeros) << 1 >> 32;
         let thousandths = (u64::from(zeros) + 1) * 1000 - ((mantissa * 1000) >> 32);
         Duration::from_nanos(((u128::from(nanos(mean)) * u128::from(thousandths) * 693) / 1_000_000) as u64)
     }
@@ -141,16 +141,16 @@ mod tests {
     fn streams_differ_by_concern_and_repeat_by_seed() {
         let words = |seed, concern| {
             let mut random = Random::new(seed, concern);
-            [random.word(), random.word()]
+            [random.next_u64(), random.next_u64()]
         };
-        assert_eq!(words(7, Concern::Disk), words(7, Concern::Disk));
-        assert_ne!(words(7, Concern::Disk), words(7, Concern::Network));
-        assert_ne!(words(7, Concern::Disk), words(8, Concern::Disk));
+        assert_eq!(words(7, RandomStream::Disk), words(7, RandomStream::Disk));
+        assert_ne!(words(7, RandomStream::Disk), words(7, RandomStream::Network));
+        assert_ne!(words(7, RandomStream::Disk), words(8, RandomStream::Disk));
     }
 
     #[test]
     fn exponential_has_its_mean() {
-        let mut random = Random::new(1, Concern::Network);
+        let mut random = Random::new(1, RandomStream::Network);
         let total: u64 = (0..100_000)
             .map(|_| nanos(random.exponential(Duration::from_micros(100))))
             .sum();
@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn bounds_are_kept() {
-        let mut random = Random::new(2, Concern::Workload);
+        let mut random = Random::new(2, RandomStream::Workload);
         for _ in 0..10_000 {
             assert!((3..=9).contains(&random.between(3, 9)));
             assert!((1..=1000).contains(&random.magnitude(1, 1000)));

@@ -9,15 +9,15 @@ use crate::judge::checker::{Property, Violation};
 use crate::judge::spec::SpecTrace;
 use crate::mutant::Mutant;
 use crate::plan::swarm::Plan;
-use crate::world::cluster::{Cluster, Summary};
-use crate::world::keyspaces::World;
+use crate::world::cluster::{Cluster, RunSummary};
+use crate::world::keyspaces::MultiLogCluster;
 
 /// The number of final events that the report of a failed run shows.
-const STORY: u64 = 50;
+const REPORTED_EVENTS: u64 = 50;
 
 /// A run that violated a property.
 #[derive(Clone, Debug)]
-pub struct Failure {
+pub struct RunFailure {
     /// The seed.
     pub seed: u64,
     /// The violated property.
@@ -25,14 +25,14 @@ pub struct Failure {
     /// The number of events before the violation.
     pub events: u64,
     /// The number of scheduled faults before the violation.
-    pub(crate) strikes: u64,
+    pub(crate) faults: u64,
     /// The last events, one per line, with each event's consequences indented below it.
-    pub story: Vec<String>,
+    pub trace: Vec<String>,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for RunFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for line in &self.story {
+        for line in &self.trace {
             writeln!(f, "  {line}")?;
         }
         write!(f, "seed {} after {} events: {}", self.seed, self.events, self.violation)
@@ -43,57 +43,57 @@ impl fmt::Display for Failure {
 ///
 /// # Errors
 /// A [`RunFailure`] with the violation and the run's last events.
-pub fn run(plan: &Plan) -> Result<Summary, Box<Failure>> {
+pub fn run(plan: &Plan) -> Result<RunSummary, Box<RunFailure>> {
     let first = run_once(plan, u64::MAX);
     let violation = match first.result {
         Ok(summary) => return Ok(summary),
         Err(violation) => violation,
     };
     // Repeat the run, this time formatting its last events.
-    let again = run_once(plan, first.events.saturating_sub(STORY));
+    let again = run_once(plan, first.events.saturating_sub(REPORTED_EVENTS));
     let same = first.events == again.events && again.result.is_err_and(|other| other.detail == violation.detail);
-    let mut story = again.story;
+    let mut trace = again.trace;
     if !same {
-        story.push(format!(
+        trace.push(format!(
             "(the seed is not deterministic: a second run had {} events)",
             again.events
         ));
     }
-    Err(Box::new(Failure {
+    Err(Box::new(RunFailure {
         seed: plan.seed,
         violation,
         events: first.events,
-        strikes: first.strikes,
-        story,
+        faults: first.faults,
+        trace,
     }))
 }
 
 /// Runs a plan. If it fails, returns the violated property and the numbers of events and faults before the violation.
-pub(crate) fn fails(plan: &Plan) -> Option<(Property, u64, u64)> {
+pub(crate) fn find_violation(plan: &Plan) -> Option<(Property, u64, u64)> {
     let run = run_once(plan, u64::MAX);
     run.result
         .err()
-        .map(|violation| (violation.property, run.events, run.strikes))
+        .map(|violation| (violation.property, run.events, run.faults))
 }
 
 /// Runs a plan, and returns its result with the trace of all events from number `from` on.
-pub fn tell(plan: &Plan, from: u64) -> (Result<Summary, Violation>, Vec<String>) {
+pub fn run_traced(plan: &Plan, from: u64) -> (Result<RunSummary, Violation>, Vec<String>) {
     let run = run_once(plan, from);
-    (run.result, run.story)
+    (run.result, run.trace)
 }
 
 /// Runs a plan and returns its first `steps` as a TLA+ module, which the model must accept unless a mutant is enabled.
 /// Disks never lose synced data in this run; otherwise it is the normal run of its seed.
 #[must_use]
-pub fn transcribe(plan: &Plan, steps: usize) -> String {
-    Mutant::set(plan.mutant);
-    let mut plan = plan.clone().sparing_disks();
+pub fn to_tla_trace(plan: &Plan, steps: usize) -> String {
+    Mutant::enable(plan.mutant);
+    let mut plan = plan.clone().without_disk_loss();
     // The model has no time, and therefore no read leases.
-    plan.lending = None;
+    plan.local_reads = None;
     let mut cluster = Cluster::new(plan.clone(), u64::MAX);
     cluster.spec = Some(SpecTrace::new(plan.nodes(), steps));
     // After a violation the trace ends there, and the model validates that much.
-    let _ = caught(|| cluster.run());
+    let _ = catch_panic(|| cluster.run());
     let mutant = plan.mutant.map(|mutant| format!(", {}", mutant.name()));
     let title = format!("Seed {}, {}{}.", plan.seed, plan.system(), mutant.unwrap_or_default());
     cluster
@@ -103,34 +103,34 @@ pub fn transcribe(plan: &Plan, steps: usize) -> String {
 }
 
 /// The result and the trace of one execution.
-struct Run {
-    result: Result<Summary, Violation>,
+struct RunResult {
+    result: Result<RunSummary, Violation>,
     events: u64,
-    strikes: u64,
-    story: Vec<String>,
+    faults: u64,
+    trace: Vec<String>,
 }
 
-fn run_once(plan: &Plan, lines_from: u64) -> Run {
-    Mutant::set(plan.mutant);
+fn run_once(plan: &Plan, lines_from: u64) -> RunResult {
+    Mutant::enable(plan.mutant);
     if plan.keyspaces > 0 {
-        let mut world = World::new(plan, lines_from);
-        let result = caught(|| world.run()).flatten();
-        let (strikes, trace) = (world.strikes(), world.into_trace());
-        return Run {
+        let mut world = MultiLogCluster::new(plan, lines_from);
+        let result = catch_panic(|| world.run()).flatten();
+        let (faults, trace) = (world.fault_count(), world.into_trace());
+        return RunResult {
             result,
             events: trace.events(),
-            strikes,
-            story: trace.into_lines(),
+            faults,
+            trace: trace.into_lines(),
         };
     }
     let mut cluster = Cluster::new(plan.clone(), lines_from);
     // The cluster is only read for its trace after a panic, never stepped again.
-    let result = caught(|| cluster.run()).flatten();
-    Run {
+    let result = catch_panic(|| cluster.run()).flatten();
+    RunResult {
         result,
         events: cluster.trace.events(),
-        strikes: cluster.strikes(),
-        story: cluster.trace.into_lines(),
+        faults: cluster.fault_count(),
+        trace: cluster.trace.into_lines(),
     }
 }
 
@@ -141,7 +141,7 @@ thread_local! {
 
 /// Runs a closure and converts a panic into a violation. The panic message goes into the report instead of being
 /// printed.
-pub(crate) fn caught<T>(must_not_panic: impl FnOnce() -> T) -> Result<T, Violation> {
+pub(crate) fn catch_panic<T>(must_not_panic: impl FnOnce() -> T) -> Result<T, Violation> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
         let before = std::panic::take_hook();

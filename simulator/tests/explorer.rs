@@ -1,18 +1,18 @@
 //! Explores small instances exhaustively, compares the results with and without reductions, and kills some mutants.
 
-use simulator::explorer::{Bounds, CoverageGoal, Ending, Exploration, explore};
+use simulator::explorer::{Bounds, CoverageGoal, SearchOutcome, Exploration, explore};
 
 /// Explores all states within the bounds. No property may be violated, and each goal in `reached` must be reached.
 fn exhaust(bounds: &Bounds, reached: &[CoverageGoal]) -> Exploration {
     let exploration = explore(bounds, |_, _| true).expect("the bounds are valid");
     match &exploration.ending {
-        Ending::Exhausted => {}
-        Ending::Violated(violation, path) => panic!("{}\n{violation}", path.join("\n")),
+        SearchOutcome::Exhausted => {}
+        SearchOutcome::Violated(violation, path) => panic!("{}\n{violation}", path.join("\n")),
         ending => panic!("{ending:?} after {} states", exploration.states),
     }
     for reach in reached {
         assert!(
-            exploration.reached.of(*reach) > 0,
+            exploration.reached.get(*reach) > 0,
             "it never happened that {}",
             reach.name()
         );
@@ -21,7 +21,7 @@ fn exhaust(bounds: &Bounds, reached: &[CoverageGoal]) -> Exploration {
     exploration
 }
 
-const DUEL: [CoverageGoal; 6] = [
+const DUEL_GOALS: [CoverageGoal; 6] = [
     CoverageGoal::Chosen,
     CoverageGoal::Applied,
     CoverageGoal::Contended,
@@ -32,13 +32,13 @@ const DUEL: [CoverageGoal; 6] = [
 
 #[test]
 fn three_nodes_and_two_duelling_proposers_are_explored_to_the_end() {
-    exhaust(&Bounds::smallest(3), &DUEL);
+    exhaust(&Bounds::smallest(3), &DUEL_GOALS);
     exhaust(
         &Bounds {
             ballots: 3,
             ..Bounds::smallest(3)
         },
-        &DUEL,
+        &DUEL_GOALS,
     );
 }
 
@@ -51,7 +51,7 @@ fn two_nodes_with_a_crash_are_explored_to_the_end() {
     };
     exhaust(
         &bounds,
-        &[&DUEL[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
+        &[&DUEL_GOALS[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
     );
 }
 
@@ -63,7 +63,7 @@ fn three_nodes_with_a_crash_are_explored_to_the_end() {
     };
     exhaust(
         &bounds,
-        &[&DUEL[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
+        &[&DUEL_GOALS[..], &[CoverageGoal::LostWrites, CoverageGoal::CrashedAfter]].concat(),
     );
 }
 
@@ -73,7 +73,7 @@ fn three_nodes_that_fetch_what_they_missed_are_explored_to_the_end() {
         fetches: 1,
         ..Bounds::smallest(3)
     };
-    exhaust(&bounds, &[&DUEL[..], &[CoverageGoal::Learned]].concat());
+    exhaust(&bounds, &[&DUEL_GOALS[..], &[CoverageGoal::Learned]].concat());
 }
 
 #[test]
@@ -154,13 +154,13 @@ fn reductions_lose_no_outcome_of_three_nodes() {
 }
 
 #[test]
-fn an_exploration_repeats_itself() {
+fn an_exploration_is_deterministic() {
     let counts = || {
         let bounds = Bounds {
             duplicates: 1,
             ..Bounds::smallest(3)
         };
-        let exploration = exhaust(&bounds, &DUEL);
+        let exploration = exhaust(&bounds, &DUEL_GOALS);
         (exploration.states, exploration.steps, exploration.depth)
     };
     assert_eq!(counts(), counts());
@@ -171,7 +171,7 @@ fn an_exploration_repeats_itself() {
 mod mutants {
     use super::exhaust;
     use paxos::mutant::Mutant as CoreMutant;
-    use simulator::explorer::{Bounds, Ending, explore};
+    use simulator::explorer::{Bounds, SearchOutcome, explore};
     use simulator::{Mutant, Property};
 
     fn kill(mutant: CoreMutant, bounds: Bounds, by: Property, steps: usize) {
@@ -180,7 +180,7 @@ mod mutants {
             ..bounds
         };
         let exploration = explore(&bounds, |_, _| true).expect("the bounds are valid");
-        let Ending::Violated(violation, path) = exploration.ending else {
+        let SearchOutcome::Violated(violation, path) = exploration.ending else {
             panic!("{mutant:?} survived {} states", exploration.states)
         };
         assert_eq!(violation.property, by, "{violation}");
@@ -241,7 +241,7 @@ mod mutants {
     }
 
     #[test]
-    fn what_breaks_no_rule_survives() {
+    fn harmless_mutants_survive() {
         for mutant in [CoreMutant::VoteKept, CoreMutant::Thrifty] {
             exhaust(
                 &Bounds {

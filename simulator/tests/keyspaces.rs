@@ -1,14 +1,14 @@
 //! Whole runs with keyspaces, in which nodes lose disks and directories, and are removed and added again.
 
-use simulator::{CoveragePoint, Plan, Tally, run};
+use simulator::{CoveragePoint, Plan, RunCounters, run};
 
 /// The number of seeds in the smoke test. `simulate --keyspaces --seeds 0..60` runs the same ones.
-const SMOKE: u64 = 60;
+const SMOKE_SEEDS: u64 = 60;
 
 #[test]
-fn seeds_with_keyspaces_hold_and_something_happened_in_them() {
-    let mut tally = Tally::default();
-    for seed in 0..SMOKE {
+fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
+    let mut tally = RunCounters::default();
+    for seed in 0..SMOKE_SEEDS {
         match run(&Plan::new(seed).with_keyspaces()) {
             Ok(summary) => tally.merge(&summary.tally),
             Err(failure) => panic!("{failure}"),
@@ -19,8 +19,8 @@ fn seeds_with_keyspaces_hold_and_something_happened_in_them() {
     let rare = [CoveragePoint::FollowRefused];
     for seen in CoveragePoint::OF_KEYSPACES.iter().filter(|seen| !rare.contains(seen)) {
         assert!(
-            tally.coverage.of(*seen) > 0,
-            "in {SMOKE} seeds it never happened that {}",
+            tally.coverage.get(*seen) > 0,
+            "in {SMOKE_SEEDS} seeds it never happened that {}",
             seen.name()
         );
     }
@@ -36,7 +36,7 @@ fn a_seed_with_keyspaces_that_once_failed_holds() {
 }
 
 #[test]
-fn a_seed_with_keyspaces_repeats_itself_bit_for_bit() {
+fn a_seed_with_keyspaces_is_deterministic() {
     let hash = |seed| {
         run(&Plan::new(seed).with_keyspaces())
             .map(|summary| summary.hash)

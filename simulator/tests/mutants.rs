@@ -6,20 +6,20 @@
 use simulator::{book, book_file, entries, recorded};
 
 /// The number of events that a mutant must survive, or be killed within. `simulate mutants` uses more.
-const EVENTS: u64 = 300_000;
+const MAX_EVENTS: u64 = 300_000;
 
 /// Each scenario violates its property with the mutant, and nothing without it. A mutant without a scenario must be
 /// killed in the simulated cluster. Recorded seeds become stale whenever the simulator draws an additional random
 /// number, so a stale seed of a mutant with a scenario is only reported, and does not fail the test.
 #[test]
-fn every_mutant_meets_its_end() {
+fn every_mutant_has_its_expected_result() {
     let seeds = recorded().expect("the recorded seeds");
     let mut wrong = Vec::new();
     let mut stale = 0;
     for entry in entries() {
         let known = seeds.get(entry.name).map(|known| known.seed);
-        let row = entry.judge(known, EVENTS, false).expect("a mutant of this build");
-        wrong.extend(row.wrong);
+        let row = entry.test(known, MAX_EVENTS, false).expect("a mutant of this build");
+        wrong.extend(row.mismatch);
         stale += u32::from(known.is_some() && row.kill.map(|kill| kill.seed) != known);
     }
     if stale > 0 {
@@ -33,7 +33,7 @@ fn every_mutant_meets_its_end() {
 }
 
 #[test]
-fn the_book_tells_what_happens() {
+fn the_generated_page_is_up_to_date() {
     let written = std::fs::read_to_string(book_file()).expect("docs/paxos-made-wrong.md");
     let told = book().expect("every scenario plays");
     let differing = written.lines().zip(told.lines()).position(|(old, new)| old != new);

@@ -1,11 +1,11 @@
 //! Whole runs: a smoke test of many seeds, determinism, and the killing of mutants.
 
-use simulator::{CoveragePoint, CrashPoint, Fault, MUTANTS, Mutant, Plan, Property, Tally, recorded, run, shrink};
+use simulator::{CoveragePoint, CrashPoint, Fault, MUTANTS, Mutant, Plan, Property, RunCounters, recorded, run, shrink};
 
 /// The number of seeds in the smoke test. `simulate --seeds 0..400` runs the same ones.
-const SMOKE: u64 = 400;
+const SMOKE_SEEDS: u64 = 400;
 /// The number of seeds within which every mutant must be killed.
-const HUNT: u64 = 1200;
+const MAX_SEEDS_PER_MUTANT: u64 = 1200;
 
 /// Seeds that found bugs, which are now fixed:
 ///
@@ -16,7 +16,7 @@ const HUNT: u64 = 1200;
 ///   phase 1.
 /// - In 1797841517001126, followers skipped each value that arrived with the news that the previous one was chosen,
 ///   because the two did not fit into their memory.
-const ONCE_FAILED: [u64; 6] = [
+const REGRESSION_SEEDS: [u64; 6] = [
     1815,
     10_852,
     500_952,
@@ -27,7 +27,7 @@ const ONCE_FAILED: [u64; 6] = [
 
 #[test]
 fn seeds_that_once_failed_hold() {
-    for seed in ONCE_FAILED {
+    for seed in REGRESSION_SEEDS {
         if let Err(failure) = run(&Plan::new(seed)) {
             panic!("{failure}");
         }
@@ -37,7 +37,7 @@ fn seeds_that_once_failed_hold() {
 /// Reduced runs that found bugs. In the first, a member returned with its old identity on a rolled-back disk (R9). In
 /// the second, the promise of a node without a state made every candidate wait for a slot that the node could not serve
 /// (C3). In the third, nodes with full memory accepted only one slot per election timeout (E6).
-const ONCE_FAILED_REDUCED: [(u64, &str); 3] = [
+const REDUCED_REGRESSION_SEEDS: [(u64, &str); 3] = [
     (
         1_797_947_253_017_356,
         "omit=1-10+14-31+33-35+37+39-40+42+44-45+47-53+55-56+58-77+79-80+83-103+105-107+109-122+124-131+133+137-277+279-281+283-284+286 steady",
@@ -51,7 +51,7 @@ const ONCE_FAILED_REDUCED: [(u64, &str); 3] = [
 
 #[test]
 fn reduced_runs_that_once_failed_hold() {
-    for (seed, words) in ONCE_FAILED_REDUCED {
+    for (seed, words) in REDUCED_REGRESSION_SEEDS {
         let reduction = words.parse().expect("a reduction");
         if let Err(failure) = run(&Plan::new(seed).reduced(&reduction)) {
             panic!("{failure}");
@@ -60,9 +60,9 @@ fn reduced_runs_that_once_failed_hold() {
 }
 
 #[test]
-fn smoke_seeds_hold_and_something_happened_in_them() {
-    let mut tally = Tally::default();
-    for seed in 0..SMOKE {
+fn smoke_seeds_pass_and_hit_all_coverage_points() {
+    let mut tally = RunCounters::default();
+    for seed in 0..SMOKE_SEEDS {
         match run(&Plan::new(seed)) {
             Ok(summary) => tally.merge(&summary.tally),
             Err(failure) => panic!("{failure}"),
@@ -71,15 +71,15 @@ fn smoke_seeds_hold_and_something_happened_in_them() {
     // A run in which nothing happened proves nothing.
     for fault in Fault::ALL {
         assert!(
-            tally.faults.of(*fault) > 0,
-            "in {SMOKE} seeds there were never any {}",
+            tally.faults.get(*fault) > 0,
+            "in {SMOKE_SEEDS} seeds there were never any {}",
             fault.name()
         );
     }
     for step in CrashPoint::ALL {
         assert!(
-            tally.steps.of(*step) > 0,
-            "in {SMOKE} seeds no process ever crashed at: {}",
+            tally.steps.get(*step) > 0,
+            "in {SMOKE_SEEDS} seeds no process ever crashed at: {}",
             step.name()
         );
     }
@@ -89,15 +89,15 @@ fn smoke_seeds_hold_and_something_happened_in_them() {
     let here = |seen: &&CoveragePoint| !rare.contains(seen) && !CoveragePoint::OF_KEYSPACES.contains(seen);
     for seen in CoveragePoint::ALL.iter().filter(here) {
         assert!(
-            tally.coverage.of(*seen) > 0,
-            "in {SMOKE} seeds it never happened that {}",
+            tally.coverage.get(*seen) > 0,
+            "in {SMOKE_SEEDS} seeds it never happened that {}",
             seen.name()
         );
     }
 }
 
 #[test]
-fn a_seed_repeats_itself_bit_for_bit() {
+fn a_seed_is_deterministic() {
     for seed in [1, 2, 10, 11, 12, 13] {
         let (first, second) = (run(&Plan::new(seed)), run(&Plan::new(seed)));
         let hashes = [&first, &second].map(|result| result.as_ref().map(|summary| summary.hash).map_err(|f| f.events));
@@ -108,8 +108,8 @@ fn a_seed_repeats_itself_bit_for_bit() {
 }
 
 #[test]
-fn a_shrunk_failure_is_the_same_failure_and_repeats_from_its_words() {
-    let plan = Plan::new(1).with(Some(Mutant::ForgetVotes));
+fn a_shrunk_failure_is_reproduced_from_its_reduction() {
+    let plan = Plan::new(1).with_mutant(Some(Mutant::ForgetVotes));
     let failure = run(&plan).expect_err("the mutant is killed");
     let mut tries = 200;
     let shrunk = shrink(&plan, &failure, || {
@@ -133,22 +133,22 @@ fn kill(mutant: Mutant, only: Option<Property>) -> Option<(u64, Property, u64)> 
         Some(only) => property == only,
         None => !matches!(property, Property::Liveness | Property::Bounds | Property::NoPanic),
     };
-    known.into_iter().chain(0..HUNT).find_map(|seed| {
-        let plan = Plan::new(seed).with(Some(mutant));
-        let plan = only.into_iter().fold(plan, Plan::judging_only);
+    known.into_iter().chain(0..MAX_SEEDS_PER_MUTANT).find_map(|seed| {
+        let plan = Plan::new(seed).with_mutant(Some(mutant));
+        let plan = only.into_iter().fold(plan, Plan::checking_only);
         let failure = run(&plan).err().filter(|failure| counts(failure.violation.property))?;
         Some((seed, failure.violation.property, failure.events))
     })
 }
 
 #[test]
-fn every_mutant_dies() {
+fn every_mutant_is_killed() {
     // This mutant is safe: a read is linearized when the lease is checked, not when the read is served.
     let harmless = [Mutant::ReadServedLate];
     for (name, mutant, rule) in MUTANTS.iter().filter(|(_, mutant, _)| !harmless.contains(mutant)) {
         let killed = kill(*mutant, None);
         let Some((seed, property, events)) = killed else {
-            panic!("{name} (breaks {rule}) survived {HUNT} seeds")
+            panic!("{name} (breaks {rule}) survived {MAX_SEEDS_PER_MUTANT} seeds")
         };
         println!(
             "{name:<26} {rule:<4} killed by {} at seed {seed} after {events} events",
@@ -179,7 +179,7 @@ fn mutants_are_caught_by_their_consequences_alone() {
         let killed = kill(mutant, Some(only));
         assert!(
             killed.is_some(),
-            "{}, checked by {} alone, survived {HUNT} seeds",
+            "{}, checked by {} alone, survived {MAX_SEEDS_PER_MUTANT} seeds",
             mutant.name(),
             only.name()
         );

@@ -3,10 +3,10 @@
 use simulator::{entries, play};
 
 #[test]
-fn no_scene_does_the_core_any_harm() {
+fn no_scenario_violates_a_property_without_its_mutant() {
     let mut played = 0;
     for entry in entries() {
-        let Some(scene) = entry.scene().expect("a valid scenario file") else {
+        let Some(scene) = entry.scenario().expect("a valid scenario file") else {
             continue;
         };
         let harm = play(&scene, None, None);
@@ -14,7 +14,7 @@ fn no_scene_does_the_core_any_harm() {
             harm.violation.is_none(),
             "the core breaks the rule that {} is about:\n{}",
             entry.name,
-            harm.story.text()
+            harm.transcript.text()
         );
         played += 1;
     }

@@ -69,7 +69,7 @@ async fn work(client: u64, history: &KeyHistory, cluster: &Cluster, mut random: 
                 tokio::time::sleep(PAUSE).await;
                 break;
             }
-            tokio::time::sleep(random.span(Duration::ZERO, THINKING)).await;
+            tokio::time::sleep(random.duration_between(Duration::ZERO, THINKING)).await;
         }
     }
 }

@@ -13,7 +13,7 @@ use cli::certs::Authority;
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;
-use simulator::random::{Concern, Random};
+use simulator::random::{RandomStream, Random};
 use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::Identity;
@@ -50,7 +50,7 @@ impl Cluster {
         }
         certify(&plan, folder)?;
         let mut processes = Vec::new();
-        let mut random = Random::new(plan.seed, Concern::Clock);
+        let mut random = Random::new(plan.seed, RandomStream::Clock);
         for (node, own) in plan.nodes().zip(&ports) {
             let settings = folder.join(format!("n{node}.toml"));
             let clock_rate = plan.clock_rate(&mut random);

@@ -104,7 +104,7 @@ impl Holder {
                 if let Some(sabotage) = self.sabotage {
                     sabotage.after_keep_alive(lease, &mut link, random).await;
                 }
-                tokio::time::sleep(random.span(Duration::ZERO, interval * 2)).await;
+                tokio::time::sleep(random.duration_between(Duration::ZERO, interval * 2)).await;
                 if random.chance(100) {
                     break;
                 }
@@ -163,7 +163,7 @@ impl Holder {
         let Ok(held) = held else { return };
         self.watches.count("locks held");
         self.watches.holds(held.clone());
-        tokio::time::sleep(random.span(Duration::ZERO, Duration::from_millis(300))).await;
+        tokio::time::sleep(random.duration_between(Duration::ZERO, Duration::from_millis(300))).await;
         // If this request is lost, the lock is released when the lease ends.
         let _ = link.unlock(&held).await;
     }

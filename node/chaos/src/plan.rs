@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorum::NodeId;
-use simulator::random::{Concern, Random};
+use simulator::random::{RandomStream, Random};
 
 /// The clients' keyspace, in rounds where they do not use `default`.
 pub(crate) const KEYSPACE: &str = "orders";
@@ -46,18 +46,18 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) fn of(seed: u64) -> Plan {
-        let mut random = Random::new(seed, Concern::Swarm);
+        let mut random = Random::new(seed, RandomStream::Swarm);
         let millis = Duration::from_millis;
         let founders = *random.pick(&[3, 5, 5]);
         let near = millis(1);
-        let [a, b, c] = [(); 3].map(|()| random.span(millis(4), millis(50)));
+        let [a, b, c] = [(); 3].map(|()| random.duration_between(millis(4), millis(50)));
         let round_trips = [[near, a, b], [a, near, c], [b, c, near]];
         let systems = systems(founders);
         Plan {
             seed,
             founders,
             system: random.pick(&systems).clone(),
-            lease: random.chance(600).then(|| random.span(millis(300), millis(900))),
+            lease: random.chance(600).then(|| random.duration_between(millis(300), millis(900))),
             drift_ppm: *random.pick(&[1_000, 20_000, 100_000]),
             hand_back: random.chance(500).then_some(Duration::from_secs(3)),
             keep_slots: *random.pick(&[50, 500, 5000]),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use quorum::NodeId;
-use simulator::random::{Concern, Random};
+use simulator::random::{RandomStream, Random};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -53,13 +53,13 @@ pub(crate) async fn play(config: Game<'_>) -> anyhow::Result<Round> {
     let (storm_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);
     let looking = tokio::spawn(lookout::run(cluster.clone(), history.clone(), ended));
-    let mut random = Random::new(config.plan.seed, Concern::Workload);
+    let mut random = Random::new(config.plan.seed, RandomStream::Workload);
     let mut clients = client::start(&history, &cluster, &mut random, config.sabotage);
     let watches = Arc::new(WatchHistory::new(history.clone()));
     let (let_go, forgotten) = watch::channel(false);
-    let mut random = Random::new(config.plan.seed, Concern::Leases);
+    let mut random = Random::new(config.plan.seed, RandomStream::Leases);
     let mut holders = holder::start(&watches, &cluster, &mut random, config.sabotage, &forgotten);
-    let mut random = Random::new(config.plan.seed, Concern::Watches);
+    let mut random = Random::new(config.plan.seed, RandomStream::Watches);
     let mut watchers = watcher::start(&watches, &cluster, &mut random, config.sabotage);
     let context = Scene {
         cluster: cluster.clone(),
@@ -124,7 +124,7 @@ async fn drill(config: &Game<'_>, context: &Scene) -> anyhow::Result<()> {
     }
     let drills = Drills {
         context: context.clone(),
-        random: Random::new(config.plan.seed, Concern::Faults),
+        random: Random::new(config.plan.seed, RandomStream::Faults),
         sabotage: config.sabotage,
     };
     let mut interrupted = config.interrupted.clone();
@@ -142,13 +142,13 @@ fn start_faults(context: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<I
     }
     let network = Network {
         context: context.clone(),
-        random: Random::new(seed, Concern::Network),
+        random: Random::new(seed, RandomStream::Network),
     };
     let lives = Lives {
         context: context.clone(),
-        random: Random::new(seed, Concern::Process),
+        random: Random::new(seed, RandomStream::Process),
     };
-    let operator = Operator::new(context.clone(), Random::new(seed, Concern::Operator));
+    let operator = Operator::new(context.clone(), Random::new(seed, RandomStream::Operator));
     let mut injectors = vec![
         tokio::spawn(async move {
             network.run().await;
@@ -158,7 +158,7 @@ fn start_faults(context: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<I
         tokio::spawn(operator.run()),
     ];
     if context.cluster.plan.in_keyspace {
-        let mut random = Random::new(seed, Concern::Disk);
+        let mut random = Random::new(seed, RandomStream::Disk);
         let tenants = (0..TENANTS.len()).map(|index| Tenant::new(context.clone(), random.fork(), index, sabotage));
         injectors.extend(tenants.map(|tenant| tokio::spawn(tenant.run())));
         injectors.push(tokio::spawn(Migration::run(context.clone(), random.fork(), sabotage)));

@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
-use simulator::{Entry, book, entries};
+use simulator::{CatalogueEntry, book, entries};
 
-use super::mutants::paxos_is_mutable;
+use super::mutants::has_core_mutants;
 
 #[derive(Args)]
 pub(super) struct Arguments {
@@ -22,7 +22,7 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
-    if !paxos_is_mutable() {
+    if !has_core_mutants() {
         eprintln!("This build has no mutants of the core. Build it with:");
         eprintln!("  cargo run --release -p simulator --features mutants -- explain NAME");
         return ExitCode::from(2);
@@ -44,15 +44,15 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
 }
 
 fn explain(name: &str, mermaid: bool) -> anyhow::Result<String> {
-    let entry = Entry::named(name).with_context(|| {
+    let entry = CatalogueEntry::named(name).with_context(|| {
         let names: Vec<_> = entries()
             .map(|entry| format!("  {:<26} {}", entry.name, entry.title))
             .collect();
         format!("unknown mutant {name}; the mutants are:\n{}", names.join("\n"))
     })?;
-    let story = match entry.scene()? {
+    let story = match entry.scenario()? {
         None => entry.sketch()?,
-        Some(_) => Some(entry.play()?.story),
+        Some(_) => Some(entry.play()?.transcript),
     };
     if mermaid {
         return story

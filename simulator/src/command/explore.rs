@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use quorum::SystemSpec;
 use serde_json::json;
-use simulator::explorer::{Bounds, CoverageGoal, Ending, Exploration, Hunted, explore, hunt};
+use simulator::explorer::{Bounds, CoverageGoal, SearchOutcome, Exploration, MutantSearchResult, explore, search_mutant};
 use simulator::{Mutant, Property};
 
 use super::plan_options;
@@ -107,11 +107,11 @@ impl Arguments {
 }
 
 /// The maximum number of states to explore per instance when searching for a mutant's violation.
-const HUNTED_STATES: u32 = 600_000;
+const MAX_STATES_PER_INSTANCE: u32 = 600_000;
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     if arguments.mutants {
-        return hunt_all(arguments.only);
+        return search_all_mutants(arguments.only);
     }
     let begun = Instant::now();
     let limit = Duration::from_secs_f64(arguments.minutes.max(0.0) * 60.0);
@@ -126,7 +126,7 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
         Format::Text => print_text(arguments, &exploration, begun.elapsed()),
         Format::Json => print_json(arguments, &exploration, begun.elapsed()),
     }
-    if matches!(exploration.ending, Ending::Violated(..)) {
+    if matches!(exploration.ending, SearchOutcome::Violated(..)) {
         ExitCode::FAILURE
     } else {
         ExitCode::SUCCESS
@@ -134,13 +134,13 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
 }
 
 /// Prints the result for each mutant as a Markdown table.
-fn hunt_all(only: Option<Property>) -> ExitCode {
+fn search_all_mutants(only: Option<Property>) -> ExitCode {
     println!("| mutant | breaks | instance | states | steps | found by |");
     println!("|---|---|---|---|---|---|");
     for mutant in Mutant::all().filter(|mutant| matches!(mutant, Mutant::Core(_))) {
         let (name, rule) = (mutant.name(), mutant.rule());
-        match hunt(mutant, HUNTED_STATES, only) {
-            Ok(Hunted::Killed {
+        match search_mutant(mutant, MAX_STATES_PER_INSTANCE, only) {
+            Ok(MutantSearchResult::Killed {
                 instance,
                 states,
                 path,
@@ -149,8 +149,8 @@ fn hunt_all(only: Option<Property>) -> ExitCode {
                 let (steps, by) = (path.len(), violation.property.name());
                 println!("| {name} | {rule} | `{instance}` | {states} | {steps} | {by} |");
             }
-            Ok(Hunted::Survived { asked: 0, .. }) => println!("| {name} | {rule} | – | | | never triggered |"),
-            Ok(Hunted::Survived { exhausted, .. }) => {
+            Ok(MutantSearchResult::Survived { triggered: 0, .. }) => println!("| {name} | {rule} | – | | | never triggered |"),
+            Ok(MutantSearchResult::Survived { exhausted, .. }) => {
                 let (seen, of) = exhausted;
                 println!("| {name} | {rule} | – | | | survives; {seen} of {of} exhausted |");
             }
@@ -164,15 +164,15 @@ fn hunt_all(only: Option<Property>) -> ExitCode {
 }
 
 /// Describes the outcome of an exploration in one line.
-fn verdict(ending: &Ending) -> String {
+fn describe_outcome(ending: &SearchOutcome) -> String {
     match ending {
-        Ending::Exhausted => {
+        SearchOutcome::Exhausted => {
             "exhausted: every state within the bounds was visited, and none violates a property".to_owned()
         }
-        Ending::Violated(violation, path) => format!("violated after {} steps: {violation}", path.len()),
-        Ending::TooDeep => "not exhausted: the depth limit was reached".to_owned(),
-        Ending::TooMany => "not exhausted: the state limit was reached".to_owned(),
-        Ending::Stopped => "not exhausted: the time limit was reached".to_owned(),
+        SearchOutcome::Violated(violation, path) => format!("violated after {} steps: {violation}", path.len()),
+        SearchOutcome::TooDeep => "not exhausted: the depth limit was reached".to_owned(),
+        SearchOutcome::TooManyStates => "not exhausted: the state limit was reached".to_owned(),
+        SearchOutcome::Stopped => "not exhausted: the time limit was reached".to_owned(),
     }
 }
 
@@ -211,20 +211,20 @@ fn print_text(arguments: &Arguments, exploration: &Exploration, took: Duration) 
     );
     println!("reached:");
     for reach in CoverageGoal::ALL {
-        println!("  {:>10}  {}", reached.of(*reach), reach.name());
+        println!("  {:>10}  {}", reached.get(*reach), reach.name());
     }
-    if let Ending::Violated(_, path) = ending {
+    if let SearchOutcome::Violated(_, path) = ending {
         path.iter().for_each(|line| println!("{line}"));
     }
-    println!("{}", verdict(ending));
+    println!("{}", describe_outcome(ending));
 }
 
 fn print_json(arguments: &Arguments, exploration: &Exploration, took: Duration) {
     let reached = CoverageGoal::ALL
         .iter()
-        .map(|reach| (reach.name(), exploration.reached.of(*reach)));
+        .map(|reach| (reach.name(), exploration.reached.get(*reach)));
     let (violation, path) = match &exploration.ending {
-        Ending::Violated(violation, path) => (Some(violation.to_string()), Some(path)),
+        SearchOutcome::Violated(violation, path) => (Some(violation.to_string()), Some(path)),
         _ => (None, None),
     };
     let report = json!({
@@ -253,8 +253,8 @@ fn print_json(arguments: &Arguments, exploration: &Exploration, took: Duration) 
         "messages": exploration.messages,
         "seconds": took.as_secs_f64(),
         "reached": reached.collect::<std::collections::BTreeMap<_, _>>(),
-        "exhausted": matches!(exploration.ending, Ending::Exhausted),
-        "verdict": verdict(&exploration.ending),
+        "exhausted": matches!(exploration.ending, SearchOutcome::Exhausted),
+        "verdict": describe_outcome(&exploration.ending),
         "violation": violation,
         "path": path,
     });

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
-use simulator::{Entry, Expected, MISSING, Mutant, Row, entries, record, recorded};
+use simulator::{CatalogueEntry, ExpectedResult, BUGS_WITHOUT_MUTANTS, Mutant, MutantResult, entries, record, recorded};
 
 #[derive(Args)]
 pub(super) struct Arguments {
@@ -22,23 +22,23 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 3_000_000)]
     events: u64,
     /// The output format.
-    #[arg(short, long, value_enum, default_value_t = Form::Table)]
-    output: Form,
+    #[arg(short, long, value_enum, default_value_t = OutputFormat::Table)]
+    output: OutputFormat,
 }
 
 #[derive(Copy, Clone, PartialEq, Eq, ValueEnum)]
-enum Form {
+enum OutputFormat {
     Table,
     Json,
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
-    if !paxos_is_mutable() {
+    if !has_core_mutants() {
         eprintln!("This build has no mutants of the core. Build it with:");
         eprintln!("  cargo run --release -p simulator --features mutants -- mutants");
         return ExitCode::from(2);
     }
-    match judge(arguments) {
+    match test_mutants(arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -49,15 +49,15 @@ pub(super) fn execute(arguments: &Arguments) -> ExitCode {
 }
 
 /// Returns whether this build includes the mutants of the core.
-pub(super) fn paxos_is_mutable() -> bool {
+pub(super) fn has_core_mutants() -> bool {
     Mutant::all().any(|mutant| matches!(mutant, Mutant::Core(_)))
 }
 
-fn judge(arguments: &Arguments) -> anyhow::Result<bool> {
+fn test_mutants(arguments: &Arguments) -> anyhow::Result<bool> {
     let begun = Instant::now();
-    let chosen: Vec<&'static Entry> = match &arguments.only {
+    let chosen: Vec<&'static CatalogueEntry> = match &arguments.only {
         None => entries().collect(),
-        Some(name) => vec![Entry::named(name).with_context(|| format!("unknown mutant {name}"))?],
+        Some(name) => vec![CatalogueEntry::named(name).with_context(|| format!("unknown mutant {name}"))?],
     };
     let seeds = if arguments.record {
         Default::default()
@@ -67,18 +67,18 @@ fn judge(arguments: &Arguments) -> anyhow::Result<bool> {
     let mut rows = Vec::new();
     for entry in chosen {
         if arguments.search {
-            entry.find_scene()?;
+            entry.search_scenario()?;
         }
-        let row = entry.judge(
+        let row = entry.test(
             seeds.get(entry.name).map(|known| known.seed),
             arguments.events,
             arguments.record,
         )?;
-        if arguments.output == Form::Table {
+        if arguments.output == OutputFormat::Table {
             if rows.is_empty() {
-                head();
+                print_header();
             }
-            show(&row);
+            print_row(&row);
         }
         rows.push(row);
     }
@@ -86,20 +86,20 @@ fn judge(arguments: &Arguments) -> anyhow::Result<bool> {
         record(&rows)?;
     }
     match arguments.output {
-        Form::Table => conclude(&rows, arguments, begun.elapsed()),
-        Form::Json => json(&rows),
+        OutputFormat::Table => print_summary(&rows, arguments, begun.elapsed()),
+        OutputFormat::Json => print_json(&rows),
     }
-    Ok(rows.iter().all(|row| row.wrong.is_none()))
+    Ok(rows.iter().all(|row| row.mismatch.is_none()))
 }
 
-fn head() {
+fn print_header() {
     println!(
         "{:<26} {:<7} {:<9} {:<9} {:>5}  {:<42} {:>6} {:>9} {:>7}",
         "mutant", "rule", "expected", "verdict", "moves", "seen by", "seed", "events", "ms"
     );
 }
 
-fn show(row: &Row) {
+fn print_row(row: &MutantResult) {
     let mutant = row.entry.mutant();
     let dash = || "-".to_owned();
     println!(
@@ -107,30 +107,30 @@ fn show(row: &Row) {
         row.entry.name,
         mutant.map_or("", Mutant::rule),
         row.expected(),
-        row.verdict(),
-        row.scene.as_ref().map_or_else(dash, |(moves, _)| moves.to_string()),
+        row.outcome(),
+        row.scenario.as_ref().map_or_else(dash, |(moves, _)| moves.to_string()),
         row.kill.map_or("-", |kill| kill.property.name()),
         row.kill.map_or_else(dash, |kill| kill.seed.to_string()),
         row.kill.map_or(row.survived, |kill| kill.events),
         row.took.as_millis(),
     );
-    if let Some(wrong) = &row.wrong {
+    if let Some(wrong) = &row.mismatch {
         println!("        UNEXPECTED: {wrong}");
     }
 }
 
-fn conclude(rows: &[Row], arguments: &Arguments, took: Duration) {
+fn print_summary(rows: &[MutantResult], arguments: &Arguments, took: Duration) {
     if arguments.only.is_none() {
         println!("\nBugs that other tests cover instead of a mutant:");
-        for missing in MISSING {
+        for missing in BUGS_WITHOUT_MUTANTS {
             println!("  {}: {}", missing.what, missing.why);
         }
     }
     let survivors = rows
         .iter()
-        .filter(|row| matches!(row.entry.expected, Expected::Survives(_)))
+        .filter(|row| matches!(row.entry.expected, ExpectedResult::Survives(_)))
         .count();
-    let wrong = rows.iter().filter(|row| row.wrong.is_some()).count();
+    let wrong = rows.iter().filter(|row| row.mismatch.is_some()).count();
     println!(
         "\n{} mutants, {} to be killed and {survivors} to survive: {wrong} not as expected; {:.1} s",
         rows.len(),
@@ -140,8 +140,8 @@ fn conclude(rows: &[Row], arguments: &Arguments, took: Duration) {
 }
 
 /// Prints the rows as JSON. All strings are plain ASCII, so Rust's debug quoting produces valid JSON.
-fn json(rows: &[Row]) {
-    let line = |row: &Row| {
+fn print_json(rows: &[MutantResult]) {
+    let line = |row: &MutantResult| {
         let mutant = row.entry.mutant();
         let kill = row.kill.map_or("null".to_owned(), |kill| {
             format!(
@@ -151,7 +151,7 @@ fn json(rows: &[Row]) {
                 kill.events
             )
         });
-        let scene = row.scene.as_ref().map_or("null".to_owned(), |(moves, harm)| {
+        let scene = row.scenario.as_ref().map_or("null".to_owned(), |(moves, harm)| {
             format!("{{\"moves\": {moves}, \"harm\": {harm:?}}}")
         });
         format!(
@@ -159,11 +159,11 @@ fn json(rows: &[Row]) {
             row.entry.name,
             mutant.map_or("", Mutant::rule),
             row.expected(),
-            row.verdict(),
+            row.outcome(),
             row.survived,
             row.hits,
             row.took.as_millis(),
-            row.wrong
+            row.mismatch
                 .as_ref()
                 .map_or("null".to_owned(), |wrong| format!("{wrong:?}"))
         )

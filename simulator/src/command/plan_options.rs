@@ -6,7 +6,7 @@ use simulator::{Mutant, Plan, Property, Reduction};
 
 /// Options that modify the plan of a seed.
 #[derive(Args, Clone)]
-pub(super) struct Choice {
+pub(super) struct PlanOptions {
     /// Enable this mutant on every node.
     #[arg(long, value_name = "NAME", value_parser = parse_mutant)]
     mutant: Option<Mutant>,
@@ -27,23 +27,23 @@ pub(super) struct Choice {
     reduce: Reduction,
 }
 
-impl Choice {
+impl PlanOptions {
     /// Returns the plan of `seed` with these options applied.
     pub(super) fn plan(&self, seed: u64) -> Plan {
-        let plan = Plan::new(seed).with(self.mutant);
+        let plan = Plan::new(seed).with_mutant(self.mutant);
         let plan = if self.keyspaces { plan.with_keyspaces() } else { plan };
         let plan = if self.read_everywhere {
-            plan.reading_everywhere()
+            plan.with_local_reads()
         } else {
             plan
         };
         let plan = plan.reduced(&self.reduce);
-        let plan = self.only.into_iter().fold(plan, Plan::judging_only);
+        let plan = self.only.into_iter().fold(plan, Plan::checking_only);
         self.ignore.iter().fold(plan, |plan, ignored| plan.ignoring(*ignored))
     }
 
     /// Returns the command-line arguments that reproduce these options, with `reduction` applied.
-    pub(super) fn arguments(&self, reduction: &Reduction) -> String {
+    pub(super) fn to_arguments(&self, reduction: &Reduction) -> String {
         let mutant = self.mutant.iter().map(|mutant| format!(" --mutant {}", mutant.name()));
         let keyspaces = self.keyspaces.then(|| " --keyspaces".to_owned());
         let everywhere = self.read_everywhere.then(|| " --read-everywhere".to_owned());

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::report::Total;
+use super::report::RunReport;
 
 pub(super) struct Progress {
     bar: ProgressBar,
@@ -32,7 +32,7 @@ impl Progress {
         }
     }
 
-    pub(super) fn show(&self, total: &Total, seed: u64, elapsed: Duration) {
+    pub(super) fn update(&self, total: &RunReport, seed: u64, elapsed: Duration) {
         let done = match self.limit {
             Some(limit) => elapsed.min(limit).as_secs(),
             None => seed + 1 - self.first,
@@ -46,7 +46,7 @@ impl Progress {
         ));
     }
 
-    pub(super) fn say(&self, what: &'static str) {
+    pub(super) fn set_message(&self, what: &'static str) {
         self.bar.set_message(what);
         self.bar.tick();
     }

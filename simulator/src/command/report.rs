@@ -5,22 +5,22 @@ use std::fmt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use simulator::{Counts, CoveragePoint, CrashPoint, Failure, Fault, Shrunk, Summary, Tally};
+use simulator::{Counts, CoveragePoint, CrashPoint, RunFailure, Fault, ShrunkFailure, RunSummary, RunCounters};
 
 use super::host::cpu_time;
 
 /// A failure and the command that reproduces it.
-pub(super) struct Failed {
-    pub(super) failure: Box<Failure>,
+pub(super) struct FailureReport {
+    pub(super) failure: Box<RunFailure>,
     pub(super) command: String,
     /// The shrunk failure and the command that reproduces it.
-    pub(super) shrunk: Option<(String, Shrunk)>,
+    pub(super) shrunk: Option<(String, ShrunkFailure)>,
     pub(super) revision: String,
 }
 
-impl fmt::Display for Failed {
+impl fmt::Display for FailureReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Failed {
+        let FailureReport {
             failure,
             command,
             shrunk,
@@ -44,10 +44,10 @@ impl fmt::Display for Failed {
 }
 
 /// The number of seeds after which every coverage point should have been hit.
-const MANY: u64 = 200;
+const MIN_SEEDS_FOR_FULL_COVERAGE: u64 = 200;
 
 /// The accumulated results of all runs so far.
-pub(super) struct Total {
+pub(super) struct RunReport {
     revision: String,
     cpu_before: Duration,
     seeds: u64,
@@ -56,17 +56,17 @@ pub(super) struct Total {
     ops: (u64, u64),
     simulated: Duration,
     systems: BTreeMap<String, u64>,
-    tally: Tally,
-    failed: Vec<Failed>,
+    tally: RunCounters,
+    failed: Vec<FailureReport>,
     /// The seeds whose second run differed from the first, each with its fingerprint.
     unrepeatable: Vec<(u64, u64)>,
     /// The quorum system and fingerprint of the run, if a single seed was requested with `--seed`.
-    named: Option<(String, u64)>,
+    fingerprint: Option<(String, u64)>,
 }
 
-impl Total {
-    pub(super) fn new(revision: String) -> Total {
-        Total {
+impl RunReport {
+    pub(super) fn new(revision: String) -> RunReport {
+        RunReport {
             revision,
             cpu_before: cpu_time(),
             seeds: 0,
@@ -75,14 +75,14 @@ impl Total {
             ops: (0, 0),
             simulated: Duration::ZERO,
             systems: BTreeMap::new(),
-            tally: Tally::default(),
+            tally: RunCounters::default(),
             failed: Vec::new(),
             unrepeatable: Vec::new(),
-            named: None,
+            fingerprint: None,
         }
     }
 
-    pub(super) fn add(&mut self, summary: &Summary) {
+    pub(super) fn add(&mut self, summary: &RunSummary) {
         self.seeds += 1;
         self.events += summary.events;
         self.chosen += summary.chosen;
@@ -94,7 +94,7 @@ impl Total {
         self.tally.merge(&summary.tally);
     }
 
-    pub(super) fn add_failure(&mut self, failed: Failed) {
+    pub(super) fn add_failure(&mut self, failed: FailureReport) {
         self.events += failed.failure.events;
         self.failed.push(failed);
     }
@@ -103,8 +103,8 @@ impl Total {
         self.unrepeatable.push((seed, hash));
     }
 
-    pub(super) fn name(&mut self, summary: &Summary) {
-        self.named = Some((summary.system.clone(), summary.hash));
+    pub(super) fn set_fingerprint(&mut self, summary: &RunSummary) {
+        self.fingerprint = Some((summary.system.clone(), summary.hash));
     }
 
     pub(super) fn failures(&self) -> u64 {
@@ -122,19 +122,19 @@ impl Total {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let failed = |failed: &Failed| {
+        let failed = |failed: &FailureReport| {
             json!({
                 "seed": failed.failure.seed,
                 "property": failed.failure.violation.property.name(),
                 "detail": failed.failure.violation.detail,
                 "events": failed.failure.events,
-                "story": failed.failure.story,
+                "story": failed.failure.trace,
                 "command": failed.command,
                 "shrunk": failed.shrunk.as_ref().map(|(command, shrunk)| json!({
                     "command": command,
                     "events": shrunk.failure.events,
                     "detail": shrunk.failure.violation.detail,
-                    "story": shrunk.failure.story,
+                    "story": shrunk.failure.trace,
                 })),
             })
         };
@@ -148,9 +148,9 @@ impl Total {
             "slots_chosen": self.chosen,
             "operations": { "begun": self.ops.0, "done": self.ops.1 },
             "quorum_systems": self.systems,
-            "faults": table(Fault::ALL, Fault::name, &self.tally.faults),
-            "died_at": table(CrashPoint::ALL, CrashPoint::name, &self.tally.steps),
-            "sometimes": table(CoveragePoint::ALL, CoveragePoint::name, &self.tally.coverage),
+            "faults": counts_to_json(Fault::ALL, Fault::name, &self.tally.faults),
+            "died_at": counts_to_json(CrashPoint::ALL, CrashPoint::name, &self.tally.steps),
+            "sometimes": counts_to_json(CoveragePoint::ALL, CoveragePoint::name, &self.tally.coverage),
             "failures": self.failed.iter().map(failed).collect::<Vec<_>>(),
             "unrepeatable": unrepeatable,
         })
@@ -158,16 +158,16 @@ impl Total {
 }
 
 /// Returns a JSON object that maps the name of each kind to its count.
-fn table<K: Copy + Into<usize>>(kinds: &[K], name: impl Fn(K) -> &'static str, counts: &Counts) -> Value {
+fn counts_to_json<K: Copy + Into<usize>>(kinds: &[K], name: impl Fn(K) -> &'static str, counts: &Counts) -> Value {
     let rows = kinds
         .iter()
-        .map(|kind| (name(*kind).to_owned(), counts.of(*kind).into()));
+        .map(|kind| (name(*kind).to_owned(), counts.get(*kind).into()));
     Value::Object(rows.collect())
 }
 
-impl fmt::Display for Total {
+impl fmt::Display for RunReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some((system, hash)) = &self.named {
+        if let Some((system, hash)) = &self.fingerprint {
             writeln!(f, "{system}, fingerprint {hash:016x}")?;
         }
         for (seed, hash) in &self.unrepeatable {
@@ -194,27 +194,27 @@ impl fmt::Display for Total {
         let systems: Vec<_> = self
             .systems
             .iter()
-            .map(|(name, count)| format!("{name} {count}"))
+            .map(|(set_fingerprint, count)| format!("{set_fingerprint} {count}"))
             .collect();
         writeln!(f, "quorum systems: {}", systems.join(", "))?;
         writeln!(f, "faults:")?;
         for fault in Fault::ALL {
-            writeln!(f, "  {:>10}  {}", self.tally.faults.of(*fault), fault.name())?;
+            writeln!(f, "  {:>10}  {}", self.tally.faults.get(*fault), fault.name())?;
         }
         writeln!(f, "crashes by crash point:")?;
         for step in CrashPoint::ALL {
-            writeln!(f, "  {:>10}  {}", self.tally.steps.of(*step), step.name())?;
+            writeln!(f, "  {:>10}  {}", self.tally.steps.get(*step), step.name())?;
         }
         writeln!(f, "coverage:")?;
         for seen in CoveragePoint::ALL {
-            writeln!(f, "  {:>10}  {}", self.tally.coverage.of(*seen), seen.name())?;
+            writeln!(f, "  {:>10}  {}", self.tally.coverage.get(*seen), seen.name())?;
         }
         let never: Vec<_> = CoveragePoint::ALL
             .iter()
-            .filter(|seen| self.tally.coverage.of(**seen) == 0)
+            .filter(|seen| self.tally.coverage.get(**seen) == 0)
             .map(|seen| seen.name())
             .collect();
-        if !never.is_empty() && self.seeds >= MANY {
+        if !never.is_empty() && self.seeds >= MIN_SEEDS_FOR_FULL_COVERAGE {
             writeln!(f, "never seen: {}", never.join("; "))?;
         }
         Ok(())

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use simulator::{Failure, MUTANTS_ENABLED, Plan, Reduction, run, shrink, tell};
+use simulator::{RunFailure, MUTANTS_ENABLED, Plan, Reduction, run, shrink, run_traced};
 
 use super::host::{clock_seed, revision};
-use super::plan_options::Choice;
+use super::plan_options::PlanOptions;
 use super::progress::Progress;
-use super::report::{Failed, Total};
+use super::report::{FailureReport, RunReport};
 
 /// The output format.
 #[derive(Copy, Clone, Eq, PartialEq, ValueEnum)]
-enum Output {
+enum OutputFormat {
     /// Human-readable text.
     Text,
     /// One JSON object, printed at the end.
@@ -35,7 +35,7 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "M")]
     minutes: Option<f64>,
     #[command(flatten)]
-    options: Choice,
+    options: PlanOptions,
     /// Stop after this many failures.
     #[arg(long, value_name = "N", default_value_t = 1)]
     failures: u64,
@@ -50,7 +50,7 @@ pub(super) struct Arguments {
     shrink: u64,
     /// The output format.
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
-    output: Output,
+    output: OutputFormat,
 }
 
 fn parse_range(text: &str) -> anyhow::Result<Range<u64>> {
@@ -74,16 +74,16 @@ fn parse_range(text: &str) -> anyhow::Result<Range<u64>> {
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     let ok = match (arguments.seed, arguments.tell) {
-        (Some(seed), Some(from)) => tell_seed(arguments, seed, from),
+        (Some(seed), Some(from)) => print_events(arguments, seed, from),
         _ => run_seeds(arguments),
     };
     if ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn tell_seed(arguments: &Arguments, seed: u64, from: u64) -> bool {
+fn print_events(arguments: &Arguments, seed: u64, from: u64) -> bool {
     let plan = arguments.options.plan(seed);
     println!("{plan:?}");
-    let (result, story) = tell(&plan, from);
+    let (result, story) = run_traced(&plan, from);
     story.iter().for_each(|line| println!("{line}"));
     if let Err(violation) = &result {
         println!("{violation}");
@@ -103,7 +103,7 @@ fn run_seeds(arguments: &Arguments) -> bool {
         .minutes
         .map(|minutes| Duration::from_secs_f64(minutes.max(0.0) * 60.0));
     let begun = Instant::now();
-    let mut total = Total::new(revision());
+    let mut total = RunReport::new(revision());
     let progress = Progress::new(&seeds, limit);
     for seed in seeds {
         if limit.is_some_and(|limit| begun.elapsed() >= limit) || total.failures() >= arguments.failures {
@@ -120,31 +120,31 @@ fn run_seeds(arguments: &Arguments) -> bool {
                     total.add_unrepeatable(seed, summary.hash);
                 }
                 if arguments.seed.is_some() {
-                    total.name(&summary);
+                    total.set_fingerprint(&summary);
                 }
                 total.add(&summary);
             }
             Err(failure) => {
-                progress.say("shrinking a failure");
+                progress.set_message("shrinking a failure");
                 let failed = shrink_failure(arguments, &plan, failure);
-                if arguments.output == Output::Text {
+                if arguments.output == OutputFormat::Text {
                     progress.suspend(|| println!("{failed}\n"));
                 }
                 total.add_failure(failed);
             }
         }
-        progress.show(&total, seed, begun.elapsed());
+        progress.update(&total, seed, begun.elapsed());
     }
     progress.clear();
     match arguments.output {
-        Output::Text => print!("{total}"),
-        Output::Json => println!("{:#}", total.to_json()),
+        OutputFormat::Text => print!("{total}"),
+        OutputFormat::Json => println!("{:#}", total.to_json()),
     }
     total.failures() == 0
 }
 
 /// Shrinks a failure until the time limit, and adds the commands that reproduce it.
-fn shrink_failure(arguments: &Arguments, plan: &Plan, failure: Box<Failure>) -> Failed {
+fn shrink_failure(arguments: &Arguments, plan: &Plan, failure: Box<RunFailure>) -> FailureReport {
     let begun = Instant::now();
     let allowed = Duration::from_secs(arguments.shrink);
     let shrunk = shrink(plan, &failure, || begun.elapsed() < allowed);
@@ -153,10 +153,10 @@ fn shrink_failure(arguments: &Arguments, plan: &Plan, failure: Box<Failure>) -> 
         format!(
             "cargo run --release -p simulator{features} --bin simulate -- --seed {}{}",
             failure.seed,
-            arguments.options.arguments(reduction)
+            arguments.options.to_arguments(reduction)
         )
     };
-    Failed {
+    FailureReport {
         command: command(&Reduction::default()),
         shrunk: shrunk.map(|shrunk| (command(&shrunk.reduction), shrunk)),
         revision: revision(),

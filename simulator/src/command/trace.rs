@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use simulator::transcribe;
+use simulator::to_tla_trace;
 
-use super::plan_options::Choice;
+use super::plan_options::PlanOptions;
 
 #[derive(Args)]
 pub(super) struct Arguments {
@@ -16,13 +16,13 @@ pub(super) struct Arguments {
     #[arg(long, value_name = "N", default_value_t = 500)]
     steps: usize,
     #[command(flatten)]
-    options: Choice,
+    options: PlanOptions,
 }
 
 pub(super) fn execute(arguments: &Arguments) -> ExitCode {
     print!(
         "{}",
-        transcribe(&arguments.options.plan(arguments.seed), arguments.steps)
+        to_tla_trace(&arguments.options.plan(arguments.seed), arguments.steps)
     );
     ExitCode::SUCCESS
 }

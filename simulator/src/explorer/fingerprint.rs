@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
 /// The fingerprint of a state.
-pub(super) type Print = u128;
+pub(super) type Fingerprint = u128;
 
 /// A 128-bit hasher: two multiply-and-fold lanes with different keys.
-pub(super) struct Lanes(u64, u64);
+pub(super) struct FingerprintHasher(u64, u64);
 
 const KEYS: [u64; 4] = [
     0x9E37_79B9_7F4A_7C15,
@@ -22,37 +22,37 @@ fn fold(a: u64, b: u64) -> u64 {
     product as u64 ^ (product >> 64) as u64
 }
 
-impl Lanes {
-    fn word(&mut self, word: u64) {
-        self.0 = fold(self.0 ^ word ^ KEYS[0], KEYS[1]).wrapping_add(word);
-        self.1 = fold(self.1 ^ word.rotate_left(32) ^ KEYS[2], KEYS[3]).wrapping_sub(word);
+impl FingerprintHasher {
+    fn mix(&mut self, mix: u64) {
+        self.0 = fold(self.0 ^ mix ^ KEYS[0], KEYS[1]).wrapping_add(mix);
+        self.1 = fold(self.1 ^ mix.rotate_left(32) ^ KEYS[2], KEYS[3]).wrapping_sub(mix);
     }
 }
 
-impl Hasher for Lanes {
+impl Hasher for FingerprintHasher {
     fn write(&mut self, bytes: &[u8]) {
         for chunk in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..chunk.len()].copy_from_slice(chunk);
-            self.word(u64::from_le_bytes(word));
+            let mut mix = [0; 8];
+            mix[..chunk.len()].copy_from_slice(chunk);
+            self.mix(u64::from_le_bytes(mix));
         }
-        self.word(bytes.len() as u64);
+        self.mix(bytes.len() as u64);
     }
 
-    fn write_u8(&mut self, word: u8) {
-        self.word(u64::from(word));
+    fn write_u8(&mut self, mix: u8) {
+        self.mix(u64::from(mix));
     }
 
-    fn write_u32(&mut self, word: u32) {
-        self.word(u64::from(word));
+    fn write_u32(&mut self, mix: u32) {
+        self.mix(u64::from(mix));
     }
 
-    fn write_u64(&mut self, word: u64) {
-        self.word(word);
+    fn write_u64(&mut self, mix: u64) {
+        self.mix(mix);
     }
 
-    fn write_usize(&mut self, word: usize) {
-        self.word(word as u64);
+    fn write_usize(&mut self, mix: usize) {
+        self.mix(mix as u64);
     }
 
     fn finish(&self) -> u64 {
@@ -61,18 +61,18 @@ impl Hasher for Lanes {
 }
 
 /// Returns the fingerprint of the data that `feed` writes to the hasher.
-pub(super) fn print(feed: impl FnOnce(&mut Lanes)) -> Print {
-    let mut lanes = Lanes(KEYS[3], KEYS[0]);
+pub(super) fn fingerprint_of(feed: impl FnOnce(&mut FingerprintHasher)) -> Fingerprint {
+    let mut lanes = FingerprintHasher(KEYS[3], KEYS[0]);
     feed(&mut lanes);
-    lanes.word(KEYS[1]);
+    lanes.mix(KEYS[1]);
     u128::from(lanes.0) << 64 | u128::from(lanes.1)
 }
 
 /// A hasher that uses the low bits of a fingerprint as the hash.
 #[derive(Default)]
-pub(super) struct AsIs(u64);
+pub(super) struct IdentityHasher(u64);
 
-impl Hasher for AsIs {
+impl Hasher for IdentityHasher {
     fn write(&mut self, bytes: &[u8]) {
         for byte in bytes {
             self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
@@ -89,53 +89,53 @@ impl Hasher for AsIs {
 }
 
 /// Builds an [`IdentityHasher`], for maps whose keys are fingerprints.
-pub(super) type ByPrint = BuildHasherDefault<AsIs>;
+pub(super) type BuildIdentityHasher = BuildHasherDefault<IdentityHasher>;
 
 /// Stores each distinct value once and identifies it by a number.
-pub(super) struct Kept<T> {
-    things: Vec<T>,
-    numbers: HashMap<Print, u32, ByPrint>,
+pub(super) struct Interner<T> {
+    values: Vec<T>,
+    numbers: HashMap<Fingerprint, u32, BuildIdentityHasher>,
 }
 
-impl<T> Default for Kept<T> {
-    fn default() -> Kept<T> {
-        Kept {
-            things: Vec::new(),
+impl<T> Default for Interner<T> {
+    fn default() -> Interner<T> {
+        Interner {
+            values: Vec::new(),
             numbers: HashMap::default(),
         }
     }
 }
 
-impl<T> Kept<T> {
+impl<T> Interner<T> {
     /// Returns the number of the value with this fingerprint, and stores the value if it is new.
-    pub(super) fn number(&mut self, fingerprint: Print, value: T) -> u32 {
-        let next = u32::try_from(self.things.len()).expect("the state limit keeps the count within u32");
-        let number = *self.numbers.entry(fingerprint).or_insert(next);
-        if number == next {
-            self.things.push(value);
+    pub(super) fn intern_by(&mut self, fingerprint: Fingerprint, value: T) -> u32 {
+        let next = u32::try_from(self.values.len()).expect("the state limit keeps the count within u32");
+        let intern_by = *self.numbers.entry(fingerprint).or_insert(next);
+        if intern_by == next {
+            self.values.push(value);
         }
-        number
+        intern_by
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &T> {
-        self.things.iter()
+        self.values.iter()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.things.len()
+        self.values.len()
     }
 }
 
-impl<T: Hash> Kept<T> {
+impl<T: Hash> Interner<T> {
     /// Interns a value under the fingerprint of its `Hash` implementation.
-    pub(super) fn keep(&mut self, value: T) -> u32 {
-        self.number(print(|into| value.hash(into)), value)
+    pub(super) fn intern(&mut self, value: T) -> u32 {
+        self.intern_by(fingerprint_of(|into| value.hash(into)), value)
     }
 }
 
-impl<T> std::ops::Index<u32> for Kept<T> {
+impl<T> std::ops::Index<u32> for Interner<T> {
     type Output = T;
-    fn index(&self, number: u32) -> &T {
-        &self.things[number as usize]
+    fn index(&self, intern_by: u32) -> &T {
+        &self.values[intern_by as usize]
     }
 }

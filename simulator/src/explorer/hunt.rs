@@ -4,13 +4,13 @@
 use quorum::SystemSpec;
 
 use crate::explorer::bounds::{Bounds, BoundsError};
-use crate::explorer::search::{Ending, explore};
+use crate::explorer::search::{SearchOutcome, explore};
 use crate::judge::checker::{Property, Violation};
 use crate::mutant::Mutant;
 
 /// The result of running a mutant through all instances.
 #[derive(Clone, Debug)]
-pub enum Hunted {
+pub enum MutantSearchResult {
     /// An instance killed the mutant.
     Killed {
         /// The instance, as command-line arguments.
@@ -27,7 +27,7 @@ pub enum Hunted {
         /// The number of instances that were explored exhaustively, and the total number.
         exhausted: (usize, usize),
         /// The number of instances in which the mutated code ran.
-        asked: usize,
+        triggered: usize,
     },
 }
 
@@ -117,9 +117,9 @@ pub fn instances() -> Vec<(&'static str, Bounds)> {
 ///
 /// # Errors
 /// [`BoundsError`] if an instance is invalid.
-pub fn hunt(mutant: Mutant, states: u32, only: Option<Property>) -> Result<Hunted, BoundsError> {
+pub fn search_mutant(mutant: Mutant, states: u32, only: Option<Property>) -> Result<MutantSearchResult, BoundsError> {
     let instances = instances();
-    let (mut exhausted, mut asked) = (0, 0);
+    let (mut exhausted, mut triggered) = (0, 0);
     let of = instances.len();
     for (instance, bounds) in instances {
         let bounds = Bounds {
@@ -129,22 +129,22 @@ pub fn hunt(mutant: Mutant, states: u32, only: Option<Property>) -> Result<Hunte
             ..bounds
         };
         let exploration = explore(&bounds, |_, _| true)?;
-        asked += usize::from(exploration.asked > 0);
+        triggered += usize::from(exploration.mutant_hits > 0);
         match exploration.ending {
-            Ending::Violated(violation, path) => {
-                return Ok(Hunted::Killed {
+            SearchOutcome::Violated(violation, path) => {
+                return Ok(MutantSearchResult::Killed {
                     instance,
                     states: exploration.states,
                     path,
                     violation,
                 });
             }
-            Ending::Exhausted => exhausted += 1,
-            Ending::TooDeep | Ending::TooMany | Ending::Stopped => {}
+            SearchOutcome::Exhausted => exhausted += 1,
+            SearchOutcome::TooDeep | SearchOutcome::TooManyStates | SearchOutcome::Stopped => {}
         }
     }
-    Ok(Hunted::Survived {
+    Ok(MutantSearchResult::Survived {
         exhausted: (exhausted, of),
-        asked,
+        triggered,
     })
 }

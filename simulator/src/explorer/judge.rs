@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use paxos::{Ballot, CommandId, Entry, Envelope, Event, Message, Record, Slot, Value, message};
 use quorum::{Configuration, Phase, QuorumSystem};
 
-use crate::explorer::node::{Fact, PAYLOAD};
+use crate::explorer::node::{Observation, PAYLOAD};
 use crate::judge::checker::{Property, Violation, ensure};
 use crate::node_index::NodeIndex;
 
-type Verdict = Result<(), Violation>;
+type CheckResult = Result<(), Violation>;
 
 /// The part of an execution's history that the checks need.
 #[derive(Clone, Hash, Default)]
-pub(super) struct Judge {
+pub(super) struct HistoryChecker {
     /// The commands that clients submitted.
-    given: BTreeSet<CommandId>,
+    submitted: BTreeSet<CommandId>,
     /// The ballots for which a `Prepare` was ever sent.
-    used: BTreeSet<Ballot>,
+    used_ballots: BTreeSet<Ballot>,
     /// The proposed values, by slot and ballot.
     proposed: BTreeMap<(Slot, Ballot), Value>,
     /// For each node, the slots and ballots in which it has ever voted durably.
@@ -28,36 +28,36 @@ pub(super) struct Judge {
     /// Each node's durable promise.
     promised: Vec<Ballot>,
     /// The highest promise that each node has sent.
-    told: Vec<Ballot>,
+    sent_promises: Vec<Ballot>,
     /// For each slot, the first ballot in which a value was chosen, and that value.
     chosen: BTreeMap<Slot, (Ballot, Value)>,
     /// The chosen prefix on each node's disk. Tracked only if the exploration includes a configuration change.
-    kept: Vec<Slot>,
+    durable_chosen: Vec<Slot>,
 }
 
 /// The initial configuration, and the one that may replace it.
 #[derive(Copy, Clone)]
-pub(super) struct Asked<'a> {
+pub(super) struct ConfigurationPair<'a> {
     pub(super) first: &'a Configuration,
     /// The configuration that leaders are asked to change to.
     pub(super) next: Option<&'a Configuration>,
 }
 
-impl Asked<'_> {
+impl ConfigurationPair<'_> {
     /// R1: returns the first slot that the next configuration governs, given that it is chosen in slot 1.
-    pub(super) fn from(self) -> Slot {
+    pub(super) fn next_from(self) -> Slot {
         Slot(1).plus(self.first.alpha())
     }
 }
 
-impl Judge {
-    pub(super) fn new(nodes: usize) -> Judge {
-        Judge {
+impl HistoryChecker {
+    pub(super) fn new(nodes: usize) -> HistoryChecker {
+        HistoryChecker {
             votes: vec![BTreeSet::new(); nodes],
             promised: vec![Ballot::ZERO; nodes],
-            told: vec![Ballot::ZERO; nodes],
-            kept: vec![Slot::ZERO; nodes],
-            ..Judge::default()
+            sent_promises: vec![Ballot::ZERO; nodes],
+            durable_chosen: vec![Slot::ZERO; nodes],
+            ..HistoryChecker::default()
         }
     }
 
@@ -72,10 +72,10 @@ impl Judge {
     }
 
     /// Records and checks the observations of one node, in order. Checks the property `only`, or all properties.
-    pub(super) fn see(&mut self, host: NodeIndex, facts: &[Fact], asked: Asked<'_>, only: Option<Property>) -> Verdict {
+    pub(super) fn observe(&mut self, host: NodeIndex, facts: &[Observation], asked: ConfigurationPair<'_>, only: Option<Property>) -> CheckResult {
         facts.iter().try_for_each(|fact| {
-            let verdicts = self.see_one(host, fact, asked);
-            let judged = |verdict: &Verdict| match verdict {
+            let verdicts = self.observe_one(host, fact, asked);
+            let judged = |verdict: &CheckResult| match verdict {
                 Ok(()) => false,
                 Err(violation) => only.is_none_or(|only| violation.property == only),
             };
@@ -83,26 +83,26 @@ impl Judge {
         })
     }
 
-    fn see_one(&mut self, host: NodeIndex, fact: &Fact, asked: Asked<'_>) -> Vec<Verdict> {
+    fn observe_one(&mut self, host: NodeIndex, fact: &Observation, asked: ConfigurationPair<'_>) -> Vec<CheckResult> {
         match fact {
-            Fact::Given(id) => {
-                self.given.insert(*id);
+            Observation::Submitted(id) => {
+                self.submitted.insert(*id);
                 Vec::new()
             }
-            Fact::Noted(Event::Preparing(ballot)) => {
-                let new = !self.used.contains(ballot) && ballot.leader == host.node();
-                vec![began(host, *ballot, new)]
+            Observation::Reported(Event::Preparing(ballot)) => {
+                let new = !self.used_ballots.contains(ballot) && ballot.leader == host.node();
+                vec![check_new_ballot(host, *ballot, new)]
             }
-            Fact::Noted(Event::ConfigurationRetired { .. }) => vec![self.may_retire(host, asked)],
-            Fact::Noted(_) | Fact::Crashed(_) => Vec::new(),
-            Fact::Handed(entry, before) => vec![self.handed(host, entry, *before)],
-            Fact::Durable(record) => self.durable(host, record, asked),
-            Fact::Sent(envelope) => self.sent(host, envelope, asked),
+            Observation::Reported(Event::ConfigurationRetired { .. }) => vec![self.check_retirement(host, asked)],
+            Observation::Reported(_) | Observation::Crashed(_) => Vec::new(),
+            Observation::Applied(entry, before) => vec![self.check_applied(host, entry, *before)],
+            Observation::Durable(record) => self.check_durable(host, record, asked),
+            Observation::Sent(envelope) => self.check_sent(host, envelope, asked),
         }
     }
 
     /// I2, I10: a node applies only chosen values, in slot order.
-    fn handed(&self, host: NodeIndex, entry: &Entry, before: Slot) -> Verdict {
+    fn check_applied(&self, host: NodeIndex, entry: &Entry, before: Slot) -> CheckResult {
         let Entry { slot, value } = entry;
         let chosen = self.chosen.get(slot).map(|(_, chosen)| chosen);
         ensure!(
@@ -118,33 +118,33 @@ impl Judge {
         Ok(())
     }
 
-    fn durable(&mut self, host: NodeIndex, record: &Record, asked: Asked<'_>) -> Vec<Verdict> {
+    fn check_durable(&mut self, host: NodeIndex, record: &Record, asked: ConfigurationPair<'_>) -> Vec<CheckResult> {
         match record {
             Record::Promised(ballot) => {
                 let before = std::mem::replace(&mut self.promised[host.index()], *ballot);
-                vec![grows(host, before, *ballot)]
+                vec![check_promise_grows(host, before, *ballot)]
             }
             Record::Voted { slot, ballot, value } => {
-                let told = self.told[host.index()];
-                let mut verdicts = vec![below(host, *slot, *ballot, told)];
-                verdicts.extend(self.propose(*slot, *ballot, value, asked));
+                let sent_promises = self.sent_promises[host.index()];
+                let mut verdicts = vec![below(host, *slot, *ballot, sent_promises)];
+                verdicts.extend(self.check_proposal(*slot, *ballot, value, asked));
                 self.votes[host.index()].insert((*slot, *ballot));
-                verdicts.extend(self.count(*slot, *ballot, asked));
+                verdicts.extend(self.count_votes(*slot, *ballot, asked));
                 verdicts
             }
-            Record::Learned { slot, value } => vec![self.is_chosen(host, *slot, value)],
+            Record::Learned { slot, value } => vec![self.check_chosen(host, *slot, value)],
             Record::Chosen(slot) => {
                 if asked.next.is_some() {
-                    self.kept[host.index()] = *slot;
+                    self.durable_chosen[host.index()] = *slot;
                 }
-                vec![self.claims(host, *slot)]
+                vec![self.check_claimed_prefix(host, *slot)]
             }
             Record::Configurations(_) | Record::Heard(_) => Vec::new(),
         }
     }
 
     /// I3, I4: each ballot has one value per slot, and a client submitted that value.
-    fn propose(&mut self, slot: Slot, ballot: Ballot, value: &Value, asked: Asked<'_>) -> Vec<Verdict> {
+    fn check_proposal(&mut self, slot: Slot, ballot: Ballot, value: &Value, asked: ConfigurationPair<'_>) -> Vec<CheckResult> {
         let known = self.proposed.entry((slot, ballot)).or_insert_with(|| value.clone());
         let mut verdicts = Vec::new();
         if known != value {
@@ -157,8 +157,8 @@ impl Judge {
             Value::Noop => true,
             Value::Commands(batch) => batch
                 .iter()
-                .all(|command| self.given.contains(&command.id) && command.payload == PAYLOAD),
-            Value::Reconfigure(change) => self.given.contains(&change.id) && asked.next == Some(&change.configuration),
+                .all(|command| self.submitted.contains(&command.id) && command.payload == PAYLOAD),
+            Value::Reconfigure(change) => self.submitted.contains(&change.id) && asked.next == Some(&change.configuration),
         };
         if !valid {
             verdicts.push(violation(
@@ -176,30 +176,30 @@ impl Judge {
 
     /// R1: returns the configuration that governs `slot`. A change that is chosen in slot 1 takes effect one window
     /// later.
-    fn configuration<'a>(&self, slot: Slot, asked: Asked<'a>) -> &'a Configuration {
+    fn configuration<'a>(&self, slot: Slot, asked: ConfigurationPair<'a>) -> &'a Configuration {
         asked
             .next
-            .filter(|_| self.has_changed() && slot >= asked.from())
+            .filter(|_| self.has_changed() && slot >= asked.next_from())
             .unwrap_or(asked.first)
     }
 
     /// R6: a configuration may be retired only when a phase-2 quorum of the next one has durably recorded its last slot
     /// as chosen.
-    fn may_retire(&self, host: NodeIndex, asked: Asked<'_>) -> Verdict {
-        let keeps = |host: &NodeIndex| self.kept[host.index()].next() >= asked.from();
+    fn check_retirement(&self, host: NodeIndex, asked: ConfigurationPair<'_>) -> CheckResult {
+        let keeps = |host: &NodeIndex| self.durable_chosen[host.index()].next() >= asked.next_from();
         let keepers = NodeIndex::all(self.votes.len()).filter(keeps);
         let enough = asked.next.is_some_and(|next| is_quorum(next, Phase::Two, keepers));
         ensure!(
             enough,
             Configurations,
             "{host} retires the first configuration, but the durable chosen prefixes are only {:?}",
-            self.kept
+            self.durable_chosen
         );
         Ok(())
     }
 
     /// I1: a value is chosen when a phase-2 quorum has voted for it in one ballot, and a chosen value never changes.
-    fn count(&mut self, slot: Slot, ballot: Ballot, asked: Asked<'_>) -> Vec<Verdict> {
+    fn count_votes(&mut self, slot: Slot, ballot: Ballot, asked: ConfigurationPair<'_>) -> Vec<CheckResult> {
         let voters = NodeIndex::all(self.votes.len()).filter(|host| self.votes[host.index()].contains(&(slot, ballot)));
         if !is_quorum(self.configuration(slot, asked), Phase::Two, voters) {
             return Vec::new();
@@ -221,12 +221,12 @@ impl Judge {
             .collect();
         later
             .into_iter()
-            .map(|((_, of), proposed)| self.stays(slot, *of, proposed))
+            .map(|((_, of), proposed)| self.check_chosen_stays(slot, *of, proposed))
             .collect()
     }
 
     /// I9: every later ballot proposes the chosen value.
-    fn stays(&self, slot: Slot, ballot: Ballot, value: &Value) -> Verdict {
+    fn check_chosen_stays(&self, slot: Slot, ballot: Ballot, value: &Value) -> CheckResult {
         if let Some((first, chosen)) = self.chosen.get(&slot) {
             ensure!(
                 ballot <= *first || value == chosen,
@@ -237,21 +237,21 @@ impl Judge {
         Ok(())
     }
 
-    fn sent(&mut self, host: NodeIndex, envelope: &Envelope, asked: Asked<'_>) -> Vec<Verdict> {
+    fn check_sent(&mut self, host: NodeIndex, envelope: &Envelope, asked: ConfigurationPair<'_>) -> Vec<CheckResult> {
         let index = host.index();
         match &envelope.message {
             // L1: a ballot is durable before it is used.
             Message::Prepare(message::Prepare { ballot, .. }) => {
-                self.used.insert(*ballot);
-                vec![self.has_promised(host, *ballot, Property::Ballots)]
+                self.used_ballots.insert(*ballot);
+                vec![self.check_promise_durable(host, *ballot, Property::Ballots)]
             }
             Message::Promise(message::Promise {
                 ballot, votes, chosen, ..
             }) => {
                 let mut verdicts = vec![
-                    self.has_promised(host, *ballot, Property::Evidence),
-                    grows(host, self.told[index], *ballot),
-                    self.claims(host, *chosen),
+                    self.check_promise_durable(host, *ballot, Property::Evidence),
+                    check_promise_grows(host, self.sent_promises[index], *ballot),
+                    self.check_claimed_prefix(host, *chosen),
                 ];
                 for vote in votes {
                     let known = self
@@ -264,7 +264,7 @@ impl Judge {
                         verdicts.push(violation(Property::Evidence, words));
                     }
                 }
-                self.told[index] = self.told[index].max(*ballot);
+                self.sent_promises[index] = self.sent_promises[index].max(*ballot);
                 verdicts
             }
             Message::Accept(message::Accept {
@@ -274,12 +274,12 @@ impl Judge {
                 chosen,
             }) => {
                 let new = !self.proposed.contains_key(&(*slot, *ballot));
-                let mut verdicts = self.propose(*slot, *ballot, value, asked);
+                let mut verdicts = self.check_proposal(*slot, *ballot, value, asked);
                 if new {
-                    verdicts.push(self.adopts(*slot, *ballot, value, asked));
+                    verdicts.push(self.check_adoption(*slot, *ballot, value, asked));
                 }
-                verdicts.push(self.stays(*slot, *ballot, value));
-                verdicts.push(self.claims(host, *chosen));
+                verdicts.push(self.check_chosen_stays(*slot, *ballot, value));
+                verdicts.push(self.check_claimed_prefix(host, *chosen));
                 verdicts
             }
             Message::Accepted(message::Accepted { ballot, slot }) => {
@@ -292,29 +292,29 @@ impl Judge {
                 let words = format!("{host} reports a vote in slot {slot}, ballot {ballot}, which is not on its disk");
                 vec![violation(Property::Evidence, words)]
             }
-            Message::Chosen(message::Chosen { from, values, chosen }) => {
-                let slots = std::iter::successors(Some(*from), |slot| Some(slot.next()));
-                let served = slots.zip(values).map(|(slot, value)| self.is_chosen(host, slot, value));
-                served.chain([self.claims(host, *chosen)]).collect()
+            Message::Chosen(message::Chosen { from: next_from, values, chosen }) => {
+                let slots = std::iter::successors(Some(*next_from), |slot| Some(slot.next()));
+                let served = slots.zip(values).map(|(slot, value)| self.check_chosen(host, slot, value));
+                served.chain([self.check_claimed_prefix(host, *chosen)]).collect()
             }
             Message::Decided(message::Decided { chosen, .. })
             | Message::Commit(message::Commit { chosen, .. })
             | Message::Heartbeat(message::Heartbeat { chosen, .. }) => {
-                vec![self.claims(host, *chosen)]
+                vec![self.check_claimed_prefix(host, *chosen)]
             }
             _ => Vec::new(),
         }
     }
 
     /// Returns a node's durable promise. A vote implies a promise (A2), and recovery takes it into account.
-    fn implied(&self, host: NodeIndex) -> Ballot {
+    fn durable_promise(&self, host: NodeIndex) -> Ballot {
         let votes = self.votes[host.index()].iter().map(|(_, ballot)| *ballot);
         votes.fold(self.promised[host.index()], Ballot::max)
     }
 
     /// I7: a promise that a node reports is durable.
-    fn has_promised(&self, host: NodeIndex, ballot: Ballot, property: Property) -> Verdict {
-        let promised = self.implied(host);
+    fn check_promise_durable(&self, host: NodeIndex, ballot: Ballot, property: Property) -> CheckResult {
+        let promised = self.durable_promise(host);
         if promised >= ballot {
             return Ok(());
         }
@@ -325,9 +325,9 @@ impl Judge {
     }
 
     /// I8 (P2c): some phase-1 quorum has promised the ballot, and that quorum's earlier votes permit this value.
-    fn adopts(&self, slot: Slot, ballot: Ballot, value: &Value, asked: Asked<'_>) -> Verdict {
+    fn check_adoption(&self, slot: Slot, ballot: Ballot, value: &Value, asked: ConfigurationPair<'_>) -> CheckResult {
         let promised: Vec<NodeIndex> = NodeIndex::all(self.votes.len())
-            .filter(|host| self.implied(*host) >= ballot)
+            .filter(|host| self.durable_promise(*host) >= ballot)
             .collect();
         let last_vote = |host: &NodeIndex| {
             let below = self.votes[host.index()].range((slot, Ballot::ZERO)..(slot, ballot));
@@ -352,7 +352,7 @@ impl Judge {
     }
 
     /// I2: every slot up to `prefix` is chosen.
-    fn claims(&self, host: NodeIndex, prefix: Slot) -> Verdict {
+    fn check_claimed_prefix(&self, host: NodeIndex, prefix: Slot) -> CheckResult {
         let missing = (1..=prefix.0).find(|slot| !self.chosen.contains_key(&Slot(*slot)));
         match missing {
             None => Ok(()),
@@ -364,7 +364,7 @@ impl Judge {
     }
 
     /// I2: `value` is chosen in `slot`.
-    fn is_chosen(&self, host: NodeIndex, slot: Slot, value: &Value) -> Verdict {
+    fn check_chosen(&self, host: NodeIndex, slot: Slot, value: &Value) -> CheckResult {
         let chosen = self.chosen.get(&slot).map(|(_, chosen)| chosen);
         ensure!(
             chosen == Some(value),
@@ -381,18 +381,18 @@ fn is_quorum(configuration: &Configuration, phase: Phase, hosts: impl Iterator<I
     configuration.is_quorum(phase, hosts.filter_map(index).collect())
 }
 
-fn violation(property: Property, detail: String) -> Verdict {
+fn violation(property: Property, detail: String) -> CheckResult {
     Err(Violation { property, detail })
 }
 
 /// L1: a node uses only its own ballots, and never reuses one.
-fn began(host: NodeIndex, ballot: Ballot, new: bool) -> Verdict {
+fn check_new_ballot(host: NodeIndex, ballot: Ballot, new: bool) -> CheckResult {
     ensure!(new, Ballots, "{host} begins ballot {ballot}, which was used before");
     Ok(())
 }
 
 /// I5: promises never decrease.
-fn grows(host: NodeIndex, before: Ballot, ballot: Ballot) -> Verdict {
+fn check_promise_grows(host: NodeIndex, before: Ballot, ballot: Ballot) -> CheckResult {
     ensure!(
         ballot >= before,
         PromisesGrow,
@@ -402,7 +402,7 @@ fn grows(host: NodeIndex, before: Ballot, ballot: Ballot) -> Verdict {
 }
 
 /// I6: a node never votes below a promise that it has sent.
-fn below(host: NodeIndex, slot: Slot, ballot: Ballot, told: Ballot) -> Verdict {
+fn below(host: NodeIndex, slot: Slot, ballot: Ballot, told: Ballot) -> CheckResult {
     ensure!(
         ballot >= told,
         NoVoteBelow,

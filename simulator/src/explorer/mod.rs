@@ -60,6 +60,6 @@ mod story;
 mod world;
 
 pub use bounds::{Bounds, BoundsError};
-pub use hunt::{Hunted, hunt, instances};
+pub use hunt::{MutantSearchResult, search_mutant, instances};
 pub use reached::CoverageGoal;
-pub use search::{Ending, Exploration, explore};
+pub use search::{SearchOutcome, Exploration, explore};

@@ -18,9 +18,9 @@ use paxos::{
 use quorum::Configuration;
 
 use crate::explorer::bounds::Bounds;
-use crate::explorer::fingerprint::{Print, print};
+use crate::explorer::fingerprint::{Fingerprint, fingerprint_of};
 use crate::node_index::NodeIndex;
-use crate::world::store::Store;
+use crate::world::store::JournalContents;
 
 /// The payload of every command. Commands differ only in their IDs.
 pub(super) const PAYLOAD: &[u8] = b"x";
@@ -31,24 +31,24 @@ const NOW: Time = Time(1_000_000_000);
 
 /// An observable event of a node.
 #[derive(Clone, Debug)]
-pub(super) enum Fact {
+pub(super) enum Observation {
     /// The node sent a message.
     Sent(Envelope),
     /// A record became durable.
     Durable(Record),
     /// The node passed an entry to its state machine. The slot is that of the previous entry.
-    Handed(Entry, Slot),
+    Applied(Entry, Slot),
     /// A client submitted a command.
-    Given(CommandId),
+    Submitted(CommandId),
     /// The replica reported an event.
-    Noted(Event),
+    Reported(Event),
     /// The node crashed, and lost this many unsynced records.
     Crashed(usize),
 }
 
 /// The data that all processes of a node share.
 #[derive(Clone)]
-struct Surroundings {
+struct NodeEnvironment {
     slots: u64,
     /// The maximum size of one page of a promise, in bytes.
     page: usize,
@@ -62,14 +62,14 @@ struct Surroundings {
 #[derive(Clone)]
 pub(super) struct Node {
     pub(super) host: NodeIndex,
-    surroundings: Surroundings,
+    environment: NodeEnvironment,
     replica: Replica,
-    disk: Store,
+    disk: JournalContents,
     /// Writes that are not durable yet, oldest first.
     journal: VecDeque<Write>,
     boot: u64,
     commands: u64,
-    handed: Slot,
+    last_applied: Slot,
 }
 
 impl Node {
@@ -79,39 +79,39 @@ impl Node {
         (configuration, next): (&Configuration, Option<&Configuration>),
         bounds: &Bounds,
     ) -> Node {
-        let surroundings = Surroundings {
+        let environment = NodeEnvironment {
             slots: bounds.slots,
             page: if bounds.pages { 1 } else { 1 << 20 },
             nodes: bounds.nodes,
             configuration: configuration.clone(),
             next: next.cloned(),
         };
-        Node::start(host, surroundings, (Store::default(), 1), &mut Vec::new())
+        Node::start(host, environment, (JournalContents::default(), 1), &mut Vec::new())
     }
 
-    fn start(host: NodeIndex, surroundings: Surroundings, (disk, boot): (Store, u64), facts: &mut Vec<Fact>) -> Node {
+    fn start(host: NodeIndex, environment: NodeEnvironment, (disk, boot): (JournalContents, u64), facts: &mut Vec<Observation>) -> Node {
         let options = Options {
             heartbeat_interval: Duration::ZERO,
             election_timeout: Duration::ZERO,
             // One command per slot.
             max_batch_bytes: 28 + PAYLOAD.len(),
             keep_slots: 1 << 20,
-            page_bytes: surroundings.page,
-            ..Options::new(ClusterId(1), host.member(), boot, surroundings.configuration.clone())
+            page_bytes: environment.page,
+            ..Options::new(ClusterId(1), host.member(), boot, environment.configuration.clone())
         };
         // The state machine loses everything in a crash, so the whole journal is replayed.
         let recovered = disk.recovered(Slot::ZERO);
         let mut node = Node {
             host,
-            surroundings,
+            environment,
             replica: Replica::new(options, recovered, 0, Time::ZERO),
             disk,
             journal: VecDeque::new(),
             boot,
             commands: 0,
-            handed: Slot::ZERO,
+            last_applied: Slot::ZERO,
         };
-        for peer in NodeIndex::all(node.surroundings.nodes).filter(|peer| *peer != host) {
+        for peer in NodeIndex::all(node.environment.nodes).filter(|peer| *peer != host) {
             let path = PeerPath {
                 round_trip: Duration::ZERO,
                 relays: false,
@@ -127,10 +127,10 @@ impl Node {
     }
 
     /// Returns the node's fingerprint. Two nodes have the same one only if they behave identically from now on.
-    pub(super) fn print(&self) -> Print {
-        print(|into| {
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        fingerprint_of(|into| {
             self.replica.fingerprint(into);
-            (&self.disk, self.boot, self.commands, self.handed).hash(into);
+            (&self.disk, self.boot, self.commands, self.last_applied).hash(into);
             for write in &self.journal {
                 write.records.hash(into);
                 for envelope in &write.then {
@@ -142,7 +142,7 @@ impl Node {
     }
 
     /// Returns the ballot in which the node is a candidate or the leader, and whether it is the leader.
-    pub(super) fn reign(&self) -> Option<(Ballot, bool)> {
+    pub(super) fn active_ballot(&self) -> Option<(Ballot, bool)> {
         let status = self.replica.status();
         match status.standing {
             ReplicaRole::Preparing => Some((status.promised, false)),
@@ -172,33 +172,33 @@ impl Node {
     }
 
     /// Delivers a message to the replica.
-    pub(super) fn receive(&mut self, envelope: Envelope, facts: &mut Vec<Fact>) {
+    pub(super) fn receive(&mut self, envelope: Envelope, facts: &mut Vec<Observation>) {
         self.step(Input::Receive(envelope), facts);
     }
 
     /// Completes the oldest write: its records become durable, and the messages that depend on them are sent (A3, A4).
-    pub(super) fn sync(&mut self, facts: &mut Vec<Fact>) {
+    pub(super) fn sync(&mut self, facts: &mut Vec<Observation>) {
         let Some(write) = self.journal.pop_front() else { return };
         for record in write.records {
-            self.disk.keep(&record);
-            facts.push(Fact::Durable(record));
+            self.disk.apply(&record);
+            facts.push(Observation::Durable(record));
         }
-        facts.extend(write.then.into_iter().map(Fact::Sent));
+        facts.extend(write.then.into_iter().map(Observation::Sent));
         self.step(Input::Persisted(write.id), facts);
     }
 
     /// Expires the election timeout. The node sends a pre-vote to `peers`, and campaigns if enough of them grant it. A
     /// candidate abandons its current campaign first. Requests and replies are a single step, and the messages to all
     /// other peers are lost. Returns whether the node is now a candidate or the leader.
-    pub(super) fn stand(&mut self, peers: &[&Node], facts: &mut Vec<Fact>) -> bool {
+    pub(super) fn campaign(&mut self, peers: &[&Node], facts: &mut Vec<Observation>) -> bool {
         for _ in 0..2 {
             let mut said = Vec::new();
             self.step(Input::Tick, &mut said);
             let mut canvass = Vec::new();
             for fact in said {
                 match fact {
-                    Fact::Sent(envelope) if matches!(envelope.message, Message::Canvass(_)) => canvass.push(envelope),
-                    Fact::Sent(envelope) if matches!(envelope.message, Message::Fetch(_)) => {}
+                    Observation::Sent(envelope) if matches!(envelope.message, Message::Canvass(_)) => canvass.push(envelope),
+                    Observation::Sent(envelope) if matches!(envelope.message, Message::Fetch(_)) => {}
                     other => facts.push(other),
                 }
             }
@@ -209,7 +209,7 @@ impl Node {
                     (*peer).clone().receive(envelope.clone(), &mut answers);
                 }
                 for answer in answers {
-                    if let Fact::Sent(mut envelope) = answer {
+                    if let Observation::Sent(mut envelope) = answer {
                         if let Message::CanvassReply(message::CanvassReply { others, .. }) = &mut envelope.message {
                             // Disks never lose data here, so the disk watermarks that peers remember have no effect
                             // (A10).
@@ -219,7 +219,7 @@ impl Node {
                     }
                 }
             }
-            if self.reign().is_some() {
+            if self.active_ballot().is_some() {
                 return true;
             }
         }
@@ -227,27 +227,27 @@ impl Node {
     }
 
     /// Fires a timer: a leader retransmits, and a lagging node fetches missed slots.
-    pub(super) fn tick(&mut self, facts: &mut Vec<Fact>) {
+    pub(super) fn tick(&mut self, facts: &mut Vec<Observation>) {
         self.step(Input::Tick, facts);
     }
 
     /// Crashes the node and restarts it from its durable state.
-    pub(super) fn crash(&mut self, facts: &mut Vec<Fact>) {
-        facts.push(Fact::Crashed(
+    pub(super) fn crash(&mut self, facts: &mut Vec<Observation>) {
+        facts.push(Observation::Crashed(
             self.journal.iter().map(|write| write.records.len()).sum(),
         ));
         let life = (self.disk.clone(), self.boot + 1);
-        *self = Node::start(self.host, self.surroundings.clone(), life, facts);
+        *self = Node::start(self.host, self.environment.clone(), life, facts);
     }
 
-    fn step(&mut self, input: Input, facts: &mut Vec<Fact>) {
+    fn step(&mut self, input: Input, facts: &mut Vec<Observation>) {
         self.replica.step(NOW, input);
         if self.drain(facts) {
-            self.ask_for_change(facts);
+            self.request_change(facts);
             // Clients were waiting for a leader. Submit one command for every free slot.
-            for _ in self.taken().0..self.surroundings.slots {
+            for _ in self.last_used_slot().0..self.environment.slots {
                 let id = self.next_id();
-                facts.push(Fact::Given(id));
+                facts.push(Observation::Submitted(id));
                 let input = Input::Propose {
                     id: RequestId(id.sequence),
                     payload: Bytes::from_static(PAYLOAD),
@@ -260,14 +260,14 @@ impl Node {
     }
 
     /// Requests the configuration change, as an administrator who was waiting for a leader would.
-    fn ask_for_change(&mut self, facts: &mut Vec<Fact>) {
+    fn request_change(&mut self, facts: &mut Vec<Observation>) {
         let known = self.replica.status().configurations.newest().epoch();
-        let next = self.surroundings.next.clone();
+        let next = self.environment.next.clone();
         let Some(configuration) = next.filter(|next| next.epoch() > known) else {
             return;
         };
         let id = self.next_id();
-        facts.push(Fact::Given(id));
+        facts.push(Observation::Submitted(id));
         let input = Input::Reconfigure {
             id: RequestId(id.sequence),
             configuration,
@@ -292,7 +292,7 @@ impl Node {
     }
 
     /// Returns the last slot that is chosen or holds a proposal of the current ballot.
-    fn taken(&self) -> Slot {
+    fn last_used_slot(&self) -> Slot {
         let ballot = self.replica.status().promised;
         let records = self.journal.iter().flat_map(|write| &write.records);
         let proposed = records.filter_map(|record| match record {
@@ -303,19 +303,19 @@ impl Node {
     }
 
     /// Performs all outputs of the replica. Returns whether the replica became the leader.
-    fn drain(&mut self, facts: &mut Vec<Fact>) -> bool {
+    fn drain(&mut self, facts: &mut Vec<Observation>) -> bool {
         let mut leads = false;
         while let Some(output) = self.replica.next_output() {
             match output {
                 Output::Write(write) => self.journal.push_back(write),
-                Output::Send(envelope) => facts.push(Fact::Sent(envelope)),
+                Output::Send(envelope) => facts.push(Observation::Sent(envelope)),
                 Output::Apply(entry) => {
-                    let before = std::mem::replace(&mut self.handed, entry.slot);
-                    facts.push(Fact::Handed(entry, before));
+                    let before = std::mem::replace(&mut self.last_applied, entry.slot);
+                    facts.push(Observation::Applied(entry, before));
                 }
                 Output::Event(event) => {
                     leads |= matches!(event, Event::Leading(_));
-                    facts.push(Fact::Noted(event));
+                    facts.push(Observation::Reported(event));
                 }
                 // Client replies are not checked, and nothing is evicted or trimmed, so no node needs a snapshot.
                 Output::Answer(..)

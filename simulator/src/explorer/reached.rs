@@ -2,8 +2,8 @@
 
 use paxos::{Ballot, Event, Slot};
 
-use crate::explorer::judge::{Asked, Judge};
-use crate::explorer::node::Fact;
+use crate::explorer::judge::{ConfigurationPair, HistoryChecker};
+use crate::explorer::node::Observation;
 use crate::judge::coverage::{Counts, counted};
 
 counted! {
@@ -39,24 +39,24 @@ counted! {
 }
 
 /// Counts the goals that are reached by the step from history `before` to history `after`.
-pub(super) fn see(counts: &mut Counts, facts: &[Fact], asked: Asked<'_>, before: &Judge, after: &Judge) {
+pub(super) fn count_goals(counts: &mut Counts, facts: &[Observation], asked: ConfigurationPair<'_>, before: &HistoryChecker, after: &HistoryChecker) {
     if after.chosen().len() > before.chosen().len() {
         counts.hit(CoverageGoal::Chosen);
     }
     if after.has_changed() && !before.has_changed() {
         counts.hit(CoverageGoal::Changed);
     }
-    let moved = |judge: &Judge| judge.has_changed() && judge.chosen().contains_key(&asked.from());
+    let moved = |judge: &HistoryChecker| judge.has_changed() && judge.chosen().contains_key(&asked.next_from());
     if moved(after) && !moved(before) {
         counts.hit(CoverageGoal::NewConfigurationChose);
     }
     for fact in facts {
         match fact {
-            Fact::Noted(Event::ConfigurationRetired { .. }) => counts.hit(CoverageGoal::Retired),
-            Fact::Handed(..) => counts.hit(CoverageGoal::Applied),
-            Fact::Noted(Event::SteppedDown { .. }) => counts.hit(CoverageGoal::SteppedDown),
-            Fact::Noted(Event::Overtaken { .. }) => counts.hit(CoverageGoal::Overtaken),
-            Fact::Crashed(lost) => {
+            Observation::Reported(Event::ConfigurationRetired { .. }) => counts.hit(CoverageGoal::Retired),
+            Observation::Applied(..) => counts.hit(CoverageGoal::Applied),
+            Observation::Reported(Event::SteppedDown { .. }) => counts.hit(CoverageGoal::SteppedDown),
+            Observation::Reported(Event::Overtaken { .. }) => counts.hit(CoverageGoal::Overtaken),
+            Observation::Crashed(lost) => {
                 if *lost > 0 {
                     counts.hit(CoverageGoal::LostWrites);
                 }
@@ -64,7 +64,7 @@ pub(super) fn see(counts: &mut Counts, facts: &[Fact], asked: Asked<'_>, before:
                     counts.hit(CoverageGoal::CrashedAfter);
                 }
             }
-            Fact::Durable(paxos::Record::Learned { .. }) => counts.hit(CoverageGoal::Learned),
+            Observation::Durable(paxos::Record::Learned { .. }) => counts.hit(CoverageGoal::Learned),
             _ => {}
         }
     }

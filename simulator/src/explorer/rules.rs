@@ -8,37 +8,37 @@ use paxos::{Ballot, Envelope, Message, Slot, message};
 use quorum::Configuration;
 
 use crate::explorer::bounds::{Bounds, BoundsError};
-use crate::explorer::fingerprint::{ByPrint, Kept, Print, print};
-use crate::explorer::judge::{Asked, Judge};
-use crate::explorer::node::{Fact, Node};
+use crate::explorer::fingerprint::{BuildIdentityHasher, Interner, Fingerprint, fingerprint_of};
+use crate::explorer::judge::{ConfigurationPair, HistoryChecker};
+use crate::explorer::node::{Observation, Node};
 use crate::explorer::reached::{self, CoverageGoal};
-use crate::explorer::world::{Action, Budget, NODES, World};
+use crate::explorer::world::{Action, Budget, MAX_NODES, GlobalState};
 use crate::judge::checker::Violation;
 use crate::judge::coverage::Counts;
 use crate::node_index::NodeIndex;
-use crate::run::caught;
+use crate::run::catch_panic;
 
 /// An input that the explorer gives to a node.
 #[derive(Copy, Clone, Eq, PartialEq, Hash)]
-enum Stimulus {
+enum NodeInput {
     Receive(u32),
     Sync,
-    Stand([u32; NODES - 1]),
+    Campaign([u32; MAX_NODES - 1]),
     Tick,
     Crash,
 }
 
 /// A node's next state, and the events that it produced on the way.
-struct Turn {
+struct NodeTransition {
     node: u32,
-    facts: Vec<Fact>,
+    facts: Vec<Observation>,
     /// The sent messages that the network may deliver.
     sent: Vec<u32>,
 }
 
 /// The properties of a node state that the exploration needs often.
-struct Standing {
-    reign: Option<(Ballot, bool)>,
+struct NodeSummary {
+    active_ballot: Option<(Ballot, bool)>,
     promised: Ballot,
     chosen: Slot,
     is_behind: bool,
@@ -46,55 +46,55 @@ struct Standing {
 }
 
 /// All nodes, messages, histories and transitions that the exploration has encountered.
-pub(super) struct Rules {
+pub(super) struct TransitionTable {
     pub(super) bounds: Bounds,
     pub(super) configuration: Configuration,
     next: Option<Configuration>,
-    pub(super) nodes: Kept<Node>,
-    standings: Vec<Standing>,
-    pub(super) messages: Kept<Envelope>,
-    pub(super) judges: Kept<Judge>,
-    turns: HashMap<Print, Result<u32, Violation>, ByPrint>,
-    kept_turns: Vec<Turn>,
-    judged: HashMap<Print, Result<u32, Violation>, ByPrint>,
+    pub(super) nodes: Interner<Node>,
+    summaries: Vec<NodeSummary>,
+    pub(super) messages: Interner<Envelope>,
+    pub(super) histories: Interner<HistoryChecker>,
+    transition_cache: HashMap<Fingerprint, Result<u32, Violation>, BuildIdentityHasher>,
+    transitions: Vec<NodeTransition>,
+    check_cache: HashMap<Fingerprint, Result<u32, Violation>, BuildIdentityHasher>,
     /// How often each coverage goal was reached, counted over distinct pairs of a history and a node transition.
     pub(super) reached: Counts,
 }
 
 /// The result of a step.
-pub(super) enum Next {
+pub(super) enum StepResult {
     /// The step is not possible.
-    Nowhere,
+    Disabled,
     /// The step leads to this state.
-    World(World),
+    World(GlobalState),
     /// The step violates a property.
     Violated(Violation),
 }
 
-impl Rules {
-    pub(super) fn new(bounds: &Bounds) -> Result<Rules, BoundsError> {
-        Ok(Rules {
+impl TransitionTable {
+    pub(super) fn new(bounds: &Bounds) -> Result<TransitionTable, BoundsError> {
+        Ok(TransitionTable {
             configuration: bounds.configuration()?,
             next: bounds.next_configuration()?,
             bounds: bounds.clone(),
-            nodes: Kept::default(),
-            standings: Vec::new(),
-            messages: Kept::default(),
-            judges: Kept::default(),
-            turns: HashMap::default(),
-            kept_turns: Vec::new(),
-            judged: HashMap::default(),
+            nodes: Interner::default(),
+            summaries: Vec::new(),
+            messages: Interner::default(),
+            histories: Interner::default(),
+            transition_cache: HashMap::default(),
+            transitions: Vec::new(),
+            check_cache: HashMap::default(),
             reached: Counts::new(CoverageGoal::ALL.len()),
         })
     }
 
     /// Returns the initial state, in which all nodes have just started on empty disks.
-    pub(super) fn start(&mut self) -> World {
-        let mut nodes = [u32::MAX; NODES];
+    pub(super) fn start(&mut self) -> GlobalState {
+        let mut nodes = [u32::MAX; MAX_NODES];
         for host in NodeIndex::all(self.bounds.nodes) {
             nodes[host.index()] = {
                 let configurations = (&self.configuration, self.next.as_ref());
-                self.keep(Node::new(host, configurations, &self.bounds))
+                self.intern_node(Node::new(host, configurations, &self.bounds))
             };
         }
         let Bounds {
@@ -105,9 +105,9 @@ impl Rules {
             fetches,
             ..
         } = self.bounds;
-        World {
+        GlobalState {
             nodes,
-            judge: self.judges.keep(Judge::new(self.bounds.nodes)),
+            history: self.histories.intern(HistoryChecker::new(self.bounds.nodes)),
             network: Vec::new(),
             budget: Budget {
                 ballots,
@@ -120,7 +120,7 @@ impl Rules {
     }
 
     /// Returns all actions that are possible in a state.
-    pub(super) fn actions(&self, world: &World) -> Vec<Action> {
+    pub(super) fn actions(&self, world: &GlobalState) -> Vec<Action> {
         let mut actions = Vec::new();
         let budget = world.budget;
         for (at, message) in world.network.iter().enumerate() {
@@ -130,26 +130,26 @@ impl Rules {
             actions.push(Action::Deliver(*message));
             let envelope = &self.messages[*message];
             if budget.duplicates > 0 && envelope.from != envelope.to {
-                actions.push(Action::Repeat(*message));
+                actions.push(Action::Duplicate(*message));
             }
         }
         for host in NodeIndex::all(self.bounds.nodes) {
-            let standing = &self.standings[world.nodes[host.index()] as usize];
+            let standing = &self.summaries[world.nodes[host.index()] as usize];
             if standing.has_writes {
                 actions.push(Action::Sync(host));
             }
-            let leads = matches!(standing.reign, Some((_, true)));
+            let leads = matches!(standing.active_ballot, Some((_, true)));
             if budget.ballots > 0 && host.index() < self.bounds.proposers && !leads {
                 let all = (1_u8 << self.bounds.nodes) - 1;
                 let peers = all & !(1 << host.index());
                 actions.extend(
                     (1..=all)
                         .filter(|some| some & !peers == 0)
-                        .map(|some| Action::Stand(host, some)),
+                        .map(|some| Action::Campaign(host, some)),
                 );
             }
             if budget.reminders > 0 && leads {
-                actions.push(Action::Remind(host));
+                actions.push(Action::Retransmit(host));
             }
             if budget.fetches > 0 && standing.is_behind && !leads {
                 actions.push(Action::Fetch(host));
@@ -162,29 +162,29 @@ impl Rules {
     }
 
     /// Returns the state after an action.
-    pub(super) fn next(&mut self, world: &World, action: Action) -> Next {
+    pub(super) fn next(&mut self, world: &GlobalState, action: Action) -> StepResult {
         let mut after = world.clone();
-        self.spend(&mut after, action);
-        let (host, stimulus) = self.stimulus(world, action);
-        let turn = match self.turn(world.nodes[host.index()], stimulus, self.is_safe(&after)) {
-            Ok(turn) => turn,
+        self.consume_budget(&mut after, action);
+        let (host, node_input) = self.node_input(world, action);
+        let transition = match self.transition(world.nodes[host.index()], node_input, self.syncs_immediately(&after)) {
+            Ok(transition) => transition,
             Err(violation) => return self.violated(violation),
         };
-        if let Action::Stand(..) = action
-            && self.standings[self.kept_turns[turn as usize].node as usize]
-                .reign
+        if let Action::Campaign(..) = action
+            && self.summaries[self.transitions[transition as usize].node as usize]
+                .active_ballot
                 .is_none()
         {
-            return Next::Nowhere;
+            return StepResult::Disabled;
         }
-        if let Err(violation) = self.move_to(&mut after, host, turn) {
+        if let Err(violation) = self.move_to(&mut after, host, transition) {
             return self.violated(violation);
         }
-        if matches!(action, Action::Crash(_)) && self.is_safe(&after) {
+        if matches!(action, Action::Crash(_)) && self.syncs_immediately(&after) {
             // No further crash can lose a write, so sync everything now. The network can still delay the messages.
             for host in NodeIndex::all(self.bounds.nodes) {
-                if self.standings[after.nodes[host.index()] as usize].has_writes {
-                    let flushed = match self.turn(after.nodes[host.index()], Stimulus::Sync, true) {
+                if self.summaries[after.nodes[host.index()] as usize].has_writes {
+                    let flushed = match self.transition(after.nodes[host.index()], NodeInput::Sync, true) {
                         Ok(flushed) => flushed,
                         Err(violation) => return self.violated(violation),
                     };
@@ -195,34 +195,34 @@ impl Rules {
             }
         }
         if !self.bounds.plain {
-            self.forget_dead(&mut after);
+            self.drop_obsolete_messages(&mut after);
         }
-        Next::World(after)
+        StepResult::World(after)
     }
 
     /// Returns the node that an action affects, and that node's input.
-    fn stimulus(&self, world: &World, action: Action) -> (NodeIndex, Stimulus) {
+    fn node_input(&self, world: &GlobalState, action: Action) -> (NodeIndex, NodeInput) {
         match action {
-            Action::Deliver(message) | Action::Repeat(message) => (
+            Action::Deliver(message) | Action::Duplicate(message) => (
                 NodeIndex::of(self.messages[message].to.node),
-                Stimulus::Receive(message),
+                NodeInput::Receive(message),
             ),
-            Action::Sync(host) => (host, Stimulus::Sync),
-            Action::Stand(host, peers) => {
-                let mut asked = [u32::MAX; NODES - 1];
+            Action::Sync(host) => (host, NodeInput::Sync),
+            Action::Campaign(host, peers) => {
+                let mut asked = [u32::MAX; MAX_NODES - 1];
                 let peers = NodeIndex::all(self.bounds.nodes).filter(|peer| peers >> peer.0 & 1 == 1);
                 for (place, peer) in asked.iter_mut().zip(peers) {
                     *place = world.nodes[peer.index()];
                 }
-                (host, Stimulus::Stand(asked))
+                (host, NodeInput::Campaign(asked))
             }
-            Action::Remind(host) | Action::Fetch(host) => (host, Stimulus::Tick),
-            Action::Crash(host) => (host, Stimulus::Crash),
+            Action::Retransmit(host) | Action::Fetch(host) => (host, NodeInput::Tick),
+            Action::Crash(host) => (host, NodeInput::Crash),
         }
     }
 
     /// Removes from a state the message or the unit of budget that an action consumes.
-    fn spend(&self, world: &mut World, action: Action) {
+    fn consume_budget(&self, world: &mut GlobalState, action: Action) {
         match action {
             Action::Deliver(message) => {
                 let at = world
@@ -231,10 +231,10 @@ impl Rules {
                     .expect("the message is in the network");
                 world.network.remove(at);
             }
-            Action::Repeat(_) => world.budget.duplicates -= 1,
+            Action::Duplicate(_) => world.budget.duplicates -= 1,
             Action::Sync(_) => {}
-            Action::Stand(..) => world.budget.ballots -= 1,
-            Action::Remind(_) => world.budget.reminders -= 1,
+            Action::Campaign(..) => world.budget.ballots -= 1,
+            Action::Retransmit(_) => world.budget.reminders -= 1,
             Action::Fetch(_) => world.budget.fetches -= 1,
             Action::Crash(host) => {
                 world.budget.crashes -= 1;
@@ -248,90 +248,90 @@ impl Rules {
     }
 
     /// Returns the observable events of an action, or none if the node panics.
-    pub(super) fn facts(&mut self, world: &World, action: Action) -> Vec<Fact> {
-        let (host, stimulus) = self.stimulus(world, action);
+    pub(super) fn observations(&mut self, world: &GlobalState, action: Action) -> Vec<Observation> {
+        let (host, node_input) = self.node_input(world, action);
         let mut spent = world.clone();
-        self.spend(&mut spent, action);
-        let turn = self.turn(world.nodes[host.index()], stimulus, self.is_safe(&spent));
-        turn.map(|turn| self.kept_turns[turn as usize].facts.clone())
+        self.consume_budget(&mut spent, action);
+        let transition = self.transition(world.nodes[host.index()], node_input, self.syncs_immediately(&spent));
+        transition.map(|transition| self.transitions[transition as usize].facts.clone())
             .unwrap_or_default()
     }
 
     /// Returns whether writes complete immediately, because no crash can lose them any more.
-    fn is_safe(&self, world: &World) -> bool {
+    fn syncs_immediately(&self, world: &GlobalState) -> bool {
         world.budget.crashes == 0 && !self.bounds.plain
     }
 
-    fn violated(&self, violation: Violation) -> Next {
+    fn violated(&self, violation: Violation) -> StepResult {
         // If only another property is checked, a step that panics is skipped.
         match self.bounds.only {
-            Some(only) if only != violation.property => Next::Nowhere,
-            _ => Next::Violated(violation),
+            Some(only) if only != violation.property => StepResult::Disabled,
+            _ => StepResult::Violated(violation),
         }
     }
 
-    fn move_to(&mut self, world: &mut World, host: NodeIndex, turn: u32) -> Result<(), Violation> {
-        world.judge = self.judge(world.judge, host, turn)?;
-        let turn = &self.kept_turns[turn as usize];
-        world.nodes[host.index()] = turn.node;
-        world.network.extend_from_slice(&turn.sent);
+    fn move_to(&mut self, world: &mut GlobalState, host: NodeIndex, transition: u32) -> Result<(), Violation> {
+        world.history = self.check_transition(world.history, host, transition)?;
+        let transition = &self.transitions[transition as usize];
+        world.nodes[host.index()] = transition.node;
+        world.network.extend_from_slice(&transition.sent);
         world.network.sort_unstable();
         Ok(())
     }
 
     /// Returns a node's transition for an input, computing it only once. `safe` means that the node cannot crash any
     /// more, so its writes complete immediately.
-    fn turn(&mut self, node: u32, stimulus: Stimulus, safe: bool) -> Result<u32, Violation> {
-        let key = print(|into| (node, stimulus, safe).hash(into));
-        if let Some(known) = self.turns.get(&key) {
+    fn transition(&mut self, node: u32, node_input: NodeInput, safe: bool) -> Result<u32, Violation> {
+        let key = fingerprint_of(|into| (node, node_input, safe).hash(into));
+        if let Some(known) = self.transition_cache.get(&key) {
             return known.clone();
         }
-        let turn = self.compute(node, stimulus, safe);
-        self.turns.insert(key, turn.clone());
-        turn
+        let transition = self.compute(node, node_input, safe);
+        self.transition_cache.insert(key, transition.clone());
+        transition
     }
 
-    fn compute(&mut self, node: u32, stimulus: Stimulus, safe: bool) -> Result<u32, Violation> {
+    fn compute(&mut self, node: u32, node_input: NodeInput, safe: bool) -> Result<u32, Violation> {
         let (nodes, messages) = (&self.nodes, &self.messages);
-        let (after, facts) = caught(|| {
+        let (after, observations) = catch_panic(|| {
             let mut after = nodes[node].clone();
-            let mut facts = Vec::new();
-            match stimulus {
-                Stimulus::Receive(message) => after.receive(messages[message].clone(), &mut facts),
-                Stimulus::Sync => after.sync(&mut facts),
-                Stimulus::Stand(peers) => {
+            let mut observations = Vec::new();
+            match node_input {
+                NodeInput::Receive(message) => after.receive(messages[message].clone(), &mut observations),
+                NodeInput::Sync => after.sync(&mut observations),
+                NodeInput::Campaign(peers) => {
                     let peers: Vec<_> = peers
                         .into_iter()
                         .filter(|peer| *peer != u32::MAX)
                         .map(|peer| &nodes[peer])
                         .collect();
-                    after.stand(&peers, &mut facts);
+                    after.campaign(&peers, &mut observations);
                 }
-                Stimulus::Tick => after.tick(&mut facts),
-                Stimulus::Crash => after.crash(&mut facts),
+                NodeInput::Tick => after.tick(&mut observations),
+                NodeInput::Crash => after.crash(&mut observations),
             }
             while safe && after.has_writes() {
-                after.sync(&mut facts);
+                after.sync(&mut observations);
             }
-            (after, facts)
+            (after, observations)
         })?;
-        let carried = facts.iter().filter_map(|fact| match fact {
-            Fact::Sent(envelope) if self.carries(&envelope.message) => Some(envelope.clone()),
+        let carried = observations.iter().filter_map(|fact| match fact {
+            Observation::Sent(envelope) if self.is_delivered(&envelope.message) => Some(envelope.clone()),
             _ => None,
         });
         let carried: Vec<Envelope> = carried.collect();
         let sent = carried.into_iter().map(|envelope| {
-            let name = print(|into| envelope.encode().hash(into));
-            self.messages.number(name, envelope)
+            let name = fingerprint_of(|into| envelope.encode().hash(into));
+            self.messages.intern_by(name, envelope)
         });
         let sent = sent.collect();
-        let node = self.keep(after);
-        let number = u32::try_from(self.kept_turns.len()).expect("the state limit keeps the count within u32");
-        self.kept_turns.push(Turn { node, facts, sent });
+        let node = self.intern_node(after);
+        let number = u32::try_from(self.transitions.len()).expect("the state limit keeps the count within u32");
+        self.transitions.push(NodeTransition { node, facts: observations, sent });
         Ok(number)
     }
 
-    fn carries(&self, message: &Message) -> bool {
+    fn is_delivered(&self, message: &Message) -> bool {
         match message {
             Message::Prepare(_)
             | Message::Promise(_)
@@ -347,44 +347,44 @@ impl Rules {
 
     /// Returns every distinct assignment of chosen values and ballots to slots, as text.
     pub(super) fn outcomes(&self) -> BTreeSet<String> {
-        self.judges.all().map(|judge| format!("{:?}", judge.chosen())).collect()
+        self.histories.all().map(|check_transition| format!("{:?}", check_transition.chosen())).collect()
     }
 
-    fn keep(&mut self, node: Node) -> u32 {
-        let print = node.print();
-        let standing = Standing {
-            reign: node.reign(),
+    fn intern_node(&mut self, node: Node) -> u32 {
+        let print = node.fingerprint();
+        let standing = NodeSummary {
+            active_ballot: node.active_ballot(),
             promised: node.promised(),
             chosen: node.chosen(),
             is_behind: node.is_behind(),
             has_writes: node.has_writes(),
         };
-        let number = self.nodes.number(print, node);
-        if number as usize == self.standings.len() {
-            self.standings.push(standing);
+        let number = self.nodes.intern_by(print, node);
+        if number as usize == self.summaries.len() {
+            self.summaries.push(standing);
         }
         number
     }
 
     /// Checks a transition against a history, only once for each pair, and returns the resulting history.
-    fn judge(&mut self, judge: u32, host: NodeIndex, turn: u32) -> Result<u32, Violation> {
-        let facts = &self.kept_turns[turn as usize].facts;
-        if facts.is_empty() {
-            return Ok(judge);
+    fn check_transition(&mut self, check_transition: u32, host: NodeIndex, transition: u32) -> Result<u32, Violation> {
+        let observations = &self.transitions[transition as usize].facts;
+        if observations.is_empty() {
+            return Ok(check_transition);
         }
-        let key = print(|into| (judge, turn).hash(into));
-        if let Some(known) = self.judged.get(&key) {
+        let key = fingerprint_of(|into| (check_transition, transition).hash(into));
+        if let Some(known) = self.check_cache.get(&key) {
             return known.clone();
         }
-        let mut after = self.judges[judge].clone();
-        let asked = Asked {
+        let mut after = self.histories[check_transition].clone();
+        let asked = ConfigurationPair {
             first: &self.configuration,
             next: self.next.as_ref(),
         };
-        let verdict = after.see(host, facts, asked, self.bounds.only);
-        reached::see(&mut self.reached, facts, asked, &self.judges[judge], &after);
-        let verdict = verdict.map(|()| self.judges.keep(after));
-        self.judged.insert(key, verdict.clone());
+        let verdict = after.observe(host, observations, asked, self.bounds.only);
+        reached::count_goals(&mut self.reached, observations, asked, &self.histories[check_transition], &after);
+        let verdict = verdict.map(|()| self.histories.intern(after));
+        self.check_cache.insert(key, verdict.clone());
         verdict
     }
 
@@ -392,19 +392,19 @@ impl Rules {
     /// has abandoned or can never campaign in again, and requests with a ballot below the receiver's durable promise.
     /// That a message has no effect now is verified by delivering it. That this stays true follows from two checked
     /// properties: ballots are never reused, and promises never decrease.
-    fn forget_dead(&mut self, world: &mut World) {
+    fn drop_obsolete_messages(&mut self, world: &mut GlobalState) {
         let mut network = std::mem::take(&mut world.network);
-        network.retain(|message| !self.is_ignored_for_good(world, *message));
+        network.retain(|message| !self.is_obsolete(world, *message));
         world.network = network;
     }
 
-    fn is_ignored_for_good(&mut self, world: &World, message: u32) -> bool {
+    fn is_obsolete(&mut self, world: &GlobalState, message: u32) -> bool {
         let envelope = &self.messages[message];
         let host = NodeIndex::of(envelope.to.node);
         let node = world.nodes[host.index()];
-        let standing = &self.standings[node as usize];
+        let standing = &self.summaries[node as usize];
         let retired = world.budget.ballots == 0 || host.index() >= self.bounds.proposers;
-        let left = |ballot: Ballot, prepares: bool| match standing.reign {
+        let left = |ballot: Ballot, prepares: bool| match standing.active_ballot {
             None => retired,
             Some((own, leads)) => ballot < own || (ballot == own && prepares && leads),
         };
@@ -420,10 +420,10 @@ impl Rules {
         if !dead {
             return false;
         }
-        let turn = self.turn(node, Stimulus::Receive(message), self.is_safe(world));
-        turn.is_ok_and(|turn| {
-            let turn = &self.kept_turns[turn as usize];
-            turn.node == node && turn.sent.is_empty()
+        let transition = self.transition(node, NodeInput::Receive(message), self.syncs_immediately(world));
+        transition.is_ok_and(|transition| {
+            let transition = &self.transitions[transition as usize];
+            transition.node == node && transition.sent.is_empty()
         })
     }
 }

@@ -3,17 +3,17 @@
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use crate::explorer::bounds::{Bounds, BoundsError};
-use crate::explorer::fingerprint::{ByPrint, Print};
-use crate::explorer::rules::{Next, Rules};
+use crate::explorer::fingerprint::{BuildIdentityHasher, Fingerprint};
+use crate::explorer::rules::{StepResult, TransitionTable};
 use crate::explorer::story;
-use crate::explorer::world::{Action, World};
+use crate::explorer::world::{Action, GlobalState};
 use crate::judge::checker::Violation;
 use crate::judge::coverage::Counts;
 use crate::mutant::Mutant;
 
 /// The reason why an exploration ended.
 #[derive(Clone, Debug)]
-pub enum Ending {
+pub enum SearchOutcome {
     /// Every state within the bounds was visited, and none violates a property.
     Exhausted,
     /// A state violates a property.
@@ -21,7 +21,7 @@ pub enum Ending {
     /// The search is incomplete because it reached the depth limit.
     TooDeep,
     /// The search is incomplete because it reached the state limit.
-    TooMany,
+    TooManyStates,
     /// The search is incomplete because the caller stopped it.
     Stopped,
 }
@@ -45,18 +45,18 @@ pub struct Exploration {
     /// Every distinct assignment of chosen values and ballots to slots, as text.
     pub outcomes: BTreeSet<String>,
     /// How often the mutated code ran.
-    pub asked: u64,
+    pub mutant_hits: u64,
     /// The reason why the exploration ended.
-    pub ending: Ending,
+    pub ending: SearchOutcome,
 }
 
 /// For each state, the parent state and the action by which the search first reached it.
 #[derive(Default)]
-struct Paths(Vec<(u32, Action)>);
+struct ParentTable(Vec<(u32, Action)>);
 
-impl Paths {
+impl ParentTable {
     /// Returns the actions that lead to `state` from the initial state, which has number 0.
-    fn to(&self, mut state: u32) -> Vec<Action> {
+    fn path_to(&self, mut state: u32) -> Vec<Action> {
         let mut actions = Vec::new();
         while let Some(before) = state.checked_sub(1) {
             let (from, action) = self.0[before as usize];
@@ -69,8 +69,8 @@ impl Paths {
 }
 
 /// A state that waits to be explored.
-struct Waiting {
-    world: World,
+struct QueuedState {
+    world: GlobalState,
     number: u32,
     depth: u32,
 }
@@ -80,63 +80,63 @@ struct Waiting {
 ///
 /// # Errors
 /// [`BoundsError`] if the bounds are invalid.
-pub fn explore(bounds: &Bounds, mut go_on: impl FnMut(u64, u32) -> bool) -> Result<Exploration, BoundsError> {
-    let mut rules = Rules::new(bounds)?;
-    Mutant::set(bounds.mutant);
+pub fn explore(bounds: &Bounds, mut should_continue: impl FnMut(u64, u32) -> bool) -> Result<Exploration, BoundsError> {
+    let mut rules = TransitionTable::new(bounds)?;
+    Mutant::enable(bounds.mutant);
     let start = rules.start();
-    let mut seen: HashSet<Print, ByPrint> = HashSet::default();
-    seen.insert(start.print());
-    let mut paths = Paths::default();
-    let mut waiting = VecDeque::from([Waiting {
+    let mut seen: HashSet<Fingerprint, BuildIdentityHasher> = HashSet::default();
+    seen.insert(start.fingerprint());
+    let mut paths = ParentTable::default();
+    let mut waiting = VecDeque::from([QueuedState {
         world: start.clone(),
         number: 0,
         depth: 0,
     }]);
     let (mut steps, mut deepest, mut explored) = (0, 0, 0_u64);
-    let mut ending = Ending::Exhausted;
-    'search: while let Some(Waiting { world, number, depth }) = waiting.pop_front() {
+    let mut ending = SearchOutcome::Exhausted;
+    'search: while let Some(QueuedState { world, number, depth }) = waiting.pop_front() {
         deepest = depth;
         explored += 1;
-        if explored.is_multiple_of(1 << 14) && !go_on(seen.len() as u64, depth) {
-            ending = Ending::Stopped;
+        if explored.is_multiple_of(1 << 14) && !should_continue(seen.len() as u64, depth) {
+            ending = SearchOutcome::Stopped;
             break;
         }
         if bounds.depth.is_some_and(|limit| depth >= limit) {
-            ending = Ending::TooDeep;
+            ending = SearchOutcome::TooDeep;
             continue;
         }
         for action in rules.actions(&world) {
             steps += 1;
             match rules.next(&world, action) {
-                Next::Nowhere => {}
-                Next::World(world) => {
-                    if !seen.insert(world.print()) {
+                StepResult::Disabled => {}
+                StepResult::World(world) => {
+                    if !seen.insert(world.fingerprint()) {
                         continue;
                     }
                     if seen.len() as u64 > u64::from(bounds.states) {
-                        ending = Ending::TooMany;
+                        ending = SearchOutcome::TooManyStates;
                         break 'search;
                     }
                     paths.0.push((number, action));
-                    waiting.push_back(Waiting {
+                    waiting.push_back(QueuedState {
                         world,
                         number: paths.0.len() as u32,
                         depth: depth + 1,
                     });
                 }
-                Next::Violated(violation) => {
+                StepResult::Violated(violation) => {
                     deepest = depth + 1;
-                    let mut actions = paths.to(number);
+                    let mut actions = paths.path_to(number);
                     actions.push(action);
-                    let lines = story::tell(&mut rules, &start, &actions);
-                    ending = Ending::Violated(violation, lines);
+                    let lines = story::format_path(&mut rules, &start, &actions);
+                    ending = SearchOutcome::Violated(violation, lines);
                     break 'search;
                 }
             }
         }
     }
-    let asked = Mutant::asked();
-    Mutant::set(None);
+    let mutant_hits = Mutant::hits();
+    Mutant::enable(None);
     Ok(Exploration {
         states: seen.len() as u64,
         steps,
@@ -145,7 +145,7 @@ pub fn explore(bounds: &Bounds, mut go_on: impl FnMut(u64, u32) -> bool) -> Resu
         messages: rules.messages.len(),
         outcomes: rules.outcomes(),
         reached: rules.reached,
-        asked,
+        mutant_hits,
         ending,
     })
 }

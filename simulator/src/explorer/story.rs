@@ -3,9 +3,9 @@
 use paxos::{Envelope, Event, Message, Record};
 use stage::Notation;
 
-use crate::explorer::node::Fact;
-use crate::explorer::rules::{Next, Rules};
-use crate::explorer::world::{Action, World};
+use crate::explorer::node::Observation;
+use crate::explorer::rules::{StepResult, TransitionTable};
+use crate::explorer::world::{Action, GlobalState};
 use crate::node_index::NodeIndex;
 
 /// All commands have the same payload, so they are printed by ID.
@@ -15,27 +15,27 @@ const WORDS: Notation = Notation {
 };
 
 /// Returns one line for each action of a path that begins at `start`.
-pub(super) fn tell(rules: &mut Rules, start: &World, actions: &[Action]) -> Vec<String> {
+pub(super) fn format_path(rules: &mut TransitionTable, start: &GlobalState, actions: &[Action]) -> Vec<String> {
     let mut world = start.clone();
     let mut lines = Vec::new();
     for (at, action) in actions.iter().enumerate() {
-        let what = deed(rules, *action);
-        let facts = rules.facts(&world, *action);
-        let words: Vec<String> = facts.iter().filter_map(word).collect();
+        let what = describe_action(rules, *action);
+        let facts = rules.observations(&world, *action);
+        let words: Vec<String> = facts.iter().filter_map(describe_observation).collect();
         let then = if words.is_empty() {
             String::new()
         } else {
             format!(": {}", words.join("; "))
         };
         lines.push(format!("{:>3}. {what}{then}", at + 1));
-        if let Next::World(after) = rules.next(&world, *action) {
+        if let StepResult::World(after) = rules.next(&world, *action) {
             world = after;
         }
     }
     lines
 }
 
-fn deed(rules: &Rules, action: Action) -> String {
+fn describe_action(rules: &TransitionTable, action: Action) -> String {
     let arrives = |message: u32| {
         let Envelope { from, to, message, .. } = &rules.messages[message];
         let (from, to) = (NodeIndex::of(from.node), NodeIndex::of(to.node));
@@ -43,24 +43,24 @@ fn deed(rules: &Rules, action: Action) -> String {
     };
     match action {
         Action::Deliver(message) => arrives(message),
-        Action::Repeat(message) => format!("{} (a duplicate stays in the network)", arrives(message)),
+        Action::Duplicate(message) => format!("{} (a duplicate stays in the network)", arrives(message)),
         Action::Sync(host) => format!("{host}'s oldest write becomes durable"),
-        Action::Stand(host, peers) => {
+        Action::Campaign(host, peers) => {
             let peers: Vec<_> = NodeIndex::all(rules.bounds.nodes)
                 .filter(|peer| peers >> peer.0 & 1 == 1)
                 .map(|peer| peer.to_string())
                 .collect();
             format!("{host} times out, and gets pre-votes from {}", peers.join(", "))
         }
-        Action::Remind(host) => format!("{host} retransmits unanswered messages"),
+        Action::Retransmit(host) => format!("{host} retransmits unanswered messages"),
         Action::Fetch(host) => format!("{host} fetches missed slots"),
         Action::Crash(host) => format!("{host} crashes and restarts"),
     }
 }
 
-fn word(fact: &Fact) -> Option<String> {
+fn describe_observation(fact: &Observation) -> Option<String> {
     match fact {
-        Fact::Sent(envelope) => {
+        Observation::Sent(envelope) => {
             let told = !matches!(
                 envelope.message,
                 Message::Heartbeat(_) | Message::HeartbeatAck(_) | Message::Canvass(_) | Message::CanvassReply(_)
@@ -73,30 +73,30 @@ fn word(fact: &Fact) -> Option<String> {
                 )
             })
         }
-        Fact::Durable(Record::Promised(ballot)) => Some(format!("its disk promises {ballot}")),
-        Fact::Durable(Record::Voted { slot, ballot, value }) => {
+        Observation::Durable(Record::Promised(ballot)) => Some(format!("its disk promises {ballot}")),
+        Observation::Durable(Record::Voted { slot, ballot, value }) => {
             Some(format!("its disk votes {}", WORDS.vote(*slot, *ballot, value)))
         }
-        Fact::Durable(Record::Learned { slot, value }) => {
+        Observation::Durable(Record::Learned { slot, value }) => {
             Some(format!("its disk has {} chosen in slot {slot}", WORDS.value(value)))
         }
-        Fact::Durable(Record::Chosen(slot)) => Some(format!("its disk has all chosen up to slot {slot}")),
-        Fact::Durable(Record::Configurations(configurations)) => Some(format!(
+        Observation::Durable(Record::Chosen(slot)) => Some(format!("its disk has all chosen up to slot {slot}")),
+        Observation::Durable(Record::Configurations(configurations)) => Some(format!(
             "its disk has configuration {}",
             configurations.newest().epoch()
         )),
-        Fact::Durable(Record::Heard(_)) => None,
-        Fact::Handed(entry, _) => Some(format!("applies {} in slot {}", WORDS.value(&entry.value), entry.slot)),
-        Fact::Given(id) => Some(format!(
+        Observation::Durable(Record::Heard(_)) => None,
+        Observation::Applied(entry, _) => Some(format!("applies {} in slot {}", WORDS.value(&entry.value), entry.slot)),
+        Observation::Submitted(id) => Some(format!(
             "a client submits {}:{} of process {}",
             id.origin, id.sequence, id.boot
         )),
-        Fact::Noted(Event::Preparing(ballot)) => Some(format!("begins ballot {ballot}")),
-        Fact::Noted(Event::Leading(ballot)) => Some(format!("leads under {ballot}")),
-        Fact::Noted(Event::SteppedDown { to, .. }) => Some(format!("steps down for {to}")),
-        Fact::Noted(Event::Overtaken { slot, .. }) => Some(format!("was overtaken in slot {slot}")),
-        Fact::Noted(_) => None,
-        Fact::Crashed(0) => None,
-        Fact::Crashed(lost) => Some(format!("{lost} records are lost")),
+        Observation::Reported(Event::Preparing(ballot)) => Some(format!("begins ballot {ballot}")),
+        Observation::Reported(Event::Leading(ballot)) => Some(format!("leads under {ballot}")),
+        Observation::Reported(Event::SteppedDown { to, .. }) => Some(format!("steps down for {to}")),
+        Observation::Reported(Event::Overtaken { slot, .. }) => Some(format!("was overtaken in slot {slot}")),
+        Observation::Reported(_) => None,
+        Observation::Crashed(0) => None,
+        Observation::Crashed(lost) => Some(format!("{lost} records are lost")),
     }
 }

@@ -2,11 +2,11 @@
 
 use std::hash::Hash;
 
-use crate::explorer::fingerprint::{Print, print};
+use crate::explorer::fingerprint::{Fingerprint, fingerprint_of};
 use crate::node_index::NodeIndex;
 
 /// The maximum number of nodes in an exploration.
-pub(super) const NODES: usize = 3;
+pub(super) const MAX_NODES: usize = 3;
 
 /// The number of events of each kind that may still occur.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
@@ -20,9 +20,9 @@ pub(super) struct Budget {
 
 /// The state of all nodes and the network, with the history and the remaining budget.
 #[derive(Clone, Hash)]
-pub(super) struct World {
-    pub(super) nodes: [u32; NODES],
-    pub(super) judge: u32,
+pub(super) struct GlobalState {
+    pub(super) nodes: [u32; MAX_NODES],
+    pub(super) history: u32,
     /// The messages in flight, sorted. Loss needs no action of its own, because any message may never be delivered.
     pub(super) network: Vec<u32>,
     pub(super) budget: Budget,
@@ -34,21 +34,21 @@ pub(super) enum Action {
     /// A message is delivered.
     Deliver(u32),
     /// A message is delivered, and a duplicate stays in the network.
-    Repeat(u32),
+    Duplicate(u32),
     /// A node's oldest write becomes durable.
     Sync(NodeIndex),
     /// A node campaigns, with the pre-votes of the peers in this bit mask.
-    Stand(NodeIndex, u8),
+    Campaign(NodeIndex, u8),
     /// A leader retransmits unanswered messages.
-    Remind(NodeIndex),
+    Retransmit(NodeIndex),
     /// A node fetches the slots that it missed.
     Fetch(NodeIndex),
     /// A node crashes and restarts.
     Crash(NodeIndex),
 }
 
-impl World {
-    pub(super) fn print(&self) -> Print {
-        print(|into| self.hash(into))
+impl GlobalState {
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        fingerprint_of(|into| self.hash(into))
     }
 }

@@ -8,7 +8,7 @@ use crate::world::workload::OpId;
 
 /// The outcome of a command, as reported to its client.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub(crate) enum Fate {
+pub(crate) enum CommandOutcome {
     /// The client has no reply yet.
     Open,
     /// The command was definitely not applied.
@@ -27,7 +27,7 @@ pub(crate) struct CommandFacts {
     pub(crate) payload: u64,
     /// Whether the deadline had passed before the node processed the command.
     pub(crate) late: bool,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: CommandOutcome,
     /// The lowest ballot in which the command was proposed.
     pub(crate) proposed: Option<Ballot>,
     /// The ballots whose leaders returned the command to the node that forwarded it.
@@ -40,59 +40,59 @@ pub(crate) struct CommandFacts {
     pub(crate) reply: Option<CommandResult>,
 }
 
-struct Boot {
+struct ProcessRequests {
     host: NodeIndex,
     /// The commands, indexed by sequence number.
     commands: Vec<CommandFacts>,
     /// The number of requests that are not commands.
-    apart: u64,
+    non_commands: u64,
 }
 
 /// All commands, by process and sequence number. Processes are numbered from 1 in the order in which they start.
 #[derive(Default)]
-pub(crate) struct Commands {
-    boots: Vec<Boot>,
+pub(crate) struct CommandRegistry {
+    boots: Vec<ProcessRequests>,
 }
 
-impl Commands {
+impl CommandRegistry {
     /// Registers a new process and returns its number.
-    pub(crate) fn boot(&mut self, host: NodeIndex) -> u64 {
-        self.boots.push(Boot {
+    pub(crate) fn register_process(&mut self, host: NodeIndex) -> u64 {
+        self.boots.push(ProcessRequests {
             host,
             commands: Vec::new(),
-            apart: 0,
+            non_commands: 0,
         });
         self.boots.len() as u64
     }
 
     /// Registers the next request of a process and returns its ID. `command` is `None` for a read.
-    pub(crate) fn request(&mut self, boot: u64, command: Option<CommandFacts>) -> RequestId {
-        let boot = &mut self.boots[boot as usize - 1];
+    pub(crate) fn register_request(&mut self, register_process: u64, command: Option<CommandFacts>) -> RequestId {
+        let register_process = &mut self.boots[register_process as usize - 1];
         match command {
             Some(command) => {
-                boot.commands.push(command);
-                RequestId(boot.commands.len() as u64)
+                register_process.commands.push(command);
+                RequestId(register_process.commands.len() as u64)
             }
             None => {
-                boot.apart += 1;
-                RequestId::non_command(boot.apart)
+                register_process.non_commands += 1;
+                RequestId::non_command(register_process.non_commands)
             }
         }
     }
 
-    fn place(&self, id: CommandId) -> Option<(usize, usize)> {
-        let boot = usize::try_from(id.boot.checked_sub(1)?).ok()?;
+    fn locate(&self, id: CommandId) -> Option<(usize, usize)> {
+        let register_process = usize::try_from(id.boot.checked_sub(1)?).ok()?;
         let sequence = usize::try_from(id.sequence.checked_sub(1)?).ok()?;
-        (self.boots.get(boot)?.host.node() == id.origin).then_some((boot, sequence))
+        (self.boots.get(register_process)?.host.node() == id.origin).then_some((register_process, sequence))
     }
 
-    pub(crate) fn of(&self, id: CommandId) -> Option<&CommandFacts> {
-        let (boot, sequence) = self.place(id)?;
-        self.boots[boot].commands.get(sequence)
+    pub(crate) fn get(&self, id: CommandId) -> Option<&CommandFacts> {
+        let (register_process, sequence) = self.locate(id)?;
+        self.boots[register_process].commands.get(sequence)
     }
 
-    pub(crate) fn of_mut(&mut self, id: CommandId) -> Option<&mut CommandFacts> {
-        let (boot, sequence) = self.place(id)?;
-        self.boots[boot].commands.get_mut(sequence)
+    pub(crate) fn get_mut(&mut self, id: CommandId) -> Option<&mut CommandFacts> {
+        let (register_process, sequence) = self.locate(id)?;
+        self.boots[register_process].commands.get_mut(sequence)
     }
 }

@@ -345,7 +345,7 @@ impl Counts {
 
     /// Returns the counter of `kind`.
     #[must_use]
-    pub fn of(&self, kind: impl Into<usize>) -> u64 {
+    pub fn get(&self, kind: impl Into<usize>) -> u64 {
         self.counts[kind.into()]
     }
 
@@ -359,7 +359,7 @@ impl Counts {
 
 /// All counters of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tally {
+pub struct RunCounters {
     /// The injected faults, by [`Fault`].
     pub faults: Counts,
     /// The crashes, by [`CrashPoint`].
@@ -368,9 +368,9 @@ pub struct Tally {
     pub coverage: Counts,
 }
 
-impl Default for Tally {
-    fn default() -> Tally {
-        Tally {
+impl Default for RunCounters {
+    fn default() -> RunCounters {
+        RunCounters {
             faults: Counts::new(Fault::ALL.len()),
             steps: Counts::new(CrashPoint::ALL.len()),
             coverage: Counts::new(CoveragePoint::ALL.len()),
@@ -378,9 +378,9 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
+impl RunCounters {
     /// Adds the counters of another run.
-    pub fn merge(&mut self, other: &Tally) {
+    pub fn merge(&mut self, other: &RunCounters) {
         self.faults.merge(&other.faults);
         self.steps.merge(&other.steps);
         self.coverage.merge(&other.coverage);

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use storage::machine::{CommandResult, Command, CompareTarget, KeyValue, Op as TxnOp, Reply as StoreReply};
 
-use crate::judge::linearizable::register::{Compare, Content, Held, Op, Reply};
-use crate::world::workload::{Found, OpId, Query, Request};
+use crate::judge::linearizable::register::{Compare, RegisterState, VersionedValue, Op, Reply};
+use crate::world::workload::{QueryResult, OpId, Query, Request};
 
 /// Returns the key and the operation of a request, or `None` if it is not a single-key operation.
-pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
+pub(crate) fn to_operation(request: &Request) -> Option<(Bytes, Op)> {
     match request {
         Request::Query(query) => match &**query {
             Query::Range(range) if range.range_end.is_empty() => Some((range.key.clone(), Op::Get)),
@@ -44,7 +44,7 @@ pub(crate) fn operation(request: &Request) -> Option<(Bytes, Op)> {
 }
 
 /// Converts the reply to a write.
-pub(crate) fn applied(request: &Request, told: &CommandResult) -> Option<Reply> {
+pub(crate) fn write_reply(request: &Request, told: &CommandResult) -> Option<Reply> {
     let Request::Command(_) = request else { return None };
     Some(match told.result.as_ref().ok()? {
         StoreReply::Put(_) => Reply::Done,
@@ -65,13 +65,13 @@ pub(crate) fn applied(request: &Request, told: &CommandResult) -> Option<Reply> 
 }
 
 /// Converts the result of a read.
-pub(crate) fn found(found: &Found) -> Option<Reply> {
-    let Found::Range(Ok((reply, _))) = found else {
+pub(crate) fn found(found: &QueryResult) -> Option<Reply> {
+    let QueryResult::Range(Ok((reply, _))) = found else {
         return None;
     };
-    let held = |kv: &KeyValue| Held {
+    let held = |kv: &KeyValue| VersionedValue {
         value: OpId::of(&kv.value).0,
         version: kv.version.cast_unsigned(),
     };
-    Some(Reply::Got(Content(reply.kvs.first().map(held))))
+    Some(Reply::Got(RegisterState(reply.kvs.first().map(held))))
 }

@@ -6,30 +6,30 @@ use std::collections::BTreeMap;
 use paxos::{Ballot, Configurations, MemberId, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, NodeSet, Phase, QuorumSystem};
 
-use crate::judge::slots::Slots;
+use crate::judge::slots::SlotMap;
 use crate::node_index::NodeIndex;
 
 /// Lookup tables of which node sets are quorums. A simulated cluster is small enough to enumerate all sets.
-pub(crate) struct Quorums {
+pub(crate) struct QuorumTable {
     one: Vec<bool>,
     two: Vec<bool>,
     /// The nodes that may lead.
     leaders: NodeSet,
 }
 
-impl Quorums {
+impl QuorumTable {
     /// Tabulates the quorums of a configuration over `nodes` node indexes. An index stands for the incarnation that the
     /// configuration names.
-    fn new(configuration: &Configuration, nodes: usize) -> Quorums {
+    fn new(configuration: &Configuration, nodes: usize) -> QuorumTable {
         let members = |hosts: NodeSet| -> NodeSet {
             let member = |host: u8| configuration.member(NodeIndex(host).node());
             let index = |host: u8| member(host).and_then(|one| configuration.index_of(one.node, one.incarnation));
             hosts.iter().filter_map(index).collect()
         };
         let leads = |host: &NodeIndex| members(host.set()).iter().any(|index| configuration.may_lead(index));
-        Quorums {
+        QuorumTable {
             leaders: NodeIndex::all(nodes).filter(leads).map(|host| host.0).collect(),
-            ..Quorums::tabulate(
+            ..QuorumTable::tabulate(
                 nodes,
                 |set| configuration.is_quorum(Phase::One, members(set)),
                 |set| configuration.is_quorum(Phase::Two, members(set)),
@@ -37,9 +37,9 @@ impl Quorums {
         }
     }
 
-    pub(crate) fn tabulate(nodes: usize, one: impl Fn(NodeSet) -> bool, two: impl Fn(NodeSet) -> bool) -> Quorums {
+    pub(crate) fn tabulate(nodes: usize, one: impl Fn(NodeSet) -> bool, two: impl Fn(NodeSet) -> bool) -> QuorumTable {
         let sets = || (0..1u64 << nodes).map(NodeSet::from_bits);
-        Quorums {
+        QuorumTable {
             one: sets().map(one).collect(),
             two: sets().map(two).collect(),
             leaders: NodeSet::first(nodes as u8),
@@ -47,7 +47,7 @@ impl Quorums {
     }
 
     /// Returns whether these nodes can elect one of themselves and choose values.
-    fn serve(&self, nodes: NodeSet) -> bool {
+    fn can_make_progress(&self, nodes: NodeSet) -> bool {
         self.is_phase1(nodes) && self.is_phase2(nodes) && !(self.leaders & nodes).is_empty()
     }
 
@@ -88,7 +88,7 @@ impl SlotFacts {
         self.proposals
             .iter()
             .rev()
-            .find(|known| known.ballot == ballot && same(&known.value, value))
+            .find(|known| known.ballot == ballot && same_value(&known.value, value))
     }
 }
 
@@ -104,7 +104,7 @@ pub(crate) struct BallotFacts {
 }
 
 /// The effect of a durable vote.
-pub(crate) enum Vote {
+pub(crate) enum VoteEffect {
     /// The vote did not choose a new value.
     Counted,
     /// The vote completed a phase-2 quorum for the first value chosen in the slot.
@@ -114,27 +114,27 @@ pub(crate) enum Vote {
 }
 
 /// A configuration that took effect.
-struct Governing {
+struct ConfigurationEntry {
     /// The slot in which the configuration was chosen.
     chosen: Slot,
     /// The first slot that the configuration governs.
     from: Slot,
     configuration: Configuration,
-    quorums: Quorums,
+    quorums: QuorumTable,
 }
 
 /// The proposals, votes and configurations of a run.
 pub(crate) struct Ledger {
     /// Every configuration that took effect, oldest first, derived from the chosen values alone (R1, R2).
-    governing: Vec<Governing>,
+    governing: Vec<ConfigurationEntry>,
     /// The configurations that were requested, and may still be chosen.
-    asked: Vec<(Configuration, Quorums)>,
+    requested: Vec<(Configuration, QuorumTable)>,
     nodes: usize,
     /// Each node's latest incarnation that some configuration names.
-    lives: Vec<Incarnation>,
+    incarnations: Vec<Incarnation>,
     /// R6: all configurations before this epoch are retired.
     retired: Epoch,
-    slots: Slots<SlotFacts>,
+    slots: SlotMap<SlotFacts>,
     ballots: BTreeMap<Ballot, BallotFacts>,
     chosen: Slot,
 }
@@ -142,30 +142,30 @@ pub(crate) struct Ledger {
 impl Ledger {
     pub(crate) fn new(configuration: &Configuration) -> Ledger {
         Ledger {
-            governing: vec![Governing {
+            governing: vec![ConfigurationEntry {
                 chosen: Slot::ZERO,
                 from: Slot(1),
                 configuration: configuration.clone(),
-                quorums: Quorums::new(configuration, configuration.members().len()),
+                quorums: QuorumTable::new(configuration, configuration.members().len()),
             }],
-            asked: Vec::new(),
+            requested: Vec::new(),
             nodes: configuration.members().len(),
-            lives: vec![Incarnation(1); configuration.members().len()],
+            incarnations: vec![Incarnation(1); configuration.members().len()],
             retired: configuration.epoch(),
-            slots: Slots::default(),
+            slots: SlotMap::default(),
             ballots: BTreeMap::new(),
             chosen: Slot::ZERO,
         }
     }
 
     /// Returns the quorums of the configuration that governs `slot`.
-    pub(crate) fn quorums(&self, slot: Slot) -> &Quorums {
+    pub(crate) fn quorums(&self, slot: Slot) -> &QuorumTable {
         let governing = self.governing.iter().rev().find(|each| each.from <= slot);
         &governing.unwrap_or(&self.governing[0]).quorums
     }
 
     /// Returns the quorums of the initial configuration.
-    pub(crate) fn genesis(&self) -> &Quorums {
+    pub(crate) fn genesis(&self) -> &QuorumTable {
         &self.governing[0].quorums
     }
 
@@ -189,24 +189,24 @@ impl Ledger {
     }
 
     /// Records that a node has a new disk, whose incarnation a configuration names.
-    pub(crate) fn begin_life(&mut self, host: NodeIndex, life: Incarnation) {
-        self.lives[host.index()] = life;
+    pub(crate) fn begin_incarnation(&mut self, host: NodeIndex, incarnation: Incarnation) {
+        self.incarnations[host.index()] = incarnation;
     }
 
     /// Returns a node's latest incarnation that a configuration has named.
-    pub(crate) fn life(&self, host: NodeIndex) -> Incarnation {
-        self.lives[host.index()]
+    pub(crate) fn incarnation(&self, host: NodeIndex) -> Incarnation {
+        self.incarnations[host.index()]
     }
 
     /// Returns the nodes whose current incarnation is a member of the configuration.
-    fn living(&self, configuration: &Configuration) -> NodeSet {
-        let lives = |host: &NodeIndex| configuration.index_of(host.node(), self.life(*host)).is_some();
-        NodeIndex::all(self.nodes).filter(lives).map(|host| host.0).collect()
+    fn current_members(&self, configuration: &Configuration) -> NodeSet {
+        let incarnations = |host: &NodeIndex| configuration.index_of(host.node(), self.incarnation(*host)).is_some();
+        NodeIndex::all(self.nodes).filter(incarnations).map(|host| host.0).collect()
     }
 
     /// Returns whether this incarnation of a node was ever a member.
-    pub(crate) fn knows(&self, who: MemberId) -> bool {
-        let is_member = |each: &Governing| each.configuration.index_of(who.node, who.incarnation).is_some();
+    pub(crate) fn was_ever_member(&self, who: MemberId) -> bool {
+        let is_member = |each: &ConfigurationEntry| each.configuration.index_of(who.node, who.incarnation).is_some();
         self.governing.iter().any(is_member)
     }
 
@@ -220,7 +220,7 @@ impl Ledger {
     }
 
     /// Returns a member of the configuration that was in an earlier configuration and had been removed since.
-    pub(crate) fn returned(&self, configuration: &Configuration) -> Option<MemberId> {
+    pub(crate) fn readded_member(&self, configuration: &Configuration) -> Option<MemberId> {
         let all = self.governing.iter().rev().map(|each| &each.configuration);
         let earlier = all.filter(|each| each.epoch() < configuration.epoch());
         configuration.members().iter().map(MemberId::of).find(|who| {
@@ -230,7 +230,7 @@ impl Ledger {
     }
 
     /// Returns the nodes that are members of every configuration so far.
-    pub(crate) fn always(&self) -> NodeSet {
+    pub(crate) fn permanent_members(&self) -> NodeSet {
         let is_member = |host: &NodeIndex| {
             self.governing
                 .iter()
@@ -261,44 +261,44 @@ impl Ledger {
     }
 
     /// Returns whether a node is a member of the newest configuration.
-    pub(crate) fn is_wanted(&self, host: NodeIndex) -> bool {
+    pub(crate) fn is_in_newest(&self, host: NodeIndex) -> bool {
         self.newest().member(host.node()).is_some()
     }
 
     /// Records that a client requested a configuration.
-    pub(crate) fn ask(&mut self, configuration: &Configuration) {
-        let quorums = Quorums::new(configuration, self.nodes);
-        self.asked.push((configuration.clone(), quorums));
+    pub(crate) fn on_requested(&mut self, configuration: &Configuration) {
+        let quorums = QuorumTable::new(configuration, self.nodes);
+        self.requested.push((configuration.clone(), quorums));
     }
 
     /// Returns whether a client requested this configuration.
-    pub(crate) fn was_asked(&self, configuration: &Configuration) -> bool {
+    pub(crate) fn was_requested(&self, configuration: &Configuration) -> bool {
         let made = self.governing.iter().any(|each| each.configuration == *configuration);
-        made || self.asked.iter().any(|(asked, _)| asked == configuration)
+        made || self.requested.iter().any(|(requested, _)| requested == configuration)
     }
 
     /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
-    pub(crate) fn serve(&self, hosts: NodeSet) -> bool {
+    pub(crate) fn can_make_progress(&self, hosts: NodeSet) -> bool {
         let newest = self.newest().epoch();
         let last = self
             .governing
             .iter()
             .filter(|each| each.configuration.epoch() >= self.retired);
-        let pending = self.asked.iter().filter(|(asked, _)| asked.epoch() > newest);
+        let pending = self.requested.iter().filter(|(requested, _)| requested.epoch() > newest);
         let mut all = last
             .map(|each| (&each.configuration, &each.quorums))
-            .chain(pending.map(|(asked, quorums)| (asked, quorums)));
-        all.all(|(configuration, quorums)| quorums.serve(hosts & self.living(configuration)))
+            .chain(pending.map(|(requested, quorums)| (requested, quorums)));
+        all.all(|(configuration, quorums)| quorums.can_make_progress(hosts & self.current_members(configuration)))
     }
 
     /// Returns whether these nodes would contain quorums of the given configuration.
-    pub(crate) fn would_serve(&self, configuration: &Configuration, hosts: NodeSet) -> bool {
-        Quorums::new(configuration, self.nodes).serve(hosts & self.living(configuration))
+    pub(crate) fn could_make_progress(&self, configuration: &Configuration, hosts: NodeSet) -> bool {
+        QuorumTable::new(configuration, self.nodes).can_make_progress(hosts & self.current_members(configuration))
     }
 
     /// R2, implemented independently of the core: activates the configuration chosen in `slot` if it is a valid change.
     /// `slot` is the new end of the chosen prefix.
-    fn follow(&mut self, slot: Slot) {
+    fn apply_change(&mut self, slot: Slot) {
         let Some(Value::Reconfigure(change)) = self.chosen(slot) else {
             return;
         };
@@ -317,10 +317,10 @@ impl Ledger {
         {
             return;
         }
-        self.governing.push(Governing {
+        self.governing.push(ConfigurationEntry {
             chosen: slot,
             from: slot.plus(before.alpha()),
-            quorums: Quorums::new(&next, self.nodes),
+            quorums: QuorumTable::new(&next, self.nodes),
             configuration: next,
         });
     }
@@ -358,7 +358,7 @@ impl Ledger {
 
     /// Records a proposal. Returns true if it is new.
     pub(crate) fn propose(&mut self, slot: Slot, ballot: Ballot, value: &Value) -> bool {
-        let Some(place) = self.slots.place(slot) else {
+        let Some(place) = self.slots.entry_mut(slot) else {
             return false;
         };
         let facts = place.get_or_insert_default();
@@ -375,21 +375,21 @@ impl Ledger {
     }
 
     /// Records that a vote is durable. The proposal is already in the ledger, because the voter issued a write for it.
-    pub(crate) fn vote(&mut self, host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value) -> Vote {
+    pub(crate) fn vote(&mut self, host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value) -> VoteEffect {
         let governing = self.governing.iter().rev().find(|each| each.from <= slot);
         let governing = governing.unwrap_or(&self.governing[0]);
         let quorums = &governing.quorums;
-        let life = self.lives[host.index()];
-        let counts = governing.configuration.index_of(host.node(), life).is_some();
-        let Some(facts) = self.slots.place(slot).and_then(Option::as_mut) else {
-            return Vote::Counted;
+        let incarnation = self.incarnations[host.index()];
+        let counts = governing.configuration.index_of(host.node(), incarnation).is_some();
+        let Some(facts) = self.slots.entry_mut(slot).and_then(Option::as_mut) else {
+            return VoteEffect::Counted;
         };
         let Some(at) = facts
             .proposals
             .iter()
-            .position(|known| known.ballot == ballot && same(&known.value, value))
+            .position(|known| known.ballot == ballot && same_value(&known.value, value))
         else {
-            return Vote::Counted;
+            return VoteEffect::Counted;
         };
         let proposal = &mut facts.proposals[at];
         proposal.voters.insert(host.0);
@@ -398,19 +398,19 @@ impl Ledger {
             proposal.counted.insert(host.0);
         }
         if quorums.is_phase2(before) || !quorums.is_phase2(proposal.counted) {
-            return Vote::Counted;
+            return VoteEffect::Counted;
         }
         match facts.chosen {
             None => {
                 facts.chosen = Some(at);
                 while self.chosen(self.chosen.next()).is_some() {
                     self.chosen = self.chosen.next();
-                    self.follow(self.chosen);
+                    self.apply_change(self.chosen);
                 }
-                Vote::Chosen
+                VoteEffect::Chosen
             }
-            Some(first) if same(&facts.proposals[first].value, value) => Vote::Counted,
-            Some(_) => Vote::Contradicted,
+            Some(first) if same_value(&facts.proposals[first].value, value) => VoteEffect::Counted,
+            Some(_) => VoteEffect::Contradicted,
         }
     }
 
@@ -428,7 +428,7 @@ impl Ledger {
             facts
                 .proposals
                 .iter()
-                .any(|known| known.voters.contains(host.0) && same(&known.value, value))
+                .any(|known| known.voters.contains(host.0) && same_value(&known.value, value))
         })
     }
 
@@ -444,7 +444,7 @@ impl Ledger {
 }
 
 /// Returns whether two values are equal, with a fast path for values that share memory.
-pub(crate) fn same(one: &Value, other: &Value) -> bool {
+pub(crate) fn same_value(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::Commands(one), Value::Commands(other)) => {
             let (one, other) = (one.as_bytes(), other.as_bytes());

@@ -5,39 +5,39 @@ use paxos::{Ballot, CommandId, Entry, Envelope, MemberId, Message, Record, Reque
 use quorum::{Configuration, Epoch, Incarnation, NodeSet};
 use storage::machine::CommandResult as Reply;
 
-use crate::judge::checker::acknowledged::Acknowledged;
-use crate::judge::checker::applied::Applied;
-use crate::judge::checker::pieces::Pieces;
-use crate::judge::checker::promises::Promises;
-use crate::judge::checker::real_time::RealTime;
+use crate::judge::checker::acknowledged::AcknowledgedWrites;
+use crate::judge::checker::applied::AppliedChecker;
+use crate::judge::checker::pieces::SnapshotPieces;
+use crate::judge::checker::promises::PromiseChecker;
+use crate::judge::checker::real_time::RealTimeChecker;
 use crate::judge::checker::{
-    Verdict, adoption, agreement, ballots, chosen_stays, claims, configurations, ensure, evidence, floor, membership,
+    CheckResult, adoption, agreement, ballots, chosen_stays, claims, configurations, ensure, evidence, floor, membership,
     one_effect, one_value, quorums_meet, same_bits, validity, window, witness,
 };
-use crate::judge::commands::{CommandFacts, Commands, Fate};
-use crate::judge::coverage::{CoveragePoint, Tally};
-use crate::judge::ledger::{Ledger, Vote, same};
-use crate::judge::reference::Reference;
+use crate::judge::commands::{CommandFacts, CommandRegistry, CommandOutcome};
+use crate::judge::coverage::{CoveragePoint, RunCounters};
+use crate::judge::ledger::{Ledger, VoteEffect, same_value};
+use crate::judge::reference::ReferenceStore;
 use crate::node_index::NodeIndex;
-use crate::plan::swarm::{Judged, Plan};
+use crate::plan::swarm::{PropertySet, Plan};
 use crate::world::machine::Machine;
-use crate::world::store::Store;
-use crate::world::workload::{Found, OpId, Query};
+use crate::world::store::JournalContents;
+use crate::world::workload::{QueryResult, OpId, Query};
 
 /// The recorded facts of a run, and the state of all checkers.
 pub(crate) struct Oracle {
-    judged: Judged,
+    checked: PropertySet,
     configuration: Configuration,
     ledger: Ledger,
-    commands: Commands,
-    promises: Promises,
-    applied: Applied,
-    acknowledged: Acknowledged,
-    real_time: RealTime,
-    reference: Reference,
-    pieces: Pieces,
+    commands: CommandRegistry,
+    promises: PromiseChecker,
+    applied: AppliedChecker,
+    acknowledged: AcknowledgedWrites,
+    real_time: RealTimeChecker,
+    reference: ReferenceStore,
+    pieces: SnapshotPieces,
     /// The last slot that the reference store has applied.
-    told: Slot,
+    reference_slot: Slot,
     /// The durable slot of each node's state machine.
     flushed: Vec<Slot>,
     /// The size of the window.
@@ -48,34 +48,34 @@ impl Oracle {
     pub(crate) fn new(plan: &Plan) -> Oracle {
         let nodes = plan.nodes();
         Oracle {
-            judged: plan.judged(),
+            checked: plan.checked_properties(),
             configuration: plan.configuration.clone(),
             ledger: Ledger::new(&plan.configuration),
-            commands: Commands::default(),
-            promises: Promises::new(nodes),
-            applied: Applied::new(nodes, &plan.configuration),
-            acknowledged: Acknowledged::default(),
-            real_time: RealTime::default(),
-            reference: Reference::new(),
-            pieces: Pieces::default(),
-            told: Slot::ZERO,
+            commands: CommandRegistry::default(),
+            promises: PromiseChecker::new(nodes),
+            applied: AppliedChecker::new(nodes, &plan.configuration),
+            acknowledged: AcknowledgedWrites::default(),
+            real_time: RealTimeChecker::default(),
+            reference: ReferenceStore::new(),
+            pieces: SnapshotPieces::default(),
+            reference_slot: Slot::ZERO,
             flushed: vec![Slot::ZERO; nodes],
             alpha: plan.configuration.alpha(),
         }
     }
 
     /// Runs the checks at the start of a run.
-    pub(crate) fn on_begin_run(&self) -> Verdict {
-        self.judge(quorums_meet::check(
+    pub(crate) fn on_begin_run(&self) -> CheckResult {
+        self.filter(quorums_meet::check(
             self.ledger.genesis(),
             self.configuration.members().len(),
         ))
     }
 
     /// Discards a violation if its property is not checked in this run.
-    pub(crate) fn judge(&self, verdict: Verdict) -> Verdict {
+    pub(crate) fn filter(&self, verdict: CheckResult) -> CheckResult {
         match verdict {
-            Err(violation) if !self.judged.contains(violation.property) => Ok(()),
+            Err(violation) if !self.checked.contains(violation.property) => Ok(()),
             verdict => verdict,
         }
     }
@@ -86,7 +86,7 @@ impl Oracle {
 
     /// Returns the slot in which a command takes effect.
     pub(crate) fn effect(&self, id: CommandId) -> Option<Slot> {
-        self.commands.of(id)?.effect
+        self.commands.get(id)?.effect
     }
 
     /// Returns the leases that the log has expired since the last call.
@@ -102,14 +102,14 @@ impl Oracle {
     // ---- processes ----
 
     /// Records that a node has a new disk, whose incarnation a configuration names.
-    pub(crate) fn begin_life(&mut self, host: NodeIndex, life: Incarnation) {
-        self.ledger.begin_life(host, life);
-        self.promises.begin_life(host);
+    pub(crate) fn begin_incarnation(&mut self, host: NodeIndex, life: Incarnation) {
+        self.ledger.begin_incarnation(host, life);
+        self.promises.begin_incarnation(host);
     }
 
     /// Checks the promise that a process recovered. Call this only if the node's incarnation is a member.
-    pub(crate) fn on_found(&mut self, host: NodeIndex, promised: Ballot) -> Verdict {
-        self.judge(self.promises.on_found(host, promised))
+    pub(crate) fn on_recovered(&mut self, host: NodeIndex, promised: Ballot) -> CheckResult {
+        self.filter(self.promises.on_recovered(host, promised))
     }
 
     /// Checks the state machine with which a process starts, and returns the number of the process.
@@ -120,27 +120,27 @@ impl Oracle {
     ) -> Result<u64, crate::judge::checker::Violation> {
         self.promises.on_start(host);
         self.applied.on_start(host, machine.applied());
-        self.judge(self.applied.on_state(host, machine))?;
+        self.filter(self.applied.on_state(host, machine))?;
         let kept = configurations::on_state(&self.ledger, host, machine.applied(), machine.configurations());
-        self.judge(kept)?;
-        Ok(self.commands.boot(host))
+        self.filter(kept)?;
+        Ok(self.commands.register_process(host))
     }
 
     /// Checks a write that a process issues.
-    pub(crate) fn on_write(&mut self, who: MemberId, write: &Write, tally: &mut Tally) -> Verdict {
+    pub(crate) fn on_write(&mut self, who: MemberId, write: &Write, tally: &mut RunCounters) -> CheckResult {
         let host = NodeIndex::of(who.node);
-        self.judge(membership::on_write(&self.ledger, who, write))?;
+        self.filter(membership::on_write(&self.ledger, who, write))?;
         for record in &write.records {
             let verdict = self.promises.on_record(host, record);
-            self.judge(verdict)?;
+            self.filter(verdict)?;
             if let Record::Configurations(known) = record {
-                self.judge(configurations::check(&self.ledger, host, known))?;
+                self.filter(configurations::check(&self.ledger, host, known))?;
             }
-            self.judge(claims::on_record(&self.ledger, host, record))?;
+            self.filter(claims::on_record(&self.ledger, host, record))?;
             if let Record::Voted { slot, ballot, value } = record {
                 let new = self.on_proposal(*slot, *ballot, value, tally)?;
                 let own = ballot.leader == host.node();
-                self.judge(foreign_vote(host, *slot, *ballot, value, new && !own))?;
+                self.filter(check_vote_was_proposed(host, *slot, *ballot, value, new && !own))?;
             }
         }
         Ok(())
@@ -152,56 +152,56 @@ impl Oracle {
         &mut self,
         host: NodeIndex,
         record: &Record,
-        store: &Store,
+        store: &JournalContents,
         chosen: Slot,
-        tally: &mut Tally,
-    ) -> Verdict {
+        tally: &mut RunCounters,
+    ) -> CheckResult {
         self.promises.on_durable(host, record);
         match record {
             Record::Voted { slot, ballot, value } => {
                 let vote = self.ledger.vote(host, *slot, *ballot, value);
-                let contradicted = matches!(vote, Vote::Contradicted);
-                self.judge(agreement::check(&self.ledger, *slot, *ballot, value, contradicted))?;
-                if matches!(vote, Vote::Chosen) {
+                let contradicted = matches!(vote, VoteEffect::Contradicted);
+                self.filter(agreement::check(&self.ledger, *slot, *ballot, value, contradicted))?;
+                if matches!(vote, VoteEffect::Chosen) {
                     self.on_chosen(*slot, value, tally)?;
                 }
             }
             Record::Chosen(slot) => {
-                self.judge(claims::on_durable_prefix(&self.ledger, host, store, chosen, *slot))?;
+                self.filter(claims::on_durable_prefix(&self.ledger, host, store, chosen, *slot))?;
             }
             Record::Promised(_) | Record::Learned { .. } | Record::Configurations(_) | Record::Heard(_) => {}
         }
         Ok(())
     }
 
-    fn on_chosen(&mut self, slot: Slot, value: &Value, tally: &mut Tally) -> Verdict {
+    fn on_chosen(&mut self, slot: Slot, value: &Value, tally: &mut RunCounters) -> CheckResult {
         let others = self
             .ledger
             .slot(slot)
-            .is_some_and(|facts| facts.proposals.iter().any(|known| !same(&known.value, value)));
+            .is_some_and(|facts| facts.proposals.iter().any(|known| !same_value(&known.value, value)));
         if others {
             tally.coverage.hit(CoveragePoint::Superseded);
         }
-        self.judge(chosen_stays::check(&self.ledger, slot))?;
+        self.filter(chosen_stays::check(&self.ledger, slot))?;
         let verdict = one_effect::on_chosen(&mut self.commands, slot, value);
-        self.judge(verdict)?;
-        while self.told < self.ledger.chosen_prefix() {
-            self.told = self.told.next();
-            if let Some(Value::Commands(batch)) = self.ledger.chosen(self.told) {
+        self.filter(verdict)?;
+        while self.reference_slot < self.ledger.chosen_prefix() {
+            self.reference_slot = self.reference_slot.next();
+            if let Some(Value::Commands(batch)) = self.ledger.chosen(self.reference_slot) {
                 for command in batch.iter() {
-                    let Some(reply) = self.reference.apply(self.told, command.id, &command.payload) else {
+                    let Some(reply) = self.reference.apply(self.reference_slot, command.id, &command.payload) else {
                         tally.coverage.hit(CoveragePoint::ChosenAgain);
                         continue;
                     };
-                    if let Some(facts) = self.commands.of_mut(command.id) {
-                        (facts.effect, facts.reply) = (Some(self.told), Some(reply));
+                    if let Some(facts) = self.commands.get_mut(command.id) {
+                        (facts.effect, facts.reply) = (Some(self.reference_slot), Some(reply));
                     }
                 }
             }
         }
         self.applied.follow(&self.ledger);
         let (expected, found) = (self.reference.revision(), self.applied.revision());
-        self.judge(one_effect::on_prefix(self.told, expected, found))
+        self.filter(one_effect::on_prefix(self.reference_slot, expected, found))
     }
 
     /// Records and checks a value that is proposed or voted for. Returns true if it is new in this ballot and slot.
@@ -210,33 +210,33 @@ impl Oracle {
         slot: Slot,
         ballot: Ballot,
         value: &Value,
-        tally: &mut Tally,
+        tally: &mut RunCounters,
     ) -> Result<bool, crate::judge::checker::Violation> {
         if !self.ledger.propose(slot, ballot, value) {
             return Ok(false);
         }
         let fresh = self.count_proposal(slot, ballot, value, tally);
-        self.judge(one_value::check(&self.ledger, slot, ballot))?;
-        self.judge(chosen_stays::check(&self.ledger, slot))?;
+        self.filter(one_value::check(&self.ledger, slot, ballot))?;
+        self.filter(chosen_stays::check(&self.ledger, slot))?;
         if fresh {
-            self.judge(validity::check(&self.commands, &self.ledger, slot, value))?;
+            self.filter(validity::check(&self.commands, &self.ledger, slot, value))?;
             let verdict = one_effect::on_proposal(&mut self.commands, ballot, value);
-            self.judge(verdict)?;
+            self.filter(verdict)?;
         }
-        self.judge(adoption::check(&self.ledger, slot, ballot, value))?;
+        self.filter(adoption::check(&self.ledger, slot, ballot, value))?;
         Ok(true)
     }
 
     /// Counts the coverage points of a proposal. Returns true if no lower ballot has proposed the value in this slot.
-    fn count_proposal(&self, slot: Slot, ballot: Ballot, value: &Value, tally: &mut Tally) -> bool {
+    fn count_proposal(&self, slot: Slot, ballot: Ballot, value: &Value, tally: &mut RunCounters) -> bool {
         let Some(facts) = self.ledger.slot(slot) else {
             return true;
         };
         let lower = facts.proposals.iter().filter(|known| known.ballot < ballot);
-        let recovered = lower.clone().any(|known| same(&known.value, value));
+        let recovered = lower.clone().any(|known| same_value(&known.value, value));
         let conflict = lower
             .clone()
-            .any(|known| !same(&known.value, value) && !known.voters.is_empty());
+            .any(|known| !same_value(&known.value, value) && !known.voters.is_empty());
         if recovered {
             tally.coverage.hit(CoveragePoint::Recovered);
         }
@@ -259,16 +259,16 @@ impl Oracle {
         host: NodeIndex,
         boot: u64,
         envelope: &Envelope,
-        store: &Store,
-        tally: &mut Tally,
-    ) -> Verdict {
+        store: &JournalContents,
+        tally: &mut RunCounters,
+    ) -> CheckResult {
         let message = &envelope.message;
-        self.judge(membership::on_send(&self.ledger, envelope.from, envelope.to, message))?;
-        let (durable, asked) = (self.promises.durable(host), self.promises.asked(host));
+        self.filter(membership::on_send(&self.ledger, envelope.from, envelope.to, message))?;
+        let (durable, asked) = (self.promises.durable(host), self.promises.issued(host));
         let verdict = ballots::check(&mut self.ledger, host, boot, durable, message);
-        self.judge(verdict)?;
+        self.filter(verdict)?;
         let verdict = evidence::check(&mut self.ledger, host, message, store, durable, asked);
-        self.judge(verdict)?;
+        self.filter(verdict)?;
         if let Message::Accept(message::Accept {
             ballot, slot, value, ..
         }) = message
@@ -289,31 +289,31 @@ impl Oracle {
                 sequence: *sequence,
             });
             let verdict = one_effect::on_returned(&mut self.commands, *ballot, ids);
-            self.judge(verdict)?;
+            self.filter(verdict)?;
         }
-        self.judge(claims::on_send(&self.ledger, host, message))?;
-        self.judge(window::on_send(host, message, self.alpha))?;
-        self.judge(floor::on_send(host, message, &self.flushed, self.ledger.always()))
+        self.filter(claims::on_send(&self.ledger, host, message))?;
+        self.filter(window::on_send(host, message, self.alpha))?;
+        self.filter(floor::on_send(host, message, &self.flushed, self.ledger.permanent_members()))
     }
 
     // ---- state machines ----
 
     /// Checks an entry that a process is told to apply.
-    pub(crate) fn on_apply(&mut self, host: NodeIndex, entry: &Entry) -> Verdict {
+    pub(crate) fn on_apply(&mut self, host: NodeIndex, entry: &Entry) -> CheckResult {
         let verdict = self.applied.on_apply(&self.ledger, host, entry);
-        self.judge(verdict)
+        self.filter(verdict)
     }
 
     /// Checks a state machine after it has applied entries.
-    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> Verdict {
-        self.judge(self.applied.on_state(host, machine))
+    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> CheckResult {
+        self.filter(self.applied.on_state(host, machine))
     }
 
     /// Checks at the end of a run that state machines at the same slot are byte-identical.
-    pub(crate) fn compare<'m>(&self, machines: impl Iterator<Item = (NodeIndex, &'m Machine)>) -> Verdict {
-        let expected = self.applied.bits();
+    pub(crate) fn compare<'m>(&self, machines: impl Iterator<Item = (NodeIndex, &'m Machine)>) -> CheckResult {
+        let expected = self.applied.tables_digest();
         for (host, machine) in machines {
-            self.judge(same_bits::check(host, machine.applied(), machine.bits(), expected))?;
+            self.filter(same_bits::check(host, machine.applied(), machine.tables_digest(), expected))?;
         }
         Ok(())
     }
@@ -326,14 +326,14 @@ impl Oracle {
     }
 
     /// Checks a request to trim a journal.
-    pub(crate) fn on_trim(&self, host: NodeIndex, slot: Slot, flushed: Slot) -> Verdict {
-        self.judge(floor::on_trim(host, slot, flushed))
+    pub(crate) fn on_trim(&self, host: NodeIndex, slot: Slot, flushed: Slot) -> CheckResult {
+        self.filter(floor::on_trim(host, slot, flushed))
     }
 
     /// I21: checks that a snapshot piece equals the same piece of other snapshots of that slot.
-    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> Verdict {
+    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> CheckResult {
         let verdict = self.pieces.on_piece(host, slot, number, payload);
-        self.judge(verdict)
+        self.filter(verdict)
     }
 
     // ---- clients ----
@@ -345,7 +345,7 @@ impl Oracle {
 
     /// Registers a request at a process and returns its ID. `command` is `None` for a read.
     pub(crate) fn on_request(&mut self, boot: u64, command: Option<CommandFacts>) -> RequestId {
-        self.commands.request(boot, command)
+        self.commands.register_request(boot, command)
     }
 
     /// Records that all configurations before `epoch` are retired.
@@ -354,37 +354,37 @@ impl Oracle {
     }
 
     /// Records that an administrator requested a configuration.
-    pub(crate) fn on_asked(&mut self, configuration: &Configuration) {
-        self.ledger.ask(configuration);
+    pub(crate) fn on_change_requested(&mut self, configuration: &Configuration) {
+        self.ledger.on_requested(configuration);
     }
 
     /// Checks the reply `told` to a successful write. `held` are the nodes that have the write on disk, or had it on a
     /// disk that was lost.
-    pub(crate) fn on_done(&mut self, id: CommandId, told: &Reply, begun: Slot, held: NodeSet) -> Verdict {
-        let Some(facts) = self.commands.of_mut(id) else {
+    pub(crate) fn on_done(&mut self, id: CommandId, reference_slot: &Reply, begun: Slot, held: NodeSet) -> CheckResult {
+        let Some(facts) = self.commands.get_mut(id) else {
             return Ok(());
         };
-        facts.fate = Fate::Done;
+        facts.outcome = CommandOutcome::Done;
         let (op, slot, reply) = (facts.op, facts.effect, facts.reply.take());
-        self.judge(witness::on_done(op, told, reply.as_ref()))?;
+        self.filter(witness::on_done(op, reference_slot, reply.as_ref()))?;
         let verdict = self
             .acknowledged
             .on_done(&self.ledger, slot, held, &format_args!("write {}", op.0));
-        self.judge(verdict)?;
+        self.filter(verdict)?;
         let verdict = self.real_time.on_done(op, slot.unwrap_or_default(), begun);
-        self.judge(verdict)
+        self.filter(verdict)
     }
 
     /// Checks a command whose client is told that it was definitely not applied.
-    pub(crate) fn on_refused(&mut self, id: CommandId) -> Verdict {
+    pub(crate) fn on_refused(&mut self, id: CommandId) -> CheckResult {
         let verdict = one_effect::on_refused(&mut self.commands, id);
-        self.judge(verdict)
+        self.filter(verdict)
     }
 
     /// Records that a client does not know the outcome of its command.
-    pub(crate) fn on_unknown(&mut self, id: CommandId, tally: &mut Tally) {
-        if let Some(facts) = self.commands.of_mut(id) {
-            facts.fate = Fate::Unknown;
+    pub(crate) fn on_unknown(&mut self, id: CommandId, tally: &mut RunCounters) {
+        if let Some(facts) = self.commands.get_mut(id) {
+            facts.outcome = CommandOutcome::Unknown;
             tally.coverage.hit(CoveragePoint::Unknown);
             if facts.chosen.is_some() {
                 tally.coverage.hit(CoveragePoint::UnknownDone);
@@ -393,25 +393,25 @@ impl Oracle {
     }
 
     /// Checks the result of a read.
-    pub(crate) fn on_read(&mut self, op: OpId, query: &Query, slot: Slot, found: &Found, begun: Slot) -> Verdict {
+    pub(crate) fn on_read(&mut self, op: OpId, query: &Query, slot: Slot, found: &QueryResult, begun: Slot) -> CheckResult {
         let verdict = self.real_time.on_read(op, slot, begun);
-        self.judge(verdict)?;
-        self.judge(witness::on_read(&self.reference, op, query, slot, found))
+        self.filter(verdict)?;
+        self.filter(witness::on_read(&self.reference, op, query, slot, found))
     }
 
     /// Returns the reference store, which has applied the chosen log.
-    pub(crate) fn reference(&self) -> &Reference {
+    pub(crate) fn reference(&self) -> &ReferenceStore {
         &self.reference
     }
 
     /// Checks that all acknowledged writes are still durable. Called after a disk fault and at the end of a run.
-    pub(crate) fn audit(&self, holders: impl Fn(Slot) -> NodeSet) -> Verdict {
-        self.judge(self.acknowledged.audit(&self.ledger, holders))
+    pub(crate) fn audit(&self, holders: impl Fn(Slot) -> NodeSet) -> CheckResult {
+        self.filter(self.acknowledged.audit(&self.ledger, holders))
     }
 }
 
 /// I4 for votes: an acceptor votes only for a value that the ballot's leader has proposed.
-fn foreign_vote(host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value, unheard_of: bool) -> Verdict {
+fn check_vote_was_proposed(host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value, unheard_of: bool) -> CheckResult {
     ensure!(
         !unheard_of,
         OneValue,

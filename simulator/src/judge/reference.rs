@@ -14,8 +14,8 @@ use storage::machine::{
     Reply, Revision, SortOrder, SortTarget, Txn, TxnReply,
 };
 
-use crate::world::users::Users;
-use crate::world::workload::{Found, Query};
+use crate::world::users::ReferenceUsers;
+use crate::world::workload::{QueryResult, Query};
 
 /// One version of a key.
 struct Version {
@@ -26,7 +26,7 @@ struct Version {
 
 /// The change of one key in one revision.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct Happened<'r> {
+pub(crate) struct KeyChange<'r> {
     pub(crate) key: &'r Bytes,
     pub(crate) revision: i64,
     /// `None` if the key was deleted.
@@ -35,11 +35,11 @@ pub(crate) struct Happened<'r> {
 }
 
 /// The reference store, with the full history of every key.
-pub(crate) struct Reference {
+pub(crate) struct ReferenceStore {
     history: BTreeMap<Bytes, Vec<Version>>,
-    now: Bounds,
+    now: RevisionRange,
     /// The slots in which the revision range changed, each with the new range.
-    bounds: Vec<(Slot, Bounds)>,
+    bounds: Vec<(Slot, RevisionRange)>,
     /// Every command that took effect. `newest` has the newest process of each node.
     done: BTreeSet<CommandId>,
     newest: BTreeMap<NodeId, u64>,
@@ -48,25 +48,25 @@ pub(crate) struct Reference {
     /// The ballot of the newest leader that tracks lease expiry.
     term: Ballot,
     expired: Vec<i64>,
-    users: Users,
+    users: ReferenceUsers,
     /// S4: the newest epoch of `default` that the members have followed.
     followed: u64,
 }
 
 /// The readable revisions. The reference store keeps all versions, but rejects reads of compacted revisions.
 #[derive(Copy, Clone, PartialEq, Eq)]
-struct Bounds {
+struct RevisionRange {
     revision: i64,
     compacted: i64,
 }
 
-impl Reference {
-    pub(crate) fn new() -> Reference {
-        let now = Bounds {
+impl ReferenceStore {
+    pub(crate) fn new() -> ReferenceStore {
+        let now = RevisionRange {
             revision: 1,
             compacted: -1,
         };
-        Reference {
+        ReferenceStore {
             history: BTreeMap::new(),
             now,
             bounds: vec![(Slot::ZERO, now)],
@@ -75,7 +75,7 @@ impl Reference {
             leases: BTreeMap::new(),
             term: Ballot::ZERO,
             expired: Vec::new(),
-            users: Users::default(),
+            users: ReferenceUsers::default(),
             followed: 0,
         }
     }
@@ -85,7 +85,7 @@ impl Reference {
         Revision(self.now.revision)
     }
 
-    fn bounds_at(&self, slot: Slot) -> Bounds {
+    fn bounds_at(&self, slot: Slot) -> RevisionRange {
         let after = self.bounds.partition_point(|(changed, _)| *changed <= slot);
         self.bounds[after - 1].1
     }
@@ -100,7 +100,7 @@ impl Reference {
         }
         let command = Command::decode(payload).ok()?;
         let before = self.now;
-        let allowed = self.users.allow(command);
+        let allowed = self.users.authorize(command);
         let result = allowed.and_then(|command| self.command(&command, slot));
         if self.now != before {
             match self.bounds.last_mut() {
@@ -115,19 +115,19 @@ impl Reference {
     }
 
     /// Returns the expected result of a read of the state after `slot`.
-    pub(crate) fn read(&self, slot: Slot, query: &Query) -> Found {
+    pub(crate) fn read(&self, slot: Slot, query: &Query) -> QueryResult {
         let bounds = self.bounds_at(slot);
         let now = Revision(bounds.revision);
         match query {
-            Query::Range(range) => Found::Range(
+            Query::Range(range) => QueryResult::Range(
                 self.range(range, bounds)
                     .map(|reply| (reply, now))
                     .map_err(|error| error.to_string()),
             ),
             Query::Txn(txn) => {
                 let path = self.path(txn, bounds.revision);
-                let reply = check_ranges(&path, bounds).map(|()| self.look(&path, bounds));
-                Found::Txn(reply.map(|reply| (reply, now)).map_err(|error| error.to_string()))
+                let reply = check_ranges(&path, bounds).map(|()| self.read_txn(&path, bounds));
+                QueryResult::Txn(reply.map(|reply| (reply, now)).map_err(|error| error.to_string()))
             }
         }
     }
@@ -138,7 +138,7 @@ impl Reference {
     }
 
     /// Returns the changes to the keys of a range in the revisions `from` to `through`, inclusive.
-    pub(crate) fn changes(&self, key: &[u8], end: &[u8], from: i64, through: i64) -> Vec<Happened<'_>> {
+    pub(crate) fn changes(&self, key: &[u8], end: &[u8], from: i64, through: i64) -> Vec<KeyChange<'_>> {
         let holds = |other: &[u8]| match end {
             b"" => other == key,
             b"\0" => other >= key,
@@ -155,7 +155,7 @@ impl Reference {
                 .flat_map(<[_]>::last)
             {
                 if version.revision <= through {
-                    changes.push(Happened {
+                    changes.push(KeyChange {
                         key,
                         revision: version.revision,
                         kv: version.kv.as_ref(),
@@ -242,7 +242,7 @@ impl Reference {
 
     fn command(&mut self, command: &Command, slot: Slot) -> Result<Reply, KvError> {
         let before = self.now;
-        let mut change = Change {
+        let mut change = PendingChange {
             next: before.revision + 1,
             changed: false,
             compacted: before.compacted,
@@ -282,7 +282,7 @@ impl Reference {
     }
 
     fn find(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
-        Reference::at(self.history.get(key)?, revision)
+        ReferenceStore::at(self.history.get(key)?, revision)
     }
 
     /// Returns the keys of a range as of `revision`.
@@ -295,11 +295,11 @@ impl Reference {
         };
         self.history
             .range::<[u8], _>((Bound::Included(key), upper))
-            .filter_map(|(_, versions)| Reference::at(versions, revision))
+            .filter_map(|(_, versions)| ReferenceStore::at(versions, revision))
             .collect()
     }
 
-    fn range(&self, range: &Range, bounds: Bounds) -> Result<RangeReply, KvError> {
+    fn range(&self, range: &Range, bounds: RevisionRange) -> Result<RangeReply, KvError> {
         let revision = match range.revision {
             ..=0 => bounds.revision,
             future if future > bounds.revision => return Err(KvError::FutureRevision),
@@ -337,7 +337,7 @@ impl Reference {
         })
     }
 
-    fn put(&mut self, put: &Put, change: &mut Change) -> PutReply {
+    fn put(&mut self, put: &Put, change: &mut PendingChange) -> PutReply {
         let old = self.find(&put.key, i64::MAX).cloned();
         change.changed = true;
         let kv = KeyValue {
@@ -357,7 +357,7 @@ impl Reference {
         }
     }
 
-    fn delete(&mut self, delete: &DeleteRange, change: &mut Change) -> DeleteRangeReply {
+    fn delete(&mut self, delete: &DeleteRange, change: &mut PendingChange) -> DeleteRangeReply {
         let found = self.within(&delete.key, &delete.range_end, i64::MAX);
         let found: Vec<KeyValue> = found.into_iter().cloned().collect();
         for kv in &found {
@@ -376,33 +376,33 @@ impl Reference {
     fn holds(&self, compare: &Compare, now: i64) -> bool {
         let found = self.within(&compare.key, &compare.range_end, now);
         if found.is_empty() {
-            return !matches!(compare.target, CompareTarget::Value(_)) && relates(compare, &KeyValue::default());
+            return !matches!(compare.target, CompareTarget::Value(_)) && compare_holds(compare, &KeyValue::default());
         }
-        found.into_iter().all(|kv| relates(compare, kv))
+        found.into_iter().all(|kv| compare_holds(compare, kv))
     }
 
     /// Evaluates the comparisons of a transaction against the state before it, and returns the branches to execute.
-    fn path<'t>(&self, txn: &'t Txn, now: i64) -> Path<'t> {
+    fn path<'t>(&self, txn: &'t Txn, now: i64) -> TxnPath<'t> {
         let succeeded = txn.compare.iter().all(|compare| self.holds(compare, now));
         let branch = if succeeded { &txn.success } else { &txn.failure };
         let step = |op: &'t Op| match op {
-            Op::Txn(nested) => Step::Nested(self.path(nested, now)),
-            plain => Step::Plain(plain),
+            Op::Txn(nested) => TxnStep::Nested(self.path(nested, now)),
+            plain => TxnStep::Plain(plain),
         };
-        Path {
+        TxnPath {
             succeeded,
             steps: branch.iter().map(step).collect(),
         }
     }
 
-    fn txn(&mut self, path: &Path<'_>, change: &mut Change) -> TxnReply {
+    fn txn(&mut self, path: &TxnPath<'_>, change: &mut PendingChange) -> TxnReply {
         let mut responses = Vec::new();
         for step in &path.steps {
             let result = match step {
-                Step::Plain(Op::Put(put)) => OpResult::Put(self.put(put, change)),
-                Step::Plain(Op::DeleteRange(delete)) => OpResult::DeleteRange(self.delete(delete, change)),
-                Step::Plain(op) => self.looked(op, change.now()),
-                Step::Nested(path) => OpResult::Txn(self.txn(path, change)),
+                TxnStep::Plain(Op::Put(put)) => OpResult::Put(self.put(put, change)),
+                TxnStep::Plain(Op::DeleteRange(delete)) => OpResult::DeleteRange(self.delete(delete, change)),
+                TxnStep::Plain(op) => self.read_op(op, change.now()),
+                TxnStep::Nested(path) => OpResult::Txn(self.txn(path, change)),
             };
             let revision = Revision(change.now().revision);
             responses.push(OpReply { revision, result });
@@ -414,12 +414,12 @@ impl Reference {
     }
 
     /// Executes a read-only transaction.
-    fn look(&self, path: &Path<'_>, bounds: Bounds) -> TxnReply {
+    fn read_txn(&self, path: &TxnPath<'_>, bounds: RevisionRange) -> TxnReply {
         let responses = path.steps.iter().map(|step| OpReply {
             revision: Revision(bounds.revision),
             result: match step {
-                Step::Plain(op) => self.looked(op, bounds),
-                Step::Nested(path) => OpResult::Txn(self.look(path, bounds)),
+                TxnStep::Plain(op) => self.read_op(op, bounds),
+                TxnStep::Nested(path) => OpResult::Txn(self.read_txn(path, bounds)),
             },
         });
         TxnReply {
@@ -428,7 +428,7 @@ impl Reference {
         }
     }
 
-    fn looked(&self, op: &Op, bounds: Bounds) -> OpResult {
+    fn read_op(&self, op: &Op, bounds: RevisionRange) -> OpResult {
         match op {
             Op::Range(range) => OpResult::Range(self.range(range, bounds).expect("revisions were checked before")),
             other => unreachable!("{other:?} is not a read"),
@@ -444,45 +444,45 @@ fn ballot(term: LeaseTerm) -> Ballot {
 }
 
 /// The changes of a command so far.
-struct Change {
+struct PendingChange {
     /// The revision that the command's changes get.
     next: i64,
     changed: bool,
     compacted: i64,
 }
 
-impl Change {
-    fn now(&self) -> Bounds {
-        Bounds {
+impl PendingChange {
+    fn now(&self) -> RevisionRange {
+        RevisionRange {
             revision: if self.changed { self.next } else { self.next - 1 },
             compacted: self.compacted,
         }
     }
 }
 
-struct Path<'t> {
+struct TxnPath<'t> {
     succeeded: bool,
-    steps: Vec<Step<'t>>,
+    steps: Vec<TxnStep<'t>>,
 }
 
-enum Step<'t> {
+enum TxnStep<'t> {
     Plain(&'t Op),
-    Nested(Path<'t>),
+    Nested(TxnPath<'t>),
 }
 
 /// Checks that every read on the path names a readable revision.
-fn check_ranges(path: &Path<'_>, bounds: Bounds) -> Result<(), KvError> {
+fn check_ranges(path: &TxnPath<'_>, bounds: RevisionRange) -> Result<(), KvError> {
     path.steps.iter().try_for_each(|step| match step {
-        Step::Plain(Op::Range(range)) if range.revision > bounds.revision => Err(KvError::FutureRevision),
-        Step::Plain(Op::Range(range)) if range.revision != 0 && range.revision < bounds.compacted => {
+        TxnStep::Plain(Op::Range(range)) if range.revision > bounds.revision => Err(KvError::FutureRevision),
+        TxnStep::Plain(Op::Range(range)) if range.revision != 0 && range.revision < bounds.compacted => {
             Err(KvError::Compacted)
         }
-        Step::Plain(_) => Ok(()),
-        Step::Nested(path) => check_ranges(path, bounds),
+        TxnStep::Plain(_) => Ok(()),
+        TxnStep::Nested(path) => check_ranges(path, bounds),
     })
 }
 
-fn relates(compare: &Compare, kv: &KeyValue) -> bool {
+fn compare_holds(compare: &Compare, kv: &KeyValue) -> bool {
     let order = match &compare.target {
         CompareTarget::Version(number) => kv.version.cmp(number),
         CompareTarget::Create(number) => kv.create_revision.cmp(number),

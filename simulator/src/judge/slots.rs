@@ -5,25 +5,25 @@ use std::collections::VecDeque;
 use paxos::Slot;
 
 /// The maximum distance between the last entry and a new one. Only a broken replica produces a larger gap.
-const LONGEST_LEAP: u64 = 1 << 20;
+const MAX_GAP: u64 = 1 << 20;
 
 /// A map of the slots above `floor`.
 #[derive(Clone, Hash, Debug)]
-pub(crate) struct Slots<T> {
+pub(crate) struct SlotMap<T> {
     floor: Slot,
     entries: VecDeque<Option<T>>,
 }
 
-impl<T> Default for Slots<T> {
-    fn default() -> Slots<T> {
-        Slots {
+impl<T> Default for SlotMap<T> {
+    fn default() -> SlotMap<T> {
+        SlotMap {
             floor: Slot::ZERO,
             entries: VecDeque::new(),
         }
     }
 }
 
-impl<T> Slots<T> {
+impl<T> SlotMap<T> {
     /// Returns the highest slot that may have an entry.
     pub(crate) fn last(&self) -> Slot {
         self.floor.plus(self.entries.len() as u64)
@@ -38,11 +38,11 @@ impl<T> Slots<T> {
     }
 
     /// Returns the possibly empty entry of `slot`, or `None` if the slot is at or below the floor.
-    pub(crate) fn place(&mut self, slot: Slot) -> Option<&mut Option<T>> {
+    pub(crate) fn entry_mut(&mut self, slot: Slot) -> Option<&mut Option<T>> {
         let index = self.index(slot)?;
         assert!(
-            slot.0 <= self.last().0 + LONGEST_LEAP,
-            "slot {slot} lies more than {LONGEST_LEAP} above the last slot {}",
+            slot.0 <= self.last().0 + MAX_GAP,
+            "slot {slot} lies more than {MAX_GAP} above the last slot {}",
             self.last()
         );
         while self.entries.len() <= index {
@@ -53,13 +53,13 @@ impl<T> Slots<T> {
 
     /// Inserts a value. A value at or below the floor is dropped.
     pub(crate) fn put(&mut self, slot: Slot, thing: T) {
-        if let Some(place) = self.place(slot) {
-            *place = Some(thing);
+        if let Some(entry_mut) = self.entry_mut(slot) {
+            *entry_mut = Some(thing);
         }
     }
 
     /// Removes all slots up to `floor`.
-    pub(crate) fn forget(&mut self, floor: Slot) {
+    pub(crate) fn trim(&mut self, floor: Slot) {
         while self.floor < floor {
             self.entries.pop_front();
             self.floor = self.floor.next();
@@ -79,22 +79,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forgets_from_below_and_keeps_holes() {
-        let mut slots = Slots::default();
+    fn trims_from_the_front_and_keeps_holes() {
+        let mut slots = SlotMap::default();
         slots.put(Slot(2), 'b');
         slots.put(Slot(5), 'e');
         assert_eq!(
             slots.range(Slot::ZERO, Slot(9)).collect::<Vec<_>>(),
             [(Slot(2), &'b'), (Slot(5), &'e')]
         );
-        slots.forget(Slot(3));
+        slots.trim(Slot(3));
         slots.put(Slot(1), 'x');
         assert_eq!(
             (slots.at(Slot(2)), slots.at(Slot(1)), slots.at(Slot(5))),
             (None, None, Some(&'e'))
         );
         assert_eq!(slots.last(), Slot(5));
-        slots.forget(Slot(8));
+        slots.trim(Slot(8));
         slots.put(Slot(9), 'i');
         assert_eq!(slots.range(Slot(1), Slot(20)).collect::<Vec<_>>(), [(Slot(9), &'i')]);
     }

@@ -10,11 +10,11 @@ use std::fmt::Write as _;
 use paxos::{Ballot, Event as ReplicaEvent, Message, Record, LeaseRelease, Slot, Value, Vote, Write, WriteId, message};
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
-use crate::judge::ledger::same;
+use crate::judge::ledger::same_value;
 use crate::node_index::NodeIndex;
 
 /// The model represents a ballot as one number: its round times this constant, plus its leader.
-const ROUND: u64 = 16;
+const BALLOTS_PER_ROUND: u64 = 16;
 
 /// The trace of a run for the TLA+ model.
 pub(crate) struct SpecTrace {
@@ -50,7 +50,7 @@ impl SpecTrace {
         self.lines.len() >= self.limit
     }
 
-    fn note(&mut self, host: NodeIndex, kind: &str, fields: &str) {
+    fn record(&mut self, host: NodeIndex, kind: &str, fields: &str) {
         let line = format!("[e |-> \"{kind}\", n |-> {}{fields}]", host.node());
         // Record a broadcast only once. Identical writes or syncs are separate steps, however.
         let is_repeated = !matches!(kind, "write" | "persist") && self.lines.last() == Some(&line);
@@ -83,10 +83,10 @@ impl SpecTrace {
         }
         let mut then = BTreeSet::new();
         for envelope in &write.then {
-            self.see_prefix(host, &envelope.message);
+            self.observe_prefix(host, &envelope.message);
             then.extend(self.message(host, &envelope.message));
         }
-        self.know(host, prefix);
+        self.advance_prefix(host, prefix);
         let asks_again = matches!(write.then.first(), Some(first) if matches!(first.message, Message::Prepare(_)));
         if write.records.is_empty() && (then.is_empty() || asks_again) {
             return;
@@ -95,21 +95,21 @@ impl SpecTrace {
         let then: Vec<_> = then.into_iter().collect();
         let fields = format!(
             ", promised |-> {promised}, log |-> {}, prefix |-> {prefix}, then |-> {{{}}}",
-            function(&log),
+            tla_function(&log),
             then.join(", ")
         );
-        self.note(host, "write", &fields);
+        self.record(host, "write", &fields);
     }
 
     /// Records a message that a node sends.
     pub(crate) fn on_send(&mut self, host: NodeIndex, message: &Message) {
-        self.see_prefix(host, message);
+        self.observe_prefix(host, message);
         if let Message::Accept(message::Accept {
             ballot, slot, value, ..
         }) = message
         {
             let (ballot, slot, value) = (self.ballot(*ballot), self.slot(*slot), self.value(value));
-            self.note(
+            self.record(
                 host,
                 "accept",
                 &format!(", b |-> {ballot}, s |-> {slot}, v |-> {value}"),
@@ -124,20 +124,20 @@ impl SpecTrace {
                 chosen,
             }) => {
                 let ballot = self.ballot(*ballot);
-                self.note(host, "announce", &format!(", b |-> {ballot}, p |-> {chosen}"));
+                self.record(host, "announce", &format!(", b |-> {ballot}, p |-> {chosen}"));
             }
             Message::Chosen(message::Chosen { from, values, .. }) => {
                 let mut slot = *from;
                 for value in values {
                     let (s, v) = (self.slot(slot), self.value(value));
-                    self.note(host, "serve", &format!(", s |-> {s}, v |-> {v}"));
+                    self.record(host, "serve", &format!(", s |-> {s}, v |-> {v}"));
                     slot = slot.next();
                 }
             }
             _ => {}
         }
         if let Some(message) = self.message(host, message) {
-            self.note(host, "send", &format!(", m |-> {message}"));
+            self.record(host, "send", &format!(", m |-> {message}"));
         }
     }
 
@@ -146,19 +146,19 @@ impl SpecTrace {
         if matches!(message, Message::Promise(_) | Message::Accepted(_))
             && let Some(message) = self.message(from, message)
         {
-            self.note(host, "hear", &format!(", m |-> {message}"));
+            self.record(host, "hear", &format!(", m |-> {message}"));
         }
     }
 
     /// Records an event that a replica reports. `chosen` is the replica's current chosen prefix.
-    pub(crate) fn on_note(&mut self, host: NodeIndex, note: &ReplicaEvent, chosen: Slot) {
-        match note {
+    pub(crate) fn on_event(&mut self, host: NodeIndex, record: &ReplicaEvent, chosen: Slot) {
+        match record {
             ReplicaEvent::Leading(_) => {
-                self.know(host, chosen);
-                self.note(host, "lead", "");
+                self.advance_prefix(host, chosen);
+                self.record(host, "lead", "");
             }
-            ReplicaEvent::ChosenAt { slot, .. } => self.note(host, "chosen", &format!(", s |-> {slot}")),
-            ReplicaEvent::SteppedDown { .. } | ReplicaEvent::Overtaken { .. } => self.note(host, "yield", ""),
+            ReplicaEvent::ChosenAt { slot, .. } => self.record(host, "chosen", &format!(", s |-> {slot}")),
+            ReplicaEvent::SteppedDown { .. } | ReplicaEvent::Overtaken { .. } => self.record(host, "yield", ""),
             _ => {}
         }
     }
@@ -170,34 +170,34 @@ impl SpecTrace {
         if self.queued[host.index()].remove(&write) {
             match &mut self.dying {
                 Some(kept) => *kept += 1,
-                None => self.note(host, "persist", ""),
+                None => self.record(host, "persist", ""),
             }
         }
     }
 
     /// Records that a state machine is durable up to `slot`.
     pub(crate) fn on_flushed(&mut self, host: NodeIndex, slot: Slot) {
-        self.know(host, slot);
-        self.note(host, "flush", &format!(", p |-> {slot}"));
+        self.advance_prefix(host, slot);
+        self.record(host, "flush", &format!(", p |-> {slot}"));
     }
 
     /// Begins recording a crash. The writes that survive it are reported next.
-    pub(crate) fn on_death(&mut self) {
+    pub(crate) fn begin_crash(&mut self) {
         self.dying = Some(0);
     }
 
     /// Finishes recording a crash.
-    pub(crate) fn on_dead(&mut self, host: NodeIndex) {
+    pub(crate) fn end_crash(&mut self, host: NodeIndex) {
         let kept = self.dying.take().unwrap_or_default();
         self.queued[host.index()].clear();
-        self.note(host, "crash", &format!(", kept |-> {kept}"));
+        self.record(host, "crash", &format!(", kept |-> {kept}"));
     }
 
     /// Records that a process starts with this promise and chosen prefix.
     pub(crate) fn on_start(&mut self, host: NodeIndex, promised: Ballot, chosen: Slot) {
         self.chosen[host.index()] = chosen;
         let promised = self.ballot(promised);
-        self.note(
+        self.record(
             host,
             "start",
             &format!(", promised |-> {promised}, chosen |-> {chosen}"),
@@ -207,7 +207,7 @@ impl SpecTrace {
     // ---- conversion to TLA+ ----
 
     /// Records the chosen prefix that a node's message reveals.
-    fn see_prefix(&mut self, host: NodeIndex, message: &Message) {
+    fn observe_prefix(&mut self, host: NodeIndex, message: &Message) {
         match message {
             Message::Promise(message::Promise { chosen, .. })
             | Message::Accept(message::Accept { chosen, .. })
@@ -218,17 +218,17 @@ impl SpecTrace {
             | Message::Decided(message::Decided { chosen, .. })
             | Message::Canvass(message::Canvass { chosen, .. })
             | Message::CanvassReply(message::CanvassReply { chosen, .. })
-            | Message::Chosen(message::Chosen { chosen, .. }) => self.know(host, *chosen),
+            | Message::Chosen(message::Chosen { chosen, .. }) => self.advance_prefix(host, *chosen),
             _ => {}
         }
     }
 
-    fn know(&mut self, host: NodeIndex, chosen: Slot) {
+    fn advance_prefix(&mut self, host: NodeIndex, chosen: Slot) {
         while self.chosen[host.index()] < chosen {
             let next = self.chosen[host.index()].next();
             self.chosen[host.index()] = next;
             let slot = self.slot(next);
-            self.note(host, "know", &format!(", s |-> {slot}"));
+            self.record(host, "know", &format!(", s |-> {slot}"));
         }
     }
 
@@ -256,7 +256,7 @@ impl SpecTrace {
                     "[type |-> \"promise\", from |-> {from}, ballot |-> {ballot}, first |-> {first}, last |-> {}, \
                      chosen |-> {chosen}, votes |-> {}]",
                     to.unwrap_or_default(),
-                    function(&votes)
+                    tla_function(&votes)
                 )
             }
             Message::Accepted(message::Accepted { ballot, slot }) => {
@@ -277,7 +277,7 @@ impl SpecTrace {
     }
 
     fn number(&self, ballot: Ballot) -> u64 {
-        ballot.round * ROUND + ballot.leader.0
+        ballot.round * BALLOTS_PER_ROUND + ballot.leader.0
     }
 
     fn ballot(&mut self, ballot: Ballot) -> u64 {
@@ -296,7 +296,7 @@ impl SpecTrace {
         if *value == Value::Noop {
             return 0;
         }
-        let known = self.values.iter().position(|known| same(known, value));
+        let known = self.values.iter().position(|known| same_value(known, value));
         known.unwrap_or_else(|| {
             self.values.push(value.clone());
             self.values.len() - 1
@@ -325,7 +325,7 @@ impl SpecTrace {
 }
 
 /// Formats a map from slots as a TLA+ function.
-fn function(entries: &BTreeMap<u64, String>) -> String {
+fn tla_function(entries: &BTreeMap<u64, String>) -> String {
     if entries.is_empty() {
         return "Nothing".to_owned();
     }

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 
 /// The maximum number of lines that a trace keeps.
-const LINES: usize = 400_000;
+const MAX_LINES: usize = 400_000;
 
 /// The fingerprint, event count and lines of a run.
 pub(crate) struct Trace {
@@ -48,7 +48,7 @@ impl Trace {
     #[inline]
     pub(crate) fn line(&mut self, words: impl FnOnce() -> String) {
         if self.events >= self.lines_from {
-            if self.lines.len() == LINES {
+            if self.lines.len() == MAX_LINES {
                 self.lines.pop_front();
             }
             self.lines.push_back(words());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use super::catalogue::{CATALOGUE, Entry, Expected, MISSING};
+use super::catalogue::{CATALOGUE, CatalogueEntry, ExpectedResult, BUGS_WITHOUT_MUTANTS};
 use super::matrix::recorded;
 use super::{CatalogueError, Mutant};
 use crate::judge::checker::{Property, Violation};
@@ -18,7 +18,7 @@ real code, and shows the messages that lead to the failure. [All rules](#all-rul
 
 ";
 
-const RIGHT: &str = "\
+const NORMAL_CASE: &str = "\
 ## The normal case
 
 Some nodes keep a log together. Each place in it is a *slot*, which gets one value and must keep it, although messages are lost, delayed or duplicated, and nodes crash. Why not simply take a value once a quorum has voted for it? Because two nodes may propose different values at the \
@@ -35,7 +35,7 @@ finds it. Here B leads and gets x chosen. Then A takes over, and a client of A w
 
 ";
 
-const READING: &str = "\
+const READING_GUIDE: &str = "\
 C is in both quorums, and tells A of x. So A proposes x again in slot 1, and y in slot 2. This needs every rule below.
 
 ## How to read this page
@@ -56,7 +56,7 @@ durable everywhere the slots are trimmed, that is, removed from the journals. An
 
 ";
 
-const HOW: &str = "\
+const MUTANT_TABLE_INTRODUCTION: &str = "\
 ## All mutants
 
 In its scenario above, a mutant must violate the named property. In the simulated cluster, under random faults, a checker \
@@ -67,7 +67,7 @@ must detect the mutant, usually long before a client could notice: the last colu
 ";
 
 /// The topic of each rule letter, in the order of the protocol's documentation.
-const FAMILIES: [(char, &str); 14] = [
+const RULE_FAMILIES: [(char, &str); 14] = [
     ('A', "acceptors"),
     ('L', "leaders"),
     ('C', "learning"),
@@ -108,7 +108,7 @@ pub fn book() -> Result<String, CatalogueError> {
     for name in ["docs/protocol.md", "docs/watches.md"] {
         protocol += &std::fs::read_to_string(file(name)).map_err(CatalogueError::io(name))?;
     }
-    let mut page = format!("{INTRODUCTION}{}{RIGHT}{}{READING}", contents()?, right()?);
+    let mut page = format!("{INTRODUCTION}{}{NORMAL_CASE}{}{READING_GUIDE}", contents()?, normal_case_diagram()?);
     let mut told = BTreeSet::new();
     for chapter in CATALOGUE {
         page += &format!("## {}\n\n{}\n\n", chapter.title, chapter.introduction);
@@ -119,15 +119,15 @@ pub fn book() -> Result<String, CatalogueError> {
         }
     }
     page += &rule_index()?;
-    page += HOW;
-    page += &table()?;
+    page += MUTANT_TABLE_INTRODUCTION;
+    page += &mutant_table()?;
     page += &missing();
     Ok(page)
 }
 
 /// Returns the number of the rule that a mutant breaks, without any sub-clause, and the heading of the mutant's
 /// section.
-fn heading(entry: &Entry) -> Result<(&'static str, String), CatalogueError> {
+fn heading(entry: &CatalogueEntry) -> Result<(&'static str, String), CatalogueError> {
     let mutant = entry.mutant().ok_or(CatalogueError::NotBuilt(entry.name))?;
     let rule = mutant.rule().split(' ').next().unwrap_or_default();
     Ok((rule, format!("{}: {}", mutant.rule(), entry.title)))
@@ -180,7 +180,7 @@ fn rule_index() -> Result<String, CatalogueError> {
             .push(anchor(&heading));
     }
     let mut text = "## All rules\n\n| topic | examples |\n|---|---|\n".to_owned();
-    for (letter, about) in FAMILIES {
+    for (letter, about) in RULE_FAMILIES {
         let own = stories.iter().filter(|((family, _), _)| *family == Some(letter));
         let rules = own.map(|((_, number), places)| {
             let links = places
@@ -195,16 +195,16 @@ fn rule_index() -> Result<String, CatalogueError> {
 }
 
 /// Returns the diagram of the normal case: a mutant's scenario, played without the mutant.
-fn right() -> Result<String, CatalogueError> {
+fn normal_case_diagram() -> Result<String, CatalogueError> {
     let name = "votes-unreported";
-    let entry = Entry::named(name).expect("the catalogue has this mutant");
-    let scene = entry.scene()?.ok_or(CatalogueError::NoScenario(name))?;
+    let entry = CatalogueEntry::named(name).expect("the catalogue has this mutant");
+    let scene = entry.scenario()?.ok_or(CatalogueError::NoScenario(name))?;
     let played = play(&scene, None, None);
-    Ok(format!("```mermaid\n{}```\n\n", played.story.mermaid()))
+    Ok(format!("```mermaid\n{}```\n\n", played.transcript.mermaid()))
 }
 
 /// Returns the section of one mutant. `again` means that it violates the same property as the previous one.
-fn section(entry: &Entry, protocol: &str, told: &mut BTreeSet<String>, again: bool) -> Result<String, CatalogueError> {
+fn section(entry: &CatalogueEntry, protocol: &str, told: &mut BTreeSet<String>, again: bool) -> Result<String, CatalogueError> {
     let (name, heading) = heading(entry)?;
     let mut text = format!("### {heading}\n\n");
     if told.insert(name.to_owned()) {
@@ -212,10 +212,10 @@ fn section(entry: &Entry, protocol: &str, told: &mut BTreeSet<String>, again: bo
         text += &format!("> **{name}.** {words}.\n\n");
     }
     text += &format!("{} (`{}`)", entry.change, entry.name);
-    let (diagram, verdict) = if entry.scene()?.is_some() {
+    let (diagram, verdict) = if entry.scenario()?.is_some() {
         let played = entry.play()?;
-        let verdict = harm(entry, played.violation)?;
-        (Some(played.story), verdict)
+        let verdict = describe_result(entry, played.violation)?;
+        (Some(played.transcript), verdict)
     } else {
         let sketch = entry.sketch()?;
         let verdict = expected(entry, again && sketch.is_none());
@@ -230,10 +230,10 @@ fn section(entry: &Entry, protocol: &str, told: &mut BTreeSet<String>, again: bo
 }
 
 /// Describes the result of a mutant's scenario, and verifies that it is the expected one.
-fn harm(entry: &Entry, violation: Option<Violation>) -> Result<String, CatalogueError> {
-    match (entry.harm(), violation) {
+fn describe_result(entry: &CatalogueEntry, violation: Option<Violation>) -> Result<String, CatalogueError> {
+    match (entry.violated_property(), violation) {
         (Some(_), Some(violation)) => {
-            let (what, how) = (broken(violation.property), sentence(&violation.detail));
+            let (what, how) = (describe_property(violation.property), capitalize(&violation.detail));
             Ok(format!("**{what}** {how}. "))
         }
         (None, None) => Ok("**Nothing breaks.** ".to_owned()),
@@ -243,18 +243,18 @@ fn harm(entry: &Entry, violation: Option<Violation>) -> Result<String, Catalogue
 
 /// Describes the expected violation of a mutant without a scenario. Returns an empty string if `before`, which means
 /// that the previous section states the same violation.
-fn expected(entry: &Entry, before: bool) -> String {
+fn expected(entry: &CatalogueEntry, before: bool) -> String {
     match entry.expected {
-        Expected::Stuck => "**Broken: progress.** A healed cluster makes no progress. ".to_owned(),
-        Expected::Survives(_) => "**Nothing breaks.** ".to_owned(),
-        Expected::Elsewhere(property) => format!("**{}** Tests of `{}` show it. ", broken(property), home(entry)),
-        Expected::Killed(_) if before => String::new(),
-        Expected::Killed(property) => format!("**{}** ", broken(property)),
+        ExpectedResult::Stuck => "**Broken: progress.** A healed cluster makes no progress. ".to_owned(),
+        ExpectedResult::Survives(_) => "**Nothing breaks.** ".to_owned(),
+        ExpectedResult::Elsewhere(property) => format!("**{}** Tests of `{}` show it. ", describe_property(property), owning_crate(entry)),
+        ExpectedResult::Killed(_) if before => String::new(),
+        ExpectedResult::Killed(property) => format!("**{}** ", describe_property(property)),
     }
 }
 
 /// Returns the crate whose rule a mutant breaks.
-fn home(entry: &Entry) -> &'static str {
+fn owning_crate(entry: &CatalogueEntry) -> &'static str {
     match entry.mutant() {
         Some(Mutant::Core(_)) => "paxos",
         _ => "storage",
@@ -262,7 +262,7 @@ fn home(entry: &Entry) -> &'static str {
 }
 
 /// Capitalizes the first letter, unless the first word is a value. Values are single lowercase letters.
-fn sentence(words: &str) -> String {
+fn capitalize(words: &str) -> String {
     let first = words.split(' ').next().unwrap_or_default();
     if first.len() == 1 && first != "a" {
         return words.to_owned();
@@ -274,7 +274,7 @@ fn sentence(words: &str) -> String {
 }
 
 /// Describes the violation of a property in one sentence.
-fn broken(property: Property) -> &'static str {
+fn describe_property(property: Property) -> &'static str {
     match property {
         Property::Agreement => "Broken: agreement, one value for each slot.",
         Property::Claims => "Broken: a value that a node reports as chosen is chosen.",
@@ -301,21 +301,21 @@ fn broken(property: Property) -> &'static str {
     }
 }
 
-fn table() -> Result<String, CatalogueError> {
+fn mutant_table() -> Result<String, CatalogueError> {
     let seeds = recorded()?;
     let mut text = "| mutant | rule | result | detected by, at seed |\n|---|---|---|---|\n".to_owned();
     for entry in super::catalogue::entries() {
         let Some(mutant) = entry.mutant() else { continue };
         let seen = match (seeds.get(entry.name), entry.expected) {
             (Some(recorded), _) => format!("{}, seed {}", recorded.by, recorded.seed),
-            (None, Expected::Survives(_)) => String::new(),
-            (None, Expected::Elsewhere(_)) => format!("tests of `{}`", home(entry)),
+            (None, ExpectedResult::Survives(_)) => String::new(),
+            (None, ExpectedResult::Elsewhere(_)) => format!("tests of `{}`", owning_crate(entry)),
             (None, _) => "too rare for random faults".to_owned(),
         };
         let verdict = match entry.expected {
-            Expected::Killed(property) | Expected::Elsewhere(property) => format!("killed: {}", property.name()),
-            Expected::Stuck => "no progress".to_owned(),
-            Expected::Survives(_) => "survives".to_owned(),
+            ExpectedResult::Killed(property) | ExpectedResult::Elsewhere(property) => format!("killed: {}", property.name()),
+            ExpectedResult::Stuck => "no progress".to_owned(),
+            ExpectedResult::Survives(_) => "survives".to_owned(),
         };
         let (_, heading) = heading(entry)?;
         // Writing to a string cannot fail.
@@ -332,7 +332,7 @@ fn table() -> Result<String, CatalogueError> {
 
 fn missing() -> String {
     let mut text = "Other tests cover these mistakes:\n\n| mistake | detected by |\n|---|---|\n".to_owned();
-    for missing in MISSING {
+    for missing in BUGS_WITHOUT_MUTANTS {
         // Writing to a string cannot fail.
         let _ = writeln!(text, "| {} | {} |", missing.what, missing.why);
     }

@@ -1,16 +1,16 @@
 //! The search settings for each mutant's scenario: the smallest cluster and the event weights that quickly lead to its
 //! violation.
 
-use crate::scene::{Hunt, Odds, Scene};
+use crate::scene::{ScenarioSearch, EventWeights, Scenario};
 
 /// Returns the search for a mutant. The default is competing candidates on three nodes.
-pub(super) fn hunt(name: &str) -> Hunt {
+pub(super) fn hunt(name: &str) -> ScenarioSearch {
     let scene = scene(name);
-    let odds = odds(name);
-    Hunt { scene, odds }
+    let weights = weights(name);
+    ScenarioSearch { scenario: scene, weights }
 }
 
-fn scene(name: &str) -> Scene {
+fn scene(name: &str) -> Scenario {
     let text = match name {
         "phase-2-twice" => "4 counts 3/2",
         "columns-twice" => "4 grid 2x2 rows/columns",
@@ -24,62 +24,62 @@ fn scene(name: &str) -> Scene {
         .expect("the text above is a valid scenario")
 }
 
-fn odds(name: &str) -> Odds {
-    let duel = Odds::DUEL;
-    let disks = Odds {
+fn weights(name: &str) -> EventWeights {
+    let duel = EventWeights::DUEL;
+    let disks = EventWeights {
         crash: 12,
         hold: 10,
         ..duel
     };
-    let catching_up = Odds {
+    let catching_up = EventWeights {
         wake: 20,
-        chatter: 50,
-        moves: 60,
+        background_messages: 50,
+        commands: 60,
         ..duel
     };
     match name {
-        "ballot-reused" | "forget-promise" | "forget-votes" | "lose-synced" => Odds { crash: 14, ..duel },
-        "amnesia" | "earlier-lives-counted" => Odds { wipe: 10, ..duel },
+        "ballot-reused" | "forget-promise" | "forget-votes" | "lose-synced" => EventWeights { crash: 14, ..duel },
+        "amnesia" | "earlier-lives-counted" => EventWeights { wipe: 10, ..duel },
         "promise-before-write"
         | "vote-before-write"
         | "own-vote-early"
         | "acknowledge-before-sync"
         | "sync-off-by-one"
         | "prepare-before-write" => disks,
-        "answer-overtakes" => Odds {
-            again: 30,
+        "answer-overtakes" => EventWeights {
+            duplicate: 30,
             wake: 5,
             ..disks
         },
         "duplicates-counted" | "promise-counted-twice" | "old-promise-counted" | "ballots-summed" => {
-            Odds { again: 30, ..duel }
+            EventWeights { duplicate: 30, ..duel }
         }
-        "two-values" => Odds { wake: 20, ..duel },
-        "learned-outranked" | "learned-contradicted" | "overtaken-unnoticed" | "chosen-overwritten" => Odds {
+        "two-values" => EventWeights { wake: 20, ..duel },
+        "learned-outranked" | "learned-contradicted" | "overtaken-unnoticed" | "chosen-overwritten" => EventWeights {
             crash: 4,
-            moves: 90,
+            commands: 90,
             ..catching_up
         },
         "any-vote-blessed" | "votes-served" | "hole-skipped" | "decided-ignored" | "prefix-unreported"
         | "prefix-over-gaps" => catching_up,
-        "apply-twice" | "skip-entry" => Odds {
+        "apply-twice" | "skip-entry" => EventWeights {
             crash: 10,
             flush: 10,
-            chatter: 60,
+            background_messages: 60,
             ..duel
         },
-        "trimmed-unflushed" | "claim-flushed" => Odds {
+        "trimmed-unflushed" | "claim-flushed" => EventWeights {
             crash: 5,
             flush: 12,
             wake: 10,
-            chatter: 90,
-            moves: 80,
+            background_messages: 90,
+            commands: 80,
             ..duel
         },
-        "applied-before-durable" => Odds {
+        "applied-before-durable" => EventWeights {
             flush: 12,
-            chatter: 60,
-            moves: 90,
+            background_messages: 60,
+            commands: 90,
             wake: 15,
             ..disks
         },
@@ -88,26 +88,26 @@ fn odds(name: &str) -> Odds {
         | "prefix-not-awaited"
         | "heads-counted"
         | "heartbeat-always-answered"
-        | "round-before-read" => Odds {
+        | "round-before-read" => EventWeights {
             read: 15,
-            chatter: 80,
+            background_messages: 80,
             wake: 8,
-            moves: 60,
+            commands: 60,
             ..duel
         },
-        "horizon-ignored" => Odds {
+        "horizon-ignored" => EventWeights {
             read: 12,
-            chatter: 60,
+            background_messages: 60,
             wake: 8,
             crash: 3,
-            moves: 60,
+            commands: 60,
             ..duel
         },
-        "read-before-applied" => Odds {
+        "read-before-applied" => EventWeights {
             read: 15,
-            chatter: 80,
+            background_messages: 80,
             stall: 8,
-            moves: 60,
+            commands: 60,
             ..duel
         },
         "forward-taken-twice"
@@ -116,13 +116,13 @@ fn odds(name: &str) -> Odds {
         | "repeat-applied"
         | "doubt-forgotten"
         | "doubt-refused"
-        | "unknown-is-refused" => Odds {
+        | "unknown-is-refused" => EventWeights {
             write: 25,
-            again: 25,
-            chatter: 60,
+            duplicate: 25,
+            background_messages: 60,
             crash: 6,
             wake: 6,
-            moves: 70,
+            commands: 70,
             ..duel
         },
         _ => duel,
@@ -135,7 +135,7 @@ mod tests {
     use crate::mutant::entries;
 
     #[test]
-    fn on_no_stage_does_the_right_core_any_harm() {
+    fn no_search_finds_a_violation_without_a_mutant() {
         for entry in entries() {
             let hunt = hunt(entry.name);
             for seed in 0..100 {

@@ -11,9 +11,9 @@ mod matrix;
 mod sketches;
 
 pub use book::{book, book_file};
-pub use catalogue::{CATALOGUE, Chapter, Entry, Expected, MISSING, Missing, entries};
+pub use catalogue::{CATALOGUE, Chapter, CatalogueEntry, ExpectedResult, BUGS_WITHOUT_MUTANTS, BugWithoutMutant, entries};
 pub use error::CatalogueError;
-pub use matrix::{Kill, Recorded, Row, record, recorded};
+pub use matrix::{MutantKill, RecordedKill, MutantResult, record, recorded};
 
 use storage::machine::slip::Slip;
 
@@ -109,7 +109,7 @@ impl Mutant {
     }
 
     /// Enables this mutant, or none, in the core and the state machine on the current thread.
-    pub(crate) fn set(mutant: Option<Mutant>) {
+    pub(crate) fn enable(mutant: Option<Mutant>) {
         #[cfg(feature = "mutants")]
         {
             paxos::mutant::set(match mutant {
@@ -129,12 +129,12 @@ impl Mutant {
     }
 
     /// Returns how often the mutated code has run on this thread since the last [`enable`](Mutant::enable).
-    pub(crate) fn asked() -> u64 {
+    pub(crate) fn hits() -> u64 {
         #[cfg(feature = "mutants")]
-        let asked = paxos::mutant::hits() + storage::machine::slip::hits();
+        let hits = paxos::mutant::hits() + storage::machine::slip::hits();
         #[cfg(not(feature = "mutants"))]
         let asked = 0;
-        asked
+        hits
     }
 
     /// Returns the mutant's name.
@@ -143,7 +143,7 @@ impl Mutant {
         match self {
             Mutant::Core(core) => core.name(),
             Mutant::Store(slip) => slip.name(),
-            border => border.listed().map_or("?", |(name, ..)| name),
+            border => border.table_entry().map_or("?", |(name, ..)| name),
         }
     }
 
@@ -160,11 +160,11 @@ impl Mutant {
         match self {
             Mutant::Core(core) => core.rule(),
             Mutant::Store(slip) => slip.rule(),
-            border => border.listed().map_or("?", |(.., rule)| rule),
+            border => border.table_entry().map_or("?", |(.., rule)| rule),
         }
     }
 
-    fn listed(self) -> Option<&'static (&'static str, Mutant, &'static str)> {
+    fn table_entry(self) -> Option<&'static (&'static str, Mutant, &'static str)> {
         MUTANTS.iter().find(|(_, mutant, _)| *mutant == self)
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::judge::coverage::counted;
-use crate::random::{Concern, Random};
+use crate::random::{RandomStream, Random};
 
 counted! {
     /// A kind of fault that begins at a scheduled time. The names appear in reductions and traces.
@@ -70,39 +70,39 @@ counted! {
 }
 
 /// Decides when faults occur, and gives each its own random stream.
-pub(crate) struct Adversary {
+pub(crate) struct FaultScheduler {
     streams: Vec<Random>,
     /// The number of faults so far, including omitted ones.
-    fallen: u64,
+    fired: u64,
     /// The numbers of the faults to omit.
     omitted: BTreeSet<u64>,
 }
 
-impl Adversary {
-    pub(crate) fn new(seed: u64, omitted: BTreeSet<u64>) -> Adversary {
-        let mut random = Random::new(seed, Concern::Faults);
-        Adversary {
+impl FaultScheduler {
+    pub(crate) fn new(seed: u64, omitted: BTreeSet<u64>) -> FaultScheduler {
+        let mut random = Random::new(seed, RandomStream::Faults);
+        FaultScheduler {
             streams: FaultKind::ALL.iter().map(|_| random.fork()).collect(),
-            fallen: 0,
+            fired: 0,
             omitted,
         }
     }
 
     /// Returns the time until the next fault of a kind.
-    pub(crate) fn next(&mut self, kind: FaultKind, mean: Duration) -> Duration {
+    pub(crate) fn next_delay(&mut self, kind: FaultKind, mean: Duration) -> Duration {
         self.streams[kind as usize].exponential(mean)
     }
 
     /// Fires the next fault of a kind. Returns its number and its random stream, or `None` if it is omitted.
-    pub(crate) fn fall(&mut self, kind: FaultKind) -> Option<(u64, Random)> {
+    pub(crate) fn fire(&mut self, kind: FaultKind) -> Option<(u64, Random)> {
         let random = self.streams[kind as usize].fork();
-        self.fallen += 1;
-        (!self.omitted.contains(&self.fallen)).then_some((self.fallen, random))
+        self.fired += 1;
+        (!self.omitted.contains(&self.fired)).then_some((self.fired, random))
     }
 
     /// Returns the number of faults so far, including omitted ones.
-    pub(crate) fn fallen(&self) -> u64 {
-        self.fallen
+    pub(crate) fn fired(&self) -> u64 {
+        self.fired
     }
 }
 
@@ -111,14 +111,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_strike_that_is_left_out_leaves_the_others_as_they_were() {
+    fn omitting_a_fault_does_not_change_the_others() {
         let draw = |omitted: &[u64]| {
-            let mut adversary = Adversary::new(7, omitted.iter().copied().collect());
+            let mut adversary = FaultScheduler::new(7, omitted.iter().copied().collect());
             [FaultKind::Crash, FaultKind::Pause, FaultKind::Crash, FaultKind::Crash].map(|kind| {
-                let span = adversary.next(kind, Duration::from_millis(1));
+                let span = adversary.next_delay(kind, Duration::from_millis(1));
                 (
                     span,
-                    adversary.fall(kind).map(|(number, mut random)| (number, random.word())),
+                    adversary.fire(kind).map(|(number, mut random)| (number, random.next_u64())),
                 )
             })
         };

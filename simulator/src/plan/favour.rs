@@ -6,47 +6,47 @@ use storage::machine::slip::Slip;
 
 use crate::mutant::Mutant;
 use crate::plan::adversary::FaultKind;
-use crate::plan::holding::Holding;
-use crate::plan::lending::readers;
+use crate::plan::holding::ClientLeasePlan;
+use crate::plan::lending::enable_local_reads;
 use crate::plan::swarm::Plan;
-use crate::plan::tenure::Tenure;
-use crate::world::workload::Kind;
+use crate::plan::tenure::LeaderLeasePlan;
+use crate::world::workload::WorkloadKind;
 
 /// The combination of faults and workload on which a run focuses.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Favour {
+pub(crate) enum FaultFocus {
     /// Long leases on drifting clocks, isolated leaders and restarted followers. Some violations need several of these
     /// within one lease.
     Leases,
     /// One leader after another is isolated, so commands are retried and the proposals of earlier leaders reappear. In
     /// some runs each isolation closely follows the previous one, and the load is low, so that few slots are used in
     /// between.
-    Doubt,
+    UnknownOutcomes,
     /// Processes restart repeatedly.
     Restarts,
     /// Configuration changes follow each other, while leaders are isolated and restarted.
     Changes,
     /// Leadership is transferred repeatedly, and the request reaches the successor after the leader has given up on it.
-    LateCalls,
+    LateTransfers,
     /// Disks are rolled back to earlier contents.
     OldDisks,
     /// Clients hold leases, while leaders are isolated and restarted.
-    Holders,
+    ClientLeases,
     /// The lease clients also change users and authentication.
-    Users,
+    Authentication,
     /// Leaders restart, and late duplicates of earlier messages reach them.
     Stragglers,
     /// Local reads are enabled.
-    Readers,
+    LocalReads,
     /// Read leases are long, and meanwhile leaders step down, transfer leadership, restart or are isolated.
-    Lenders,
+    LongReadLeases,
 }
 
-impl Favour {
+impl FaultFocus {
     /// Returns the focus of the runs that test this mutant. Later entries override earlier ones.
-    pub(crate) fn of(mutant: Mutant) -> &'static [Favour] {
-        use Favour::{
-            Changes, Doubt, Holders, LateCalls, Leases, Lenders, OldDisks, Readers, Restarts, Stragglers, Users,
+    pub(crate) fn for_mutant(mutant: Mutant) -> &'static [FaultFocus] {
+        use FaultFocus::{
+            Changes, UnknownOutcomes, ClientLeases, LateTransfers, Leases, LongReadLeases, OldDisks, LocalReads, Restarts, Stragglers, Authentication,
         };
         match mutant {
             Mutant::Core(
@@ -64,7 +64,7 @@ impl Favour {
                 | CoreMutant::LateLeaseServes
                 | CoreMutant::LevelOutlived
                 | CoreMutant::WitnessWhileLending,
-            ) => &[Readers],
+            ) => &[LocalReads],
             Mutant::Core(
                 CoreMutant::ReadDriftIgnored
                 | CoreMutant::ReadLeaseOutlasts
@@ -72,13 +72,13 @@ impl Favour {
                 | CoreMutant::LendingForgotten
                 | CoreMutant::HandedOverLending
                 | CoreMutant::OwnVotesHeard,
-            ) => &[Leases, Readers, Lenders],
+            ) => &[Leases, LocalReads, LongReadLeases],
             Mutant::Core(CoreMutant::CanvassUntold) => &[Changes],
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
-            Mutant::Core(CoreMutant::ReleaseForEver) => &[Leases, LateCalls],
-            Mutant::Core(CoreMutant::DoubtForgotten) | Mutant::RepeatApplied => &[Doubt],
+            Mutant::Core(CoreMutant::ReleaseForEver) => &[Leases, LateTransfers],
+            Mutant::Core(CoreMutant::DoubtForgotten) | Mutant::RepeatApplied => &[UnknownOutcomes],
             // The origin node must have restarted by the time that its commands reappear.
-            Mutant::EarlierProcessApplied => &[Doubt, Restarts],
+            Mutant::EarlierProcessApplied => &[UnknownOutcomes, Restarts],
             Mutant::Core(CoreMutant::EarlierProcessRefuses) => &[Stragglers],
             Mutant::Core(
                 CoreMutant::AnswerUnconfirmed
@@ -86,32 +86,32 @@ impl Favour {
                 | CoreMutant::RestArmed
                 | CoreMutant::OldTermHeeded
                 | CoreMutant::EndingRenewed,
-            ) => &[Holders],
-            Mutant::Core(CoreMutant::LateTaken) => &[Holders],
-            Mutant::Store(Slip::RightsOutlived | Slip::UnguardedHeeded) => &[Holders, Users],
+            ) => &[ClientLeases],
+            Mutant::Core(CoreMutant::LateTaken) => &[ClientLeases],
+            Mutant::Store(Slip::RightsOutlived | Slip::UnguardedHeeded) => &[ClientLeases, Authentication],
             _ => &[],
         }
     }
 
     /// Applies this focus to a plan.
-    pub(crate) fn shape(self, plan: &mut Plan) {
+    pub(crate) fn apply(self, plan: &mut Plan) {
         match self {
-            Favour::Leases => leases(plan),
-            Favour::Doubt => doubt(plan),
-            Favour::Restarts => {
+            FaultFocus::Leases => leases(plan),
+            FaultFocus::UnknownOutcomes => unknown_outcomes(plan),
+            FaultFocus::Restarts => {
                 let timeout = plan.tuning.election_timeout;
                 plan.faults.every.insert(FaultKind::Crash, timeout * 2);
             }
-            Favour::Changes => changes(plan),
-            Favour::LateCalls => late_calls(plan),
-            Favour::OldDisks => old_disks(plan),
-            Favour::Stragglers => stragglers(plan),
-            Favour::Holders => holders(plan),
-            Favour::Readers => readers(plan),
-            Favour::Lenders => lenders(plan),
-            Favour::Users => {
-                plan.load.mix.kind = Kind::Wide;
-                plan.holding.iter_mut().for_each(|holding| holding.users = true);
+            FaultFocus::Changes => changes(plan),
+            FaultFocus::LateTransfers => late_transfers(plan),
+            FaultFocus::OldDisks => old_disks(plan),
+            FaultFocus::Stragglers => stragglers(plan),
+            FaultFocus::ClientLeases => holders(plan),
+            FaultFocus::LocalReads => enable_local_reads(plan),
+            FaultFocus::LongReadLeases => long_read_leases(plan),
+            FaultFocus::Authentication => {
+                plan.load.mix.kind = WorkloadKind::Wide;
+                plan.client_leases.iter_mut().for_each(|holding| holding.users = true);
             }
         }
     }
@@ -130,13 +130,13 @@ fn leases(plan: &mut Plan) {
     if changes {
         plan.faults.every.insert(FaultKind::Change, timeout * 8);
     }
-    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 4, 500);
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 4, 500);
     plan.drift = plan.drift.max(50_000);
-    plan.tenure = Tenure::favoured(timeout, plan.drift);
+    plan.leader_leases = LeaderLeasePlan::focused(timeout, plan.drift);
     plan.load.reads = 500;
 }
 
-fn doubt(plan: &mut Plan) {
+fn unknown_outcomes(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     let sparse = plan.seed % 4 == 2;
     let (isolate, split, crash) = if sparse { (3, 9, 12) } else { (5, 5, 9) };
@@ -146,9 +146,9 @@ fn doubt(plan: &mut Plan) {
         (FaultKind::Crash, crash),
     ];
     plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
-    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * if sparse { 2 } else { 3 }, 900);
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * if sparse { 2 } else { 3 }, 900);
     // Delay the proposals of earlier leaders.
-    (plan.weather.straggle, plan.weather.straggle_mean) = (150, timeout * 3);
+    (plan.network.straggle, plan.network.straggle_mean) = (150, timeout * 3);
     // Some clients outwait many leaders; others give up while the outcome is unknown.
     plan.load.timeout = timeout * (2 + plan.seed as u32 % 11);
     (plan.load.abandons, plan.load.reads) = (0, 100);
@@ -161,13 +161,13 @@ fn changes(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     let kinds = [(FaultKind::Change, 3), (FaultKind::Isolate, 6), (FaultKind::Crash, 6)];
     plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
-    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 4, 600);
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 4, 600);
 }
 
-fn late_calls(plan: &mut Plan) {
+fn late_transfers(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     plan.faults.every.insert(FaultKind::LeadershipTransfer, timeout * 2);
-    (plan.weather.straggle, plan.weather.straggle_mean) = (200, timeout * 2);
+    (plan.network.straggle, plan.network.straggle_mean) = (200, timeout * 2);
 }
 
 fn old_disks(plan: &mut Plan) {
@@ -175,21 +175,21 @@ fn old_disks(plan: &mut Plan) {
     let kinds = [(FaultKind::OldDisk, 4), (FaultKind::Isolate, 6), (FaultKind::Crash, 6)];
     plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     // Delay an earlier leader's proposals, so that they arrive before the node learns that its disk was rolled back.
-    (plan.weather.loss, plan.weather.repeat) = (200, 200);
-    (plan.weather.straggle, plan.weather.straggle_mean) = (300, timeout * 2);
-    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 3, 500);
+    (plan.network.loss, plan.network.repeat) = (200, 200);
+    (plan.network.straggle, plan.network.straggle_mean) = (300, timeout * 2);
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 3, 500);
 }
 
 fn stragglers(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     plan.faults.every = [(FaultKind::Crash, timeout * 3)].into();
     plan.faults.aim_at_leader = 900;
-    (plan.weather.repeat, plan.weather.straggle) = (300, 300);
-    plan.weather.straggle_mean = timeout;
+    (plan.network.repeat, plan.network.straggle) = (300, 300);
+    plan.network.straggle_mean = timeout;
     plan.load.reads = 100;
 }
 
-fn lenders(plan: &mut Plan) {
+fn long_read_leases(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     let kinds = [
         (FaultKind::FullDisk, 6),
@@ -204,8 +204,8 @@ fn lenders(plan: &mut Plan) {
     if changes {
         plan.faults.every.insert(FaultKind::Change, timeout * 3);
     }
-    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * (1 + plan.seed as u32 % 8) / 2, 700);
-    if let Some(lending) = &mut plan.lending {
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * (1 + plan.seed as u32 % 8) / 2, 700);
+    if let Some(lending) = &mut plan.local_reads {
         lending.margin = timeout * 8;
     }
     plan.load.timeout = timeout * 24;
@@ -215,8 +215,8 @@ fn holders(plan: &mut Plan) {
     let timeout = plan.tuning.election_timeout;
     let kinds = [(FaultKind::Isolate, 4), (FaultKind::OneWay, 6), (FaultKind::Crash, 12)];
     plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
-    (plan.faults.lasting, plan.faults.aim_at_leader) = (timeout * 3, 900);
+    (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 3, 900);
     // Leave time for the commands of an earlier leader to reappear.
     plan.load.timeout = timeout * 16;
-    (plan.tenure, plan.holding) = (Tenure::default(), Some(Holding::favoured(timeout)));
+    (plan.leader_leases, plan.client_leases) = (LeaderLeasePlan::default(), Some(ClientLeasePlan::focused(timeout)));
 }

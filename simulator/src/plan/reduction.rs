@@ -11,8 +11,8 @@ use std::str::FromStr;
 
 use crate::plan::adversary::FaultKind;
 use crate::plan::swarm::Plan;
-use crate::world::network::Weather;
-use crate::world::workload::Kind;
+use crate::world::network::NetworkProfile;
+use crate::world::workload::WorkloadKind;
 
 /// The parts to remove from a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,23 +53,23 @@ impl Reduction {
         }
         plan.omitted = self.omitted.clone();
         if self.fair {
-            plan.weather = Weather {
-                jitter: plan.weather.jitter,
-                ..Weather::default()
+            plan.network = NetworkProfile {
+                jitter: plan.network.jitter,
+                ..NetworkProfile::default()
             };
         }
         if self.steady {
             plan.drift = 0;
         }
         if self.plain {
-            plan.load.mix.kind = Kind::Puts;
+            plan.load.mix.kind = WorkloadKind::Puts;
             (plan.load.mix.oversized, plan.load.retries, plan.load.abandons) = (0, 0, 0);
         }
         plan
     }
 }
 
-fn word(kind: FaultKind) -> String {
+fn fault_name(kind: FaultKind) -> String {
     kind.name().replace(' ', "-")
 }
 
@@ -81,11 +81,11 @@ impl fmt::Display for Reduction {
         words.extend(number("clients", self.clients.map(|clients| clients as u64)));
         words.extend(number("events", self.events));
         if !self.without.is_empty() {
-            let names: Vec<_> = self.without.iter().map(|kind| word(*kind)).collect();
+            let names: Vec<_> = self.without.iter().map(|kind| fault_name(*kind)).collect();
             words.push(format!("without={}", names.join("+")));
         }
         if !self.omitted.is_empty() {
-            words.push(format!("omit={}", ranges(&self.omitted)));
+            words.push(format!("omit={}", format_ranges(&self.omitted)));
         }
         for (is, name) in [(self.fair, "fair"), (self.steady, "steady"), (self.plain, "plain")] {
             words.extend(is.then(|| name.to_owned()));
@@ -95,7 +95,7 @@ impl fmt::Display for Reduction {
 }
 
 /// Formats numbers as ranges, for example `1-4+7`.
-fn ranges(numbers: &BTreeSet<u64>) -> String {
+fn format_ranges(numbers: &BTreeSet<u64>) -> String {
     let mut runs: Vec<(u64, u64)> = Vec::new();
     for number in numbers {
         match runs.last_mut() {
@@ -143,7 +143,7 @@ impl FromStr for Reduction {
                 "events" => reduction.events = Some(number(value)?),
                 "without" => {
                     for name in value.split('+') {
-                        let known = FaultKind::ALL.iter().find(|kind| word(**kind) == name);
+                        let known = FaultKind::ALL.iter().find(|kind| fault_name(**kind) == name);
                         reduction
                             .without
                             .insert(*known.ok_or_else(|| ParseReductionError::UnknownFaultKind(name.to_owned()))?);
@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_say_what_is_taken_away_and_are_understood() {
+    fn a_reduction_round_trips_through_its_text() {
         let reduction = Reduction {
             nodes: Some(3),
             clients: Some(1),

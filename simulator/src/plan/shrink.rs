@@ -8,15 +8,15 @@ use crate::judge::checker::Property;
 use crate::plan::adversary::FaultKind;
 use crate::plan::reduction::Reduction;
 use crate::plan::swarm::Plan;
-use crate::run::{Failure, fails, run};
+use crate::run::{RunFailure, find_violation, run};
 
 /// The result of shrinking a failed run.
 #[derive(Clone, Debug)]
-pub struct Shrunk {
+pub struct ShrunkFailure {
     /// The removed parts.
     pub reduction: Reduction,
     /// The failure of the reduced run.
-    pub failure: Box<Failure>,
+    pub failure: Box<RunFailure>,
     /// The number of runs that shrinking took.
     pub runs: u64,
 }
@@ -27,24 +27,24 @@ struct Shrinker<'p, More> {
     more: More,
     best: Reduction,
     events: u64,
-    strikes: u64,
+    faults: u64,
     runs: u64,
 }
 
 /// Shrinks a failed run for as long as `more` returns true. Returns `None` if nothing could be removed.
-pub fn shrink(plan: &Plan, failure: &Failure, more: impl FnMut() -> bool) -> Option<Shrunk> {
+pub fn shrink(plan: &Plan, failure: &RunFailure, more: impl FnMut() -> bool) -> Option<ShrunkFailure> {
     let mut shrinker = Shrinker {
         plan,
         property: failure.violation.property,
         more,
         best: Reduction::default(),
         events: failure.events,
-        strikes: failure.strikes,
+        faults: failure.faults,
         runs: 0,
     };
     shrinker.simplify();
     shrinker.drop_kinds();
-    shrinker.drop_strikes();
+    shrinker.drop_faults();
     shrinker.shorten();
     let Shrinker {
         mut best, runs, events, ..
@@ -57,7 +57,7 @@ pub fn shrink(plan: &Plan, failure: &Failure, more: impl FnMut() -> bool) -> Opt
         return None;
     }
     let failure = run(&best.apply(plan)).err()?;
-    Some(Shrunk {
+    Some(ShrunkFailure {
         reduction: best,
         failure,
         runs,
@@ -66,7 +66,7 @@ pub fn shrink(plan: &Plan, failure: &Failure, more: impl FnMut() -> bool) -> Opt
 
 impl<More: FnMut() -> bool> Shrinker<'_, More> {
     /// Keeps a reduction if the same property still fails within twice as many events. Returns whether it was kept.
-    fn step(&mut self, change: impl FnOnce(&mut Reduction)) -> bool {
+    fn try_reduction(&mut self, change: impl FnOnce(&mut Reduction)) -> bool {
         let mut reduction = self.best.clone();
         change(&mut reduction);
         if reduction == self.best || !(self.more)() {
@@ -76,9 +76,9 @@ impl<More: FnMut() -> bool> Shrinker<'_, More> {
         plan.events = plan.events.min(self.events * 2);
         reduction.events = Some(plan.events).filter(|events| *events < self.plan.events);
         self.runs += 1;
-        match fails(&plan) {
-            Some((property, events, strikes)) if property == self.property => {
-                (self.best, self.events, self.strikes) = (reduction, events, strikes);
+        match find_violation(&plan) {
+            Some((property, events, faults)) if property == self.property => {
+                (self.best, self.events, self.faults) = (reduction, events, faults);
                 true
             }
             _ => false,
@@ -87,17 +87,17 @@ impl<More: FnMut() -> bool> Shrinker<'_, More> {
 
     fn simplify(&mut self) {
         for nodes in 3..self.plan.nodes() {
-            if self.step(|reduction| reduction.nodes = Some(nodes)) {
+            if self.try_reduction(|reduction| reduction.nodes = Some(nodes)) {
                 break;
             }
         }
         let all: Vec<FaultKind> = self.plan.faults.every.keys().copied().collect();
-        self.step(|reduction| reduction.without.extend(all));
-        self.step(|reduction| reduction.fair = true);
-        self.step(|reduction| reduction.steady = true);
-        self.step(|reduction| reduction.plain = true);
+        self.try_reduction(|reduction| reduction.without.extend(all));
+        self.try_reduction(|reduction| reduction.fair = true);
+        self.try_reduction(|reduction| reduction.steady = true);
+        self.try_reduction(|reduction| reduction.plain = true);
         for clients in [1, 2, 4, 8] {
-            if clients < self.plan.load.clients && self.step(|reduction| reduction.clients = Some(clients)) {
+            if clients < self.plan.load.clients && self.try_reduction(|reduction| reduction.clients = Some(clients)) {
                 break;
             }
         }
@@ -105,31 +105,31 @@ impl<More: FnMut() -> bool> Shrinker<'_, More> {
 
     fn drop_kinds(&mut self) {
         for kind in self.plan.faults.every.keys() {
-            self.step(|reduction| {
+            self.try_reduction(|reduction| {
                 reduction.without.insert(*kind);
             });
         }
     }
 
-    fn drop_strikes(&mut self) {
-        let mut size = self.strikes;
+    fn drop_faults(&mut self) {
+        let mut size = self.faults;
         while size > 0 {
             let mut first = 1;
-            while first <= self.strikes {
-                let last = (first + size - 1).min(self.strikes);
-                self.step(|reduction| reduction.omitted.extend(first..=last));
+            while first <= self.faults {
+                let last = (first + size - 1).min(self.faults);
+                self.try_reduction(|reduction| reduction.omitted.extend(first..=last));
                 first = last + 1;
             }
             size /= 2;
         }
         // Faults after the failure do not matter.
-        let strikes = self.strikes;
-        self.best.omitted.retain(|number| *number <= strikes);
+        let faults = self.faults;
+        self.best.omitted.retain(|number| *number <= faults);
     }
 
     fn shorten(&mut self) {
         let mut events = self.events / 2;
-        while events > 10 && self.step(|reduction| reduction.events = Some(events)) {
+        while events > 10 && self.try_reduction(|reduction| reduction.events = Some(events)) {
             events /= 2;
         }
     }

@@ -13,15 +13,15 @@ use crate::judge::checker::Property;
 use crate::mutant::Mutant;
 use crate::plan::adversary::FaultKind;
 use crate::plan::electorate::{configuration, members};
-use crate::plan::favour::Favour;
-use crate::plan::holding::Holding;
-use crate::plan::lending::Lending;
+use crate::plan::favour::FaultFocus;
+use crate::plan::holding::ClientLeasePlan;
+use crate::plan::lending::LocalReadPlan;
 use crate::plan::reduction::Reduction;
-use crate::plan::tenure::Tenure;
-use crate::random::{Concern, Random};
+use crate::plan::tenure::LeaderLeasePlan;
+use crate::random::{RandomStream, Random};
 use crate::world::disk::DiskSpeed;
-use crate::world::network::Weather;
-use crate::world::workload::{Kind, Mix};
+use crate::world::network::NetworkProfile;
+use crate::world::workload::{WorkloadKind, OperationMix};
 
 /// The ID of the cluster that every simulated node belongs to.
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x0053_594E_4F44);
@@ -33,27 +33,27 @@ pub struct Plan {
     pub seed: u64,
     /// The mutant that is enabled on all nodes, if any.
     pub mutant: Option<Mutant>,
-    judged: Judged,
+    checked_properties: PropertySet,
     /// The numbers of the faults to omit.
     pub(crate) omitted: BTreeSet<u64>,
     pub(crate) configuration: Configuration,
     /// One-way delays by sender and receiver.
     pub(crate) delays: Vec<Vec<Duration>>,
-    pub(crate) weather: Weather,
+    pub(crate) network: NetworkProfile,
     pub(crate) disk: DiskSpeed,
-    pub(crate) faults: Faults,
-    pub(crate) load: Load,
-    pub(crate) tuning: Tuning,
+    pub(crate) faults: FaultPlan,
+    pub(crate) load: LoadPlan,
+    pub(crate) tuning: NodeTuning,
     /// The number of events in the fault phase.
     pub(crate) events: u64,
     /// The maximum drift of a node's clock, in parts per million.
     pub(crate) drift: u64,
     /// The settings of leader leases and leadership transfers.
-    pub(crate) tenure: Tenure,
+    pub(crate) leader_leases: LeaderLeasePlan,
     /// The settings of local reads, if they are enabled.
-    pub(crate) lending: Option<Lending>,
+    pub(crate) local_reads: Option<LocalReadPlan>,
     /// The settings of the clients that hold leases, if there are any.
-    pub(crate) holding: Option<Holding>,
+    pub(crate) client_leases: Option<ClientLeasePlan>,
     /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
     /// Whether a disk may be rolled back while a message as old as the restored contents is in flight. That is outside
@@ -63,10 +63,10 @@ pub struct Plan {
 
 /// A set of properties, as a bit mask.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct Judged(u32);
+pub(crate) struct PropertySet(u32);
 
-impl Judged {
-    const ALL: Judged = Judged(u32::MAX);
+impl PropertySet {
+    const ALL: PropertySet = PropertySet(u32::MAX);
 
     pub(crate) fn contains(self, property: Property) -> bool {
         self.0 >> property as u32 & 1 == 1
@@ -75,23 +75,23 @@ impl Judged {
 
 /// The scheduled faults of a run. `every` holds the mean time between two faults of each enabled kind.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Faults {
+pub(crate) struct FaultPlan {
     pub(crate) every: BTreeMap<FaultKind, Duration>,
     /// The mean duration of a fault.
-    pub(crate) lasting: Duration,
+    pub(crate) mean_duration: Duration,
     /// The mean duration of a process pause.
     pub(crate) pause: Duration,
     /// The probability that a fault targets the leader, per mille.
     pub(crate) aim_at_leader: u32,
 }
 
-impl Faults {
+impl FaultPlan {
     /// Adds configuration changes and disk rollbacks to some runs. These use their own random stream, so they do not
     /// shift other draws.
-    fn with_operators(mut self, seed: u64, election_timeout: Duration) -> Faults {
-        let random = &mut Random::new(seed, Concern::Operator);
+    fn with_admin_faults(mut self, seed: u64, election_timeout: Duration) -> FaultPlan {
+        let random = &mut Random::new(seed, RandomStream::Operator);
         for kind in [FaultKind::Change, FaultKind::OldDisk] {
-            if random.chance(how_often(kind)) {
+            if random.chance(probability_per_mille(kind)) {
                 let mean = election_timeout * random.magnitude(2, 32) as u32;
                 self.every.insert(kind, mean);
             }
@@ -102,7 +102,7 @@ impl Faults {
 
 /// The behaviour of the clients.
 #[derive(Clone, Debug)]
-pub(crate) struct Load {
+pub(crate) struct LoadPlan {
     pub(crate) clients: usize,
     /// The mean pause between two operations of a client.
     pub(crate) think: Duration,
@@ -111,7 +111,7 @@ pub(crate) struct Load {
     /// The probability that a client switches to another node, per mille.
     pub(crate) wander: u32,
     /// The mix of operations.
-    pub(crate) mix: Mix,
+    pub(crate) mix: OperationMix,
     /// The probability that a client retries an unsuccessful request, per mille.
     pub(crate) retries: u32,
     /// The probability that a client abandons a request, per mille.
@@ -120,17 +120,17 @@ pub(crate) struct Load {
     pub(crate) timeout: Duration,
 }
 
-impl Load {
+impl LoadPlan {
     /// Returns how long a client waits for a reply. This exceeds any request's timeout, allowing for the slowest clock
     /// and for the longest interval at which a replica checks deadlines.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn client_timeout(&self) -> Duration {
         self.timeout * 2 + Duration::from_millis(500)
     }
 }
 
 /// The core's options, and the settings of the simulated node around it.
 #[derive(Clone, Debug)]
-pub(crate) struct Tuning {
+pub(crate) struct NodeTuning {
     pub(crate) heartbeat_interval: Duration,
     pub(crate) election_timeout: Duration,
     pub(crate) reluctant: bool,
@@ -157,13 +157,13 @@ pub(crate) struct Tuning {
 }
 
 /// A limit for unwritten bytes that no run reaches.
-const PLENTY: usize = 1 << 30;
+const UNLIMITED_BACKLOG: usize = 1 << 30;
 
 impl Plan {
     /// Draws the plan of a seed.
     #[must_use]
     pub fn new(seed: u64) -> Plan {
-        let random = &mut Random::new(seed, Concern::Swarm);
+        let random = &mut Random::new(seed, RandomStream::Swarm);
         let nodes = *random.pick(&[3, 3, 3, 3, 4, 4, 5, 5, 5, 5, 6, 7]);
         let regions = *random.pick(&[1, 1, 2, 3, 3]);
         let alpha = random.magnitude(1, 256) as u32;
@@ -186,13 +186,13 @@ impl Plan {
         let mut plan = Plan {
             seed,
             mutant: None,
-            judged: Judged::ALL,
+            checked_properties: PropertySet::ALL,
             omitted: BTreeSet::new(),
             configuration,
             delays,
-            weather: weather(random, jitter, election_timeout),
+            network: weather(random, jitter, election_timeout),
             disk,
-            faults: faults(random, regions, election_timeout).with_operators(seed, election_timeout),
+            faults: faults(random, regions, election_timeout).with_admin_faults(seed, election_timeout),
             load: load(random, far, election_timeout, heavy),
             tuning: tuning(random, heartbeat_interval, election_timeout, heavy),
             events: if heavy {
@@ -201,27 +201,27 @@ impl Plan {
                 random.magnitude(4_000, 40_000)
             },
             drift: *random.pick(&[0, 100, 1_000, 10_000]),
-            tenure: Tenure::default(),
-            lending: None,
-            holding: None,
+            leader_leases: LeaderLeasePlan::default(),
+            local_reads: None,
+            client_leases: None,
             keyspaces: 0,
             restores_despite_old_messages: false,
         };
-        let backlog = &mut Random::new(seed, Concern::Backlog);
-        plan.tuning.max_backlog_bytes = *backlog.pick(&[PLENTY, PLENTY, 64 << 10, 2 << 10]);
-        plan.tenure = Tenure::new(seed, &mut plan.drift, election_timeout, &mut plan.faults);
+        let backlog = &mut Random::new(seed, RandomStream::Backlog);
+        plan.tuning.max_backlog_bytes = *backlog.pick(&[UNLIMITED_BACKLOG, UNLIMITED_BACKLOG, 64 << 10, 2 << 10]);
+        plan.leader_leases = LeaderLeasePlan::new(seed, &mut plan.drift, election_timeout, &mut plan.faults);
         // If clocks drift beyond their bound, client leases may legitimately expire early (K1).
-        plan.holding = Holding::new(seed, election_timeout).filter(|_| !plan.tenure.beyond);
-        plan.lending = Lending::of(&plan);
+        plan.client_leases = ClientLeasePlan::new(seed, election_timeout).filter(|_| !plan.leader_leases.excess_drift);
+        plan.local_reads = LocalReadPlan::for_plan(&plan);
         if [8, 14].contains(&(seed % 16)) {
-            Favour::Doubt.shape(&mut plan);
+            FaultFocus::UnknownOutcomes.apply(&mut plan);
         }
         plan
     }
 
     /// Enables a mutant, and focuses the plan on the faults that expose it.
     #[must_use]
-    pub fn with(mut self, mutant: Option<Mutant>) -> Plan {
+    pub fn with_mutant(mut self, mutant: Option<Mutant>) -> Plan {
         if mutant.is_some_and(|mutant| !mutant.needs_changes()) {
             // The mutant's recorded seed was found without configuration changes.
             self.faults.every.remove(&FaultKind::Change);
@@ -230,13 +230,13 @@ impl Plan {
             // The recorded seeds were also found without disk rollbacks.
             self.faults.every.remove(&FaultKind::OldDisk);
             // They were also found without client leases and local reads.
-            (self.holding, self.lending) = (None, None);
+            (self.client_leases, self.local_reads) = (None, None);
         }
         if mutant.is_some_and(|mutant| mutant.rule() != "E6") {
-            self.tuning.max_backlog_bytes = PLENTY;
+            self.tuning.max_backlog_bytes = UNLIMITED_BACKLOG;
         }
-        for favour in mutant.map_or(&[][..], Favour::of) {
-            favour.shape(&mut self);
+        for favour in mutant.map_or(&[][..], FaultFocus::for_mutant) {
+            favour.apply(&mut self);
         }
         self.mutant = mutant;
         if mutant.is_some_and(|mutant| mutant.rule().starts_with('S')) {
@@ -256,32 +256,32 @@ impl Plan {
         })
         .expect("a majority is valid for any members");
         // Disk faults and membership changes affect all logs together, so they are injected for the whole machine.
-        self.sparing_disks()
+        self.without_disk_loss()
     }
 
     /// Returns the plan of one keyspace's log: the same nodes, with independent clients and faults.
-    pub(crate) fn of_log(&self, log: usize) -> Plan {
+    pub(crate) fn for_log(&self, log: usize) -> Plan {
         let seed = self.seed.wrapping_add((log as u64) << 40);
         Plan { seed, ..self.clone() }
     }
 
     /// Checks only this property, to see what it detects when no other checker fails first.
     #[must_use]
-    pub fn judging_only(mut self, property: Property) -> Plan {
-        self.judged = Judged(1 << property as u32);
+    pub fn checking_only(mut self, property: Property) -> Plan {
+        self.checked_properties = PropertySet(1 << property as u32);
         self
     }
 
     /// Disables the check of this property.
     #[must_use]
     pub fn ignoring(mut self, property: Property) -> Plan {
-        self.judged = Judged(self.judged.0 & !(1 << property as u32));
+        self.checked_properties = PropertySet(self.checked_properties.0 & !(1 << property as u32));
         self
     }
 
     /// Disables the faults that lose synced data, because the TLA+ model has no such disks.
     #[must_use]
-    pub(crate) fn sparing_disks(mut self) -> Plan {
+    pub(crate) fn without_disk_loss(mut self) -> Plan {
         for kind in [
             FaultKind::BitRot,
             FaultKind::Wipe,
@@ -292,7 +292,7 @@ impl Plan {
             self.faults.every.remove(&kind);
         }
         self.faults.every.remove(&FaultKind::Change);
-        self.holding = None;
+        self.client_leases = None;
         // The model has no snapshots either, so never trim a slot that a member may need.
         (self.tuning.max_log_slots, self.tuning.max_log_bytes) = (u64::MAX, u64::MAX);
         self
@@ -321,14 +321,14 @@ impl Plan {
         self.delays.iter_mut().for_each(|row| row.truncate(nodes));
     }
 
-    pub(crate) fn judged(&self) -> Judged {
-        let excused = self.tenure.excused().iter();
-        Judged(excused.fold(self.judged.0, |judged, property| judged & !(1 << *property as u32)))
+    pub(crate) fn checked_properties(&self) -> PropertySet {
+        let excused = self.leader_leases.exempt_properties().iter();
+        PropertySet(excused.fold(self.checked_properties.0, |checked_properties, property| checked_properties & !(1 << *property as u32)))
     }
 
     /// Returns the maximum drift that a clock fault may cause, if leader or client leases depend on clocks.
-    pub(crate) fn bound(&self) -> Option<u64> {
-        self.tenure.bound().or(self.holding.map(|_| self.drift))
+    pub(crate) fn drift_bound(&self) -> Option<u64> {
+        self.leader_leases.drift_bound().or(self.client_leases.map(|_| self.drift))
     }
 
     pub(crate) fn nodes(&self) -> usize {
@@ -341,7 +341,7 @@ impl Plan {
         format!("{} of {}", self.configuration.spec(), self.nodes())
     }
 
-    pub(crate) fn is(&self, mutant: Mutant) -> bool {
+    pub(crate) fn has_mutant(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
     }
 
@@ -355,13 +355,13 @@ fn delays(random: &mut Random, members: &[Member], far: Duration) -> Vec<Vec<Dur
     for (from, one) in members.iter().enumerate() {
         for (to, other) in members.iter().enumerate() {
             let base = if one.region == other.region { near } else { far };
-            delays[from][to] = random.span(base / 2, base * 3 / 2);
+            delays[from][to] = random.duration_between(base / 2, base * 3 / 2);
         }
     }
     delays
 }
 
-fn weather(random: &mut Random, jitter: Duration, election_timeout: Duration) -> Weather {
+fn weather(random: &mut Random, jitter: Duration, election_timeout: Duration) -> NetworkProfile {
     let mut often = |most| {
         if random.chance(500) {
             random.magnitude(1, most) as u32
@@ -370,7 +370,7 @@ fn weather(random: &mut Random, jitter: Duration, election_timeout: Duration) ->
         }
     };
     let (loss, repeat, straggle) = (often(300), often(500), often(100));
-    Weather {
+    NetworkProfile {
         loss,
         repeat,
         straggle,
@@ -380,31 +380,31 @@ fn weather(random: &mut Random, jitter: Duration, election_timeout: Duration) ->
     }
 }
 
-fn faults(random: &mut Random, regions: usize, election_timeout: Duration) -> Faults {
+fn faults(random: &mut Random, regions: usize, election_timeout: Duration) -> FaultPlan {
     let none = random.chance(50);
     // A run with too many kinds of faults makes no progress, so half of the runs have fewer.
     let quieter = if random.chance(500) { 3 } else { 1 };
     let mut every = BTreeMap::new();
     let asked_for = [FaultKind::Change, FaultKind::LeadershipTransfer, FaultKind::OldDisk];
     for kind in FaultKind::ALL.iter().filter(|kind| !asked_for.contains(kind)) {
-        let falls = random.chance(how_often(*kind) / quieter);
+        let falls = random.chance(probability_per_mille(*kind) / quieter);
         let mean = election_timeout * random.magnitude(2, 64) as u32;
         if falls && !none && (regions > 1 || *kind != FaultKind::Region) {
             every.insert(*kind, mean);
         }
     }
-    let lasting = election_timeout * random.magnitude(1, 16) as u32;
+    let mean_duration = election_timeout * random.magnitude(1, 16) as u32;
     let pause = Duration::from_millis(random.magnitude(100, 60_000));
-    Faults {
+    FaultPlan {
         every,
-        lasting,
-        pause: *random.pick(&[lasting, lasting, pause]),
+        mean_duration,
+        pause: *random.pick(&[mean_duration, mean_duration, pause]),
         aim_at_leader: *random.pick(&[0, 300, 700]),
     }
 }
 
 /// Returns the share of runs that enable a kind of fault, per mille.
-fn how_often(kind: FaultKind) -> u32 {
+fn probability_per_mille(kind: FaultKind) -> u32 {
     match kind {
         FaultKind::Crash | FaultKind::CrashAtStep => 600,
         FaultKind::Isolate | FaultKind::OneWay | FaultKind::Split | FaultKind::Pause | FaultKind::Region => 300,
@@ -423,8 +423,8 @@ fn how_often(kind: FaultKind) -> u32 {
     }
 }
 
-fn load(random: &mut Random, far: Duration, election_timeout: Duration, heavy: bool) -> Load {
-    Load {
+fn load(random: &mut Random, far: Duration, election_timeout: Duration, heavy: bool) -> LoadPlan {
+    LoadPlan {
         clients: random.magnitude(1, 16) as usize,
         think: far * random.magnitude(1, 32) as u32,
         reads: *random.pick(&[0, 100, 300, 500, 800]),
@@ -436,12 +436,12 @@ fn load(random: &mut Random, far: Duration, election_timeout: Duration, heavy: b
     }
 }
 
-fn mix(random: &mut Random, heavy: bool) -> Mix {
-    let kind = *random.pick(&[Kind::ByKey, Kind::ByKey, Kind::Wide, Kind::Wide, Kind::Puts]);
+fn mix(random: &mut Random, heavy: bool) -> OperationMix {
+    let kind = *random.pick(&[WorkloadKind::SingleKey, WorkloadKind::SingleKey, WorkloadKind::Wide, WorkloadKind::Wide, WorkloadKind::Puts]);
     let often = |random: &mut Random| *random.pick(&[0, 50, 200, 600]);
-    Mix {
+    OperationMix {
         kind,
-        keys: random.magnitude(if kind == Kind::Wide { 1 } else { 4 }, 64),
+        keys: random.magnitude(if kind == WorkloadKind::Wide { 1 } else { 4 }, 64),
         txns: often(random),
         deletes: *random.pick(&[0, 50, 200]),
         wide: often(random),
@@ -450,8 +450,8 @@ fn mix(random: &mut Random, heavy: bool) -> Mix {
     }
 }
 
-fn tuning(random: &mut Random, heartbeat_interval: Duration, election_timeout: Duration, heavy: bool) -> Tuning {
-    Tuning {
+fn tuning(random: &mut Random, heartbeat_interval: Duration, election_timeout: Duration, heavy: bool) -> NodeTuning {
+    NodeTuning {
         heartbeat_interval,
         election_timeout,
         reluctant: random.chance(300),
@@ -468,7 +468,7 @@ fn tuning(random: &mut Random, heartbeat_interval: Duration, election_timeout: D
         batch_interval: Duration::from_micros(random.magnitude(1, 2_000)),
         eager_slots: random.magnitude(1, 32) as usize,
         max_queued: random.magnitude(2, 1024) as usize,
-        max_backlog_bytes: PLENTY,
+        max_backlog_bytes: UNLIMITED_BACKLOG,
         cache_bytes: *random.pick(&[0, 500, 64 << 10]),
         keep_slots: random.magnitude(1, 256),
         trim_step: random.magnitude(1, 64),

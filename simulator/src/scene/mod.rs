@@ -12,24 +12,24 @@ mod story;
 use std::fmt;
 use std::str::FromStr;
 
-pub(crate) use search::{Hunt, Odds, shrink};
+pub(crate) use search::{ScenarioSearch, EventWeights, shrink};
 use stage::{Cluster, CommandError, DriverMutant, Invariant, ClusterSetup};
-pub use story::{ParseSketchError, Story};
+pub use story::{ParseSketchError, Transcript};
 
 use crate::judge::checker::{Property, Violation};
 use crate::mutant::Mutant;
-use crate::run::caught;
+use crate::run::catch_panic;
 
 /// A stage script without expected output. It runs both with and without its mutant, so commands that are impossible in
 /// a run are skipped.
 #[derive(Clone, Debug)]
-pub struct Scene {
+pub struct Scenario {
     /// The arguments of the `cluster` command, as text and parsed.
     setup: (String, ClusterSetup),
     commands: Vec<String>,
 }
 
-impl Scene {
+impl Scenario {
     /// Returns the number of commands after the `cluster` command.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -42,13 +42,13 @@ impl Scene {
         self.commands.is_empty()
     }
 
-    fn with(&self, commands: Vec<String>) -> Scene {
+    fn with(&self, commands: Vec<String>) -> Scenario {
         let setup = self.setup.clone();
-        Scene { setup, commands }
+        Scenario { setup, commands }
     }
 }
 
-impl fmt::Display for Scene {
+impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "> cluster {}", self.setup.0)?;
         self.commands.iter().try_for_each(|command| writeln!(f, "> {command}"))
@@ -77,10 +77,10 @@ pub enum ParseScenarioError {
     },
 }
 
-impl FromStr for Scene {
+impl FromStr for Scenario {
     type Err = ParseScenarioError;
 
-    fn from_str(text: &str) -> Result<Scene, ParseScenarioError> {
+    fn from_str(text: &str) -> Result<Scenario, ParseScenarioError> {
         let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
         let command = |line: &str| {
             line.strip_prefix("> ")
@@ -93,36 +93,36 @@ impl FromStr for Scene {
             .strip_prefix("cluster ")
             .ok_or(ParseScenarioError::MissingCluster)?;
         let parsed = setup.parse::<ClusterSetup>().map_err(ParseScenarioError::InvalidCluster)?;
-        let scene = Scene {
+        let scene = Scenario {
             setup: (setup.to_owned(), parsed),
             commands: commands.collect::<Result<_, _>>()?,
         };
         // Only the stage can parse the commands, so validate them by running the scenario.
-        Performance::of(&scene, None, None).malformed.map_or(Ok(scene), Err)
+        ScenarioRun::start(&scene, None, None).malformed.map_or(Ok(scene), Err)
     }
 }
 
 /// The result of playing a scenario.
 #[derive(Debug)]
-pub struct Played {
+pub struct ScenarioResult {
     /// The violated property.
     pub violation: Option<Violation>,
     /// The description of the steps.
-    pub story: Story,
+    pub transcript: Transcript,
 }
 
 /// Plays a scenario up to the first violation of the property `checked`, or of any property if that is `None`.
 #[must_use]
-pub fn play(scene: &Scene, mutant: Option<Mutant>, judged: Option<Property>) -> Played {
-    let Performance { cluster, violation, .. } = Performance::of(scene, mutant, judged);
-    let story = narration::story(&cluster, violation.as_ref());
-    Played { violation, story }
+pub fn play(scene: &Scenario, mutant: Option<Mutant>, checked: Option<Property>) -> ScenarioResult {
+    let ScenarioRun { cluster, violation, .. } = ScenarioRun::start(scene, mutant, checked);
+    let transcript = narration::story(&cluster, violation.as_ref());
+    ScenarioResult { violation, transcript }
 }
 
 /// A scenario in progress.
-struct Performance {
+struct ScenarioRun {
     cluster: Cluster,
-    judged: Option<Property>,
+    checked: Option<Property>,
     /// The commands that were possible, in their explicit form.
     played: Vec<String>,
     violation: Option<Violation>,
@@ -132,12 +132,12 @@ struct Performance {
     is_over: bool,
 }
 
-impl Performance {
-    fn of(scene: &Scene, mutant: Option<Mutant>, judged: Option<Property>) -> Performance {
-        Mutant::set(mutant);
-        let mut performance = Performance {
-            cluster: Cluster::expecting_violations(scene.setup.1.clone(), mutant.and_then(flaw)),
-            judged,
+impl ScenarioRun {
+    fn start(scene: &Scenario, mutant: Option<Mutant>, checked: Option<Property>) -> ScenarioRun {
+        Mutant::enable(mutant);
+        let mut performance = ScenarioRun {
+            cluster: Cluster::expecting_violations(scene.setup.1.clone(), mutant.and_then(stage_mutant)),
+            checked,
             played: Vec::new(),
             violation: None,
             malformed: None,
@@ -153,7 +153,7 @@ impl Performance {
         }
         let spelled_out = self.cluster.expand_command(command);
         let mut panic = None;
-        match caught(|| self.cluster.play(command)) {
+        match catch_panic(|| self.cluster.play(command)) {
             Ok(Err(CommandError::Impossible(_))) => return,
             Ok(Err(CommandError::Malformed(why))) => {
                 self.malformed = Some(ParseScenarioError::InvalidCommand {
@@ -169,7 +169,7 @@ impl Performance {
         let mut all = harms
             .map(|(harm, detail)| (property(*harm), detail.clone()))
             .chain(panic.clone());
-        let first = all.find(|(property, _)| self.judged.is_none_or(|judged| judged == *property));
+        let first = all.find(|(property, _)| self.checked.is_none_or(|checked| checked == *property));
         self.violation = first.map(|(property, detail)| Violation { property, detail });
         self.is_over = self.violation.is_some() || panic.is_some();
     }
@@ -183,7 +183,7 @@ fn without_line(panic: &str) -> String {
 }
 
 /// Returns the stage's equivalent of a mutant outside the core.
-fn flaw(mutant: Mutant) -> Option<DriverMutant> {
+fn stage_mutant(mutant: Mutant) -> Option<DriverMutant> {
     Some(match mutant {
         Mutant::AcknowledgeBeforeSync => DriverMutant::AcknowledgeBeforeSync,
         Mutant::SyncOffByOne => DriverMutant::SyncOffByOne,
@@ -223,13 +223,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scene_is_written_as_it_was_read() {
+    fn a_scenario_round_trips_through_its_text() {
         let text = "> cluster 3 majority untimed\n> stand 1 2\n> deliver-one 1->2 Prepare\n> restart 2\n";
-        assert_eq!(text.parse::<Scene>().expect("a valid scenario").to_string(), text);
+        assert_eq!(text.parse::<Scenario>().expect("a valid scenario").to_string(), text);
     }
 
     #[test]
-    fn a_line_that_is_not_of_the_language_is_refused() {
+    fn malformed_lines_are_rejected() {
         for line in [
             "stand 1",
             "> stand",
@@ -239,7 +239,7 @@ mod tests {
             "> crash",
         ] {
             assert!(
-                format!("> cluster 3 majority\n{line}").parse::<Scene>().is_err(),
+                format!("> cluster 3 majority\n{line}").parse::<Scenario>().is_err(),
                 "{line:?}"
             );
         }
@@ -250,7 +250,7 @@ mod tests {
             "> cluster 3 counts 1/1",
             "> cluster 3 majority page x",
         ] {
-            assert!(text.parse::<Scene>().is_err(), "{text:?}");
+            assert!(text.parse::<Scenario>().is_err(), "{text:?}");
         }
     }
 }

@@ -5,28 +5,28 @@ use paxos::{Ballot, Event, JournalEntry, Outcome, Record, Slot};
 use quorum::NodeId;
 use stage::{Cluster, Step, Notation, format_list};
 
-use super::story::{Line, Story};
+use super::story::{TranscriptLine, Transcript};
 use crate::judge::checker::Violation;
 use crate::node_index::NodeIndex;
 
 const WORDS: Notation = Notation::LETTERS;
 
 /// Returns the transcript of a cluster's steps, ending with the violation, if any.
-pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Story {
-    let mut story = Story {
+pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Transcript {
+    let mut story = Transcript {
         nodes: cluster.nodes.len() as u8,
         lines: Vec::new(),
     };
     for (name, step) in &cluster.steps {
         let at = NodeIndex::of(NodeId(*name));
         match step {
-            Step::Received(envelope) => story.lines.push(Line::Arrow {
+            Step::Received(envelope) => story.lines.push(TranscriptLine::Arrow {
                 from: NodeIndex::of(envelope.from.node),
                 to: at,
                 text: WORDS.message(&envelope.message),
             }),
-            Step::Chose(fact) => story.lines.push(Line::Fact(fact.clone())),
-            Step::Kept(record, promised) => kept(&mut story, at, record, *promised),
+            Step::Chose(fact) => story.lines.push(TranscriptLine::Fact(fact.clone())),
+            Step::Kept(record, promised) => describe_durable_record(&mut story, at, record, *promised),
             Step::Wrote(write, true) => {
                 for record in &write.records {
                     if let Record::Voted { slot, ballot, value } = record
@@ -36,17 +36,17 @@ pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Story {
                     }
                 }
             }
-            step => story.lines.extend(note(step).map(|text| Line::Note { at, text })),
+            step => story.lines.extend(note(step).map(|text| TranscriptLine::Note { at, text })),
         }
     }
     story
         .lines
-        .extend(violation.map(|violation| Line::Violation(violation.detail.clone())));
+        .extend(violation.map(|violation| TranscriptLine::Violation(violation.detail.clone())));
     story
 }
 
 /// Describes a record that has become durable on a disk whose promise was `promised`.
-fn kept(story: &mut Story, at: NodeIndex, record: &Record, promised: Ballot) {
+fn describe_durable_record(story: &mut Transcript, at: NodeIndex, record: &Record, promised: Ballot) {
     match record {
         Record::Promised(ballot) if ballot.leader != at.node() => {
             let text = format!("promises {}", WORDS.ballot(*ballot));
@@ -100,8 +100,8 @@ fn note(step: &Step) -> Option<String> {
         Step::Held(false) => "has a disk that has caught up".to_owned(),
         Step::Asleep(true) => "applies nothing for a while".to_owned(),
         Step::Asleep(false) => "applies the waiting entries".to_owned(),
-        Step::Crashed(lost) => crashed(lost),
-        Step::Restarted(promised, log) => restarted(*promised, log),
+        Step::Crashed(lost) => describe_crash(lost),
+        Step::Restarted(promised, log) => describe_restart(*promised, log),
         Step::Wiped(true) => "loses its disk, and starts on an empty one as a new incarnation".to_owned(),
         Step::Wiped(false) => "loses its disk, and starts on an empty one with its old identity".to_owned(),
         Step::Condemned(..) => "learns that its disk was rolled back, and exits".to_owned(),
@@ -109,7 +109,7 @@ fn note(step: &Step) -> Option<String> {
     })
 }
 
-fn crashed(records: &[Record]) -> String {
+fn describe_crash(records: &[Record]) -> String {
     let lost = records.iter().filter_map(|record| match record {
         Record::Promised(ballot) => Some(format!("its promise of {}", WORDS.ballot(*ballot))),
         Record::Voted { slot, ballot, value } => Some(format!("its vote for {}", WORDS.vote(*slot, *ballot, value))),
@@ -121,7 +121,7 @@ fn crashed(records: &[Record]) -> String {
     }
 }
 
-fn restarted(promised: Ballot, log: &[(Slot, JournalEntry)]) -> String {
+fn describe_restart(promised: Ballot, log: &[(Slot, JournalEntry)]) -> String {
     let promise = (promised > Ballot::ZERO).then(|| format!("promised {}", WORDS.ballot(promised)));
     let entries = log.iter().map(|(slot, logged)| match logged {
         JournalEntry::Voted(ballot, value) => format!("voted {}", WORDS.vote(*slot, *ballot, value)),

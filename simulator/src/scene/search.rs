@@ -4,15 +4,15 @@
 use paxos::{Message, ReplicaRole};
 use stage::{Cluster, Notation};
 
-use super::{Performance, Scene, play};
+use super::{ScenarioRun, Scenario, play};
 use crate::judge::checker::Property;
 use crate::mutant::Mutant;
-use crate::random::{Concern, Random};
+use crate::random::{RandomStream, Random};
 
 /// The relative weights of the events in a search. Message delivery has the weight 100.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct Odds {
-    pub(crate) stand: u32,
+pub(crate) struct EventWeights {
+    pub(crate) campaign: u32,
     pub(crate) write: u32,
     pub(crate) read: u32,
     /// The weight of crashes and restarts.
@@ -25,16 +25,16 @@ pub(crate) struct Odds {
     pub(crate) flush: u32,
     pub(crate) wake: u32,
     /// The percentage of deliveries that leave a duplicate in the network.
-    pub(crate) again: u32,
+    pub(crate) duplicate: u32,
     /// The percentage of drawn heartbeats, heartbeat acknowledgements, commits and pre-votes that are delivered.
-    pub(crate) chatter: u32,
-    pub(crate) moves: usize,
+    pub(crate) background_messages: u32,
+    pub(crate) commands: usize,
 }
 
-impl Odds {
+impl EventWeights {
     /// Competing candidates and a few writes, with no other events.
-    pub(crate) const DUEL: Odds = Odds {
-        stand: 16,
+    pub(crate) const DUEL: EventWeights = EventWeights {
+        campaign: 16,
         write: 12,
         read: 0,
         crash: 0,
@@ -43,48 +43,48 @@ impl Odds {
         stall: 0,
         flush: 0,
         wake: 0,
-        again: 0,
-        chatter: 5,
-        moves: 40,
+        duplicate: 0,
+        background_messages: 5,
+        commands: 40,
     };
 }
 
 /// The settings of a search for a scenario.
 #[derive(Clone, Debug)]
-pub(crate) struct Hunt {
+pub(crate) struct ScenarioSearch {
     /// The cluster, and the commands that every attempt begins with.
-    pub(crate) scene: Scene,
-    pub(crate) odds: Odds,
+    pub(crate) scenario: Scenario,
+    pub(crate) weights: EventWeights,
 }
 
-impl Hunt {
+impl ScenarioSearch {
     /// Makes up to `attempts` attempts, and returns the shortest of the first `enough` scenarios that violate the
     /// property.
-    pub(crate) fn search(&self, mutant: Mutant, property: Property, attempts: u64, enough: usize) -> Option<Scene> {
-        let mut best: Option<(usize, Scene)> = None;
+    pub(crate) fn search(&self, mutant: Mutant, property: Property, attempts: u64, enough: usize) -> Option<Scenario> {
+        let mut best: Option<(usize, Scenario)> = None;
         let mut found = 0;
         for seed in 0..attempts {
-            let Some(scene) = self.attempt(seed, Some(mutant), Some(property)) else {
+            let Some(scenario) = self.attempt(seed, Some(mutant), Some(property)) else {
                 continue;
             };
-            let scene = shrink(scene, mutant, property);
-            let length = play(&scene, Some(mutant), Some(property)).story.len();
+            let scenario = shrink(scenario, mutant, property);
+            let length = play(&scenario, Some(mutant), Some(property)).transcript.len();
             if best.as_ref().is_none_or(|(shortest, _)| length < *shortest) {
-                best = Some((length, scene));
+                best = Some((length, scenario));
             }
             found += 1;
             if found >= enough {
                 break;
             }
         }
-        best.map(|(_, scene)| scene)
+        best.map(|(_, scenario)| scenario)
     }
 
     /// Plays random commands. Returns the scenario up to the violation, if one occurs.
-    pub(crate) fn attempt(&self, seed: u64, mutant: Option<Mutant>, property: Option<Property>) -> Option<Scene> {
-        let mut random = Random::new(seed, Concern::Process);
-        let mut performance = Performance::of(&self.scene, mutant, property);
-        for _ in 0..self.odds.moves {
+    pub(crate) fn attempt(&self, seed: u64, mutant: Option<Mutant>, property: Option<Property>) -> Option<Scenario> {
+        let mut random = Random::new(seed, RandomStream::Process);
+        let mut performance = ScenarioRun::start(&self.scenario, mutant, property);
+        for _ in 0..self.weights.commands {
             if performance.is_over {
                 break;
             }
@@ -95,14 +95,14 @@ impl Hunt {
         if let Some(error) = &performance.malformed {
             panic!("a search draws only valid commands: {error}");
         }
-        performance.violation.map(|_| self.scene.with(performance.played))
+        performance.violation.map(|_| self.scenario.with(performance.played))
     }
 
     /// Draws a command according to the weights.
     fn draw(&self, cluster: &Cluster, random: &mut Random) -> Option<String> {
-        let odds = &self.odds;
+        let weights = &self.weights;
         let shares = [
-            100, odds.stand, odds.write, odds.read, odds.crash, odds.wipe, odds.hold, odds.stall, odds.flush, odds.wake,
+            100, weights.campaign, weights.write, weights.read, weights.crash, weights.wipe, weights.hold, weights.stall, weights.flush, weights.wake,
         ];
         let mut at = random.below(shares.iter().map(|share| u64::from(*share)).sum());
         let kind = shares.iter().position(|share| {
@@ -154,10 +154,10 @@ impl Hunt {
                     | Message::Canvass(_)
                     | Message::CanvassReply(_)
             );
-            if chatter && !random.chance(self.odds.chatter * 10) {
+            if chatter && !random.chance(self.weights.background_messages * 10) {
                 continue;
             }
-            let again = random.chance(self.odds.again * 10);
+            let again = random.chance(self.weights.duplicate * 10);
             let verb = if again { "deliver-copy" } else { "deliver-one" };
             let message = Notation::NUMBERS.message(&envelope.message);
             return Some(format!("{verb} {}->{} {message}", envelope.from.node, envelope.to.node));
@@ -167,9 +167,9 @@ impl Hunt {
 }
 
 /// Removes every command that the violation does not need.
-pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene {
+pub(crate) fn shrink(scene: Scenario, mutant: Mutant, property: Property) -> Scenario {
     let dies = |commands: &[String]| {
-        let performance = Performance::of(&scene.with(commands.to_vec()), Some(mutant), Some(property));
+        let performance = ScenarioRun::start(&scene.with(commands.to_vec()), Some(mutant), Some(property));
         performance.violation.map(|_| performance.played)
     };
     let mut best = scene.commands.clone();
@@ -191,9 +191,9 @@ pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene 
             span /= 2;
         }
         for at in 0..best.len() {
-            for simpler in simpler(&best[at]) {
+            for simplifications in simplifications(&best[at]) {
                 let mut other = best.clone();
-                other[at] = simpler;
+                other[at] = simplifications;
                 if dies(&other).is_some() {
                     best = other;
                 }
@@ -206,7 +206,7 @@ pub(crate) fn shrink(scene: Scene, mutant: Mutant, property: Property) -> Scene 
 }
 
 /// Returns simpler variants of a command: a pre-vote with one peer fewer, or a delivery without a duplicate.
-fn simpler(command: &str) -> Vec<String> {
+fn simplifications(command: &str) -> Vec<String> {
     let words: Vec<&str> = command.split(' ').collect();
     match words[0] {
         "stand" => (2..words.len())
@@ -222,15 +222,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_search_finds_a_scene_that_needs_each_of_its_commands() {
+    fn a_search_finds_a_minimal_scenario() {
         let (mutant, property) = (Mutant::ReadLocally, Property::RealTime);
-        let hunt = Hunt {
-            scene: "> cluster 3 majority untimed".parse().expect("a valid scenario"),
-            odds: Odds { read: 15, ..Odds::DUEL },
+        let hunt = ScenarioSearch {
+            scenario: "> cluster 3 majority untimed".parse().expect("a valid scenario"),
+            weights: EventWeights { read: 15, ..EventWeights::DUEL },
         };
         let found = hunt.search(mutant, property, 20_000, 1).expect("a stale read");
-        let found: Scene = found.to_string().parse().expect("a scenario that round-trips");
-        let harms = |scene: &Scene, mutant| play(scene, mutant, Some(property)).violation.is_some();
+        let found: Scenario = found.to_string().parse().expect("a scenario that round-trips");
+        let harms = |scene: &Scenario, mutant| play(scene, mutant, Some(property)).violation.is_some();
         assert!(harms(&found, Some(mutant)) && !harms(&found, None), "{found}");
         for at in 0..found.len() {
             let shorter = found.with([&found.commands[..at], &found.commands[at + 1..]].concat());

@@ -8,9 +8,9 @@ use stage::Notation;
 use crate::node_index::NodeIndex;
 
 /// The minimum number of nodes in a sketch.
-const LEAST: u8 = 3;
+const MIN_SKETCH_NODES: u8 = 3;
 /// The maximum number of nodes in a sketch.
-const MOST: usize = 7;
+const MAX_SKETCH_NODES: usize = 7;
 
 fn name(host: NodeIndex) -> String {
     (Notation::LETTERS.node)(host.node())
@@ -18,7 +18,7 @@ fn name(host: NodeIndex) -> String {
 
 /// One step of a transcript.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Line {
+pub(super) enum TranscriptLine {
     /// A message arrived.
     Arrow {
         from: NodeIndex,
@@ -28,7 +28,7 @@ pub(super) enum Line {
     /// Something happened at a node.
     Note { at: NodeIndex, text: String },
     /// A node responded normally to the previous message. The diagram omits this step.
-    AsAsked { at: NodeIndex, text: String },
+    Implied { at: NodeIndex, text: String },
     /// A global fact, which no single node can observe.
     Fact(String),
     /// The violation that ends the scenario.
@@ -37,12 +37,12 @@ pub(super) enum Line {
 
 /// The steps of a scenario or a sketch, in readable form.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Story {
+pub struct Transcript {
     pub(super) nodes: u8,
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<TranscriptLine>,
 }
 
-impl Story {
+impl Transcript {
     /// Returns the number of steps.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -56,22 +56,22 @@ impl Story {
     }
 
     pub(super) fn note(&mut self, at: NodeIndex, text: String) {
-        self.lines.push(Line::Note { at, text });
+        self.lines.push(TranscriptLine::Note { at, text });
     }
 
     /// Adds a node's promise or vote. It is marked as implied if it responds to the previous message.
     pub(super) fn answer(&mut self, at: NodeIndex, asked: &str, text: String) {
         let mut before = self.lines.iter().rev();
-        let last = before.find(|line| !matches!(line, Line::AsAsked { at: other, .. } if *other == at));
+        let last = before.find(|line| !matches!(line, TranscriptLine::Implied { at: other, .. } if *other == at));
         let asks = |text: &str| {
             let words = text.strip_prefix("Prepare ").or(text.strip_prefix("Accept "));
             words.is_some_and(|words| words.starts_with(asked))
         };
-        let by = matches!(last, Some(Line::Arrow { to, text, .. }) if *to == at && asks(text));
+        let by = matches!(last, Some(TranscriptLine::Arrow { to, text, .. }) if *to == at && asks(text));
         self.lines.push(if by {
-            Line::AsAsked { at, text }
+            TranscriptLine::Implied { at, text }
         } else {
-            Line::Note { at, text }
+            TranscriptLine::Note { at, text }
         });
     }
 
@@ -81,11 +81,11 @@ impl Story {
         let mut out = String::new();
         for line in &self.lines {
             match line {
-                Line::Arrow { from, to, text } => out += &format!("{} -> {}  {text}\n", name(*from), name(*to)),
-                Line::Note { at, text } | Line::AsAsked { at, text } => {
+                TranscriptLine::Arrow { from, to, text } => out += &format!("{} -> {}  {text}\n", name(*from), name(*to)),
+                TranscriptLine::Note { at, text } | TranscriptLine::Implied { at, text } => {
                     out += &format!("        {} {text}\n", name(*at));
                 }
-                Line::Fact(text) | Line::Violation(text) => out += &format!("        * {text}\n"),
+                TranscriptLine::Fact(text) | TranscriptLine::Violation(text) => out += &format!("        * {text}\n"),
             }
         }
         out
@@ -102,23 +102,23 @@ impl Story {
         };
         (0..self.nodes).for_each(|host| put(format!("participant {}", name(NodeIndex(host)))));
         let all = format!("A,{}", name(NodeIndex(self.nodes.saturating_sub(1))));
-        let drawn = |line: &&Line| !matches!(line, Line::AsAsked { .. } | Line::Violation(_));
+        let drawn = |line: &&TranscriptLine| !matches!(line, TranscriptLine::Implied { .. } | TranscriptLine::Violation(_));
         let mut lines = self.lines.iter().filter(drawn).peekable();
         while let Some(line) = lines.next() {
             match line {
-                Line::Arrow { from, to, text } => put(format!("{}->>{}: {text}", name(*from), name(*to))),
-                Line::Note { at, text } => {
+                TranscriptLine::Arrow { from, to, text } => put(format!("{}->>{}: {text}", name(*from), name(*to))),
+                TranscriptLine::Note { at, text } => {
                     let mut text = text.clone();
-                    while let Some(Line::Note { text: more, .. }) =
-                        lines.next_if(|next| matches!(next, Line::Note { at: other, .. } if other == at))
+                    while let Some(TranscriptLine::Note { text: more, .. }) =
+                        lines.next_if(|next| matches!(next, TranscriptLine::Note { at: other, .. } if other == at))
                     {
                         text += "<br/>";
                         text += more;
                     }
                     put(format!("Note over {}: {text}", name(*at)));
                 }
-                Line::Fact(text) => put(format!("Note over {all}: {text}")),
-                Line::AsAsked { .. } | Line::Violation(_) => {}
+                TranscriptLine::Fact(text) => put(format!("Note over {all}: {text}")),
+                TranscriptLine::Implied { .. } | TranscriptLine::Violation(_) => {}
             }
         }
         out
@@ -127,13 +127,13 @@ impl Story {
 
 /// Parses a hand-written sketch: `A>B text` is a message, `A text` is an event at a node, and `* text` is a global
 /// fact.
-impl FromStr for Story {
+impl FromStr for Transcript {
     type Err = ParseSketchError;
 
-    fn from_str(text: &str) -> Result<Story, ParseSketchError> {
-        let (mut nodes, mut lines) = (LEAST, Vec::new());
+    fn from_str(text: &str) -> Result<Transcript, ParseSketchError> {
+        let (mut nodes, mut lines) = (MIN_SKETCH_NODES, Vec::new());
         let mut host = |letter: &str| -> Result<NodeIndex, ParseSketchError> {
-            let host = NodeIndex::all(MOST).find(|host| name(*host) == letter);
+            let host = NodeIndex::all(MAX_SKETCH_NODES).find(|host| name(*host) == letter);
             let host = host.ok_or_else(|| ParseSketchError::UnknownNode(letter.to_owned()))?;
             nodes = nodes.max(host.0 + 1);
             Ok(host)
@@ -144,16 +144,16 @@ impl FromStr for Story {
                 .ok_or_else(|| ParseSketchError::MissingText(line.to_owned()))?;
             let text = text.to_owned();
             lines.push(match first.split_once('>') {
-                Some((from, to)) => Line::Arrow {
+                Some((from, to)) => TranscriptLine::Arrow {
                     from: host(from)?,
                     to: host(to)?,
                     text,
                 },
-                None if first == "*" => Line::Fact(text),
-                None => Line::Note { at: host(first)?, text },
+                None if first == "*" => TranscriptLine::Fact(text),
+                None => TranscriptLine::Note { at: host(first)?, text },
             });
         }
-        Ok(Story { nodes, lines })
+        Ok(Transcript { nodes, lines })
     }
 }
 
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn a_sketch_is_drawn_line_by_line() {
-        let story: Story = "A leads\nA has x\nA>D Accept: x\n* x is chosen"
+        let story: Transcript = "A leads\nA has x\nA>D Accept: x\n* x is chosen"
             .parse()
             .expect("a sketch");
         let drawn = story.mermaid();
@@ -189,7 +189,7 @@ mod tests {
             ]
         );
         for line in ["A", "a leads", "A>b Accept", "Z leads"] {
-            assert!(line.parse::<Story>().is_err(), "{line:?}");
+            assert!(line.parse::<Transcript>().is_err(), "{line:?}");
         }
     }
 }

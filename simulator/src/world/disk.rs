@@ -11,11 +11,11 @@ use std::time::Duration;
 use paxos::{Ballot, Envelope, RecoveredState, Slot, Value, Write};
 
 use crate::random::Random;
-use crate::world::store::Store;
+use crate::world::store::JournalContents;
 
 /// An operation that is queued for the disk.
 #[derive(Clone, Debug)]
-pub(crate) enum Job {
+pub(crate) enum DiskJob {
     Write(Write),
     Trim(Slot),
 }
@@ -33,11 +33,11 @@ pub(crate) enum RecoveryError {
     MissingSlot(Slot),
 }
 
-impl Job {
+impl DiskJob {
     fn size(&self) -> usize {
         match self {
-            Job::Write(write) => write.size(),
-            Job::Trim(_) => 0,
+            DiskJob::Write(write) => write.size(),
+            DiskJob::Trim(_) => 0,
         }
     }
 }
@@ -53,8 +53,8 @@ pub(crate) struct DiskSpeed {
 
 /// The disk that holds one node's journal. It outlives the node's processes.
 pub(crate) struct Disk {
-    store: Store,
-    queue: VecDeque<Job>,
+    store: JournalContents,
+    queue: VecDeque<DiskJob>,
     /// The total size of the queued writes.
     unwritten: usize,
     /// The number of jobs at the head of the queue that the running sync covers, or 0 if no sync is running.
@@ -73,7 +73,7 @@ pub(crate) struct Disk {
 impl Disk {
     pub(crate) fn new(speed: DiskSpeed) -> Disk {
         Disk {
-            store: Store::default(),
+            store: JournalContents::default(),
             queue: VecDeque::new(),
             unwritten: 0,
             syncing: 0,
@@ -86,7 +86,7 @@ impl Disk {
     }
 
     /// Returns the durable contents.
-    pub(crate) fn store(&self) -> &Store {
+    pub(crate) fn store(&self) -> &JournalContents {
         &self.store
     }
 
@@ -100,7 +100,7 @@ impl Disk {
         self.unwritten
     }
 
-    pub(crate) fn submit(&mut self, job: Job) {
+    pub(crate) fn submit(&mut self, job: DiskJob) {
         self.unwritten += job.size();
         self.queue.push_back(job);
     }
@@ -121,43 +121,43 @@ impl Disk {
     }
 
     /// Completes the running sync and returns the jobs that it covers. [`Disk::make_durable`] then stores them.
-    pub(crate) fn finish_sync(&mut self) -> Vec<Job> {
+    pub(crate) fn finish_sync(&mut self) -> Vec<DiskJob> {
         let covered = std::mem::take(&mut self.syncing);
-        let done: Vec<Job> = self.queue.drain(..covered).collect();
-        self.unwritten -= done.iter().map(Job::size).sum::<usize>();
+        let done: Vec<DiskJob> = self.queue.drain(..covered).collect();
+        self.unwritten -= done.iter().map(DiskJob::size).sum::<usize>();
         done
     }
 
     /// Empties the queue in a crash. Returns a random prefix of the jobs, which reached the disk, and the number of
     /// lost writes.
-    pub(crate) fn crash(&mut self, random: &mut Random) -> (Vec<Job>, usize) {
+    pub(crate) fn crash(&mut self, random: &mut Random) -> (Vec<DiskJob>, usize) {
         self.syncing = 0;
         let kept = random.index(self.queue.len() + 1);
-        let kept: Vec<Job> = self.queue.drain(..kept).collect();
-        let lost = self.queue.iter().filter(|job| matches!(job, Job::Write(_))).count();
+        let kept: Vec<DiskJob> = self.queue.drain(..kept).collect();
+        let lost = self.queue.iter().filter(|job| matches!(job, DiskJob::Write(_))).count();
         self.queue.clear();
         self.unwritten = 0;
         (kept, lost)
     }
 
     /// Makes a job durable.
-    pub(crate) fn settle(&mut self, job: &Job) {
+    pub(crate) fn make_durable(&mut self, job: &DiskJob) {
         match job {
-            Job::Write(write) => write.records.iter().for_each(|record| self.store.keep(record)),
-            Job::Trim(slot) => self.store.trim(*slot),
+            DiskJob::Write(write) => write.records.iter().for_each(|record| self.store.apply(record)),
+            DiskJob::Trim(slot) => self.store.trim(*slot),
         }
     }
 
     /// Only with a mutant: takes the messages of the first write that the sync does not cover.
     pub(crate) fn take_next_messages(&mut self) -> Option<Vec<Envelope>> {
         self.queue.iter_mut().find_map(|job| match job {
-            Job::Write(write) => Some(std::mem::take(&mut write.then)),
-            Job::Trim(_) => None,
+            DiskJob::Write(write) => Some(std::mem::take(&mut write.then)),
+            DiskJob::Trim(_) => None,
         })
     }
 
     /// Rolls the disk back to older contents.
-    pub(crate) fn restore(&mut self, old: Store) {
+    pub(crate) fn restore(&mut self, old: JournalContents) {
         self.store = old;
     }
 
@@ -169,58 +169,58 @@ impl Disk {
     /// Only with a mutant: drops all votes.
     pub(crate) fn forget_votes(&mut self) {
         let last = self.store.log.last();
-        self.store.log.forget(last);
+        self.store.log.trim(last);
     }
 
     /// Returns the slot up to which the journal will be trimmed once all queued jobs are done.
-    pub(crate) fn trim_ahead(&self) -> Slot {
+    pub(crate) fn pending_trim(&self) -> Slot {
         let trims = self.queue.iter().filter_map(|job| match job {
-            Job::Trim(slot) => Some(*slot),
-            Job::Write(_) => None,
+            DiskJob::Trim(slot) => Some(*slot),
+            DiskJob::Write(_) => None,
         });
         trims.fold(self.store.trimmed, Slot::max)
     }
 
     /// Corrupts a log entry, or the metadata that every start reads.
-    pub(crate) fn rot(&mut self, random: &mut Random) {
+    pub(crate) fn corrupt(&mut self, random: &mut Random) {
         let (first, last) = (self.store.trimmed.0 + 1, self.store.log.last().0);
         if last < first || random.chance(100) {
-            self.store.broken = true;
+            self.store.metadata_corrupt = true;
             return;
         }
         // Prefer recent entries, because old ones will soon be trimmed.
         let slot = Slot(last.saturating_sub(random.magnitude(1, 64) - 1).max(first));
         if self.store.log.at(slot).is_some() {
-            self.store.rotten.insert(slot);
+            self.store.corrupt_slots.insert(slot);
         }
     }
 
     /// Replaces the disk by an empty one without a journal.
     pub(crate) fn wipe(&mut self) {
-        self.store = Store {
-            gone: true,
-            ..Store::default()
+        self.store = JournalContents {
+            missing: true,
+            ..JournalContents::default()
         };
     }
 
     /// Creates an empty journal for a new incarnation.
     pub(crate) fn create(&mut self) {
-        self.store = Store::default();
+        self.store = JournalContents::default();
     }
 
     /// Returns whether any data on the disk is lost or corrupt.
-    pub(crate) fn is_spoilt(&self) -> bool {
-        self.store.gone || self.store.broken || !self.store.rotten.is_empty()
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.store.missing || self.store.metadata_corrupt || !self.store.corrupt_slots.is_empty()
     }
 
     /// Recovers the journal for a starting process. The state machine is durable up to `applied`, and its last
     /// installed snapshot is of slot `installed`. Fails if the journal cannot be opened (A6).
     pub(crate) fn recover(&self, applied: Slot, installed: Slot) -> Result<RecoveredState, RecoveryError> {
         let store = &self.store;
-        if store.gone {
+        if store.missing {
             return Err(RecoveryError::MissingJournal);
         }
-        if store.broken {
+        if store.metadata_corrupt {
             return Err(RecoveryError::CorruptRecord);
         }
         // The slots that a snapshot covers were never recorded as chosen in this journal (C3).
@@ -268,11 +268,11 @@ impl Disk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::random::Concern;
+    use crate::random::RandomStream;
     use paxos::{Record, WriteId};
     use quorum::NodeId;
 
-    fn vote(id: u64) -> Job {
+    fn vote(id: u64) -> DiskJob {
         let ballot = Ballot {
             round: 1,
             leader: NodeId(1),
@@ -282,7 +282,7 @@ mod tests {
             ballot,
             value: Value::Noop,
         }];
-        Job::Write(Write {
+        DiskJob::Write(Write {
             id: WriteId(id),
             records,
             then: Vec::new(),
@@ -297,15 +297,15 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_covers_what_was_there_when_it_began() {
-        let mut random = Random::new(1, Concern::Disk);
+    fn a_sync_covers_only_the_writes_queued_before_it() {
+        let mut random = Random::new(1, RandomStream::Disk);
         let mut disk = disk();
         disk.submit(vote(1));
         assert!(disk.start_sync(&mut random).is_some());
         disk.submit(vote(2));
         assert!(disk.start_sync(&mut random).is_none(), "one sync at a time");
         for job in disk.finish_sync() {
-            disk.settle(&job);
+            disk.make_durable(&job);
         }
         assert!(disk.store().log.at(Slot(1)).is_some() && disk.store().log.at(Slot(2)).is_none());
         assert_eq!(disk.load(Slot(1), Slot(1), 100).map(|values| values.len()), Ok(1));
@@ -319,21 +319,21 @@ mod tests {
     }
 
     #[test]
-    fn what_decays_is_noticed_when_it_is_read() {
+    fn corruption_is_detected_on_read() {
         let mut disk = disk();
-        (1..=3).for_each(|id| disk.settle(&vote(id)));
-        disk.store.rotten.insert(Slot(2));
-        assert!(disk.is_spoilt() && disk.recover(Slot(1), Slot::ZERO).is_err());
+        (1..=3).for_each(|id| disk.make_durable(&vote(id)));
+        disk.store.corrupt_slots.insert(Slot(2));
+        assert!(disk.is_damaged() && disk.recover(Slot(1), Slot::ZERO).is_err());
         assert!(
             disk.recover(Slot(2), Slot::ZERO).is_ok(),
             "applied entries are not read"
         );
         assert_eq!(disk.load(Slot(1), Slot(3), 1000), Err(Slot(2)));
-        disk.settle(&vote(2));
+        disk.make_durable(&vote(2));
         assert!(disk.recover(Slot::ZERO, Slot::ZERO).is_ok(), "the entry was rewritten");
-        disk.store.rotten.insert(Slot(1));
-        disk.settle(&Job::Trim(Slot(1)));
-        assert!(!disk.is_spoilt() && disk.recover(Slot(1), Slot::ZERO).is_ok());
+        disk.store.corrupt_slots.insert(Slot(1));
+        disk.make_durable(&DiskJob::Trim(Slot(1)));
+        assert!(!disk.is_damaged() && disk.recover(Slot(1), Slot::ZERO).is_ok());
         let behind = disk
             .recover(Slot::ZERO, Slot::ZERO)
             .expect("promises cannot be fetched again, a state can");
@@ -347,14 +347,14 @@ mod tests {
     }
 
     #[test]
-    fn a_crash_keeps_a_prefix_and_every_length_of_it() {
-        let mut random = Random::new(2, Concern::Disk);
+    fn a_crash_keeps_a_prefix_of_any_length() {
+        let mut random = Random::new(2, RandomStream::Disk);
         let mut seen = [false; 4];
         for _ in 0..100 {
             let mut disk = disk();
             (1..=3).for_each(|id| disk.submit(vote(id)));
             let (kept, lost) = disk.crash(&mut random);
-            kept.iter().for_each(|job| disk.settle(job));
+            kept.iter().for_each(|job| disk.make_durable(job));
             assert_eq!(kept.len() + lost, 3);
             let log = disk.recover(Slot::ZERO, Slot::ZERO).expect("the journal is intact").log;
             assert!(log.iter().map(|(slot, _)| slot.0).eq(1..=kept.len() as u64));

@@ -11,10 +11,10 @@ use storage::machine::{CommandResult, Keyspaces, Lease, LeaseEvent, StateMachine
 use storage::tables::Tables;
 
 use crate::mutant::Mutant;
-use crate::world::tables::{DiskTables, SLIP};
+use crate::world::tables::{DiskTables, MUTANT_ORIGIN};
 use crate::world::users;
-use crate::world::watcher::BOUNDS;
-use crate::world::workload::{Found, Query};
+use crate::world::watcher::WATCH_LIMITS;
+use crate::world::workload::{QueryResult, Query};
 
 /// The size of the cache of recently used keys. It is small, so that some lookups miss.
 const HEAD_CACHE_BYTES: usize = 2 << 10;
@@ -26,11 +26,11 @@ pub(crate) struct Machine {
     sweeper: GarbageCollector<DiskTables>,
     /// Delivers events to watchers.
     pub(crate) hub: WatchHub<DiskTables>,
-    slip: Option<Slip>,
+    deduplication_mutant: Option<DeduplicationMutant>,
 }
 
 /// A mutant that makes the state machine treat duplicate or outdated commands as new (X1).
-struct Slip {
+struct DeduplicationMutant {
     mutant: Mutant,
     /// The commands that were applied. `newest` has the newest process of each node.
     done: BTreeSet<CommandId>,
@@ -39,7 +39,7 @@ struct Slip {
 }
 
 /// The size of one garbage collection step. It is small, so that many other events occur during a collection.
-const STRIDE: GcLimits = GcLimits {
+const GC_STEP: GcLimits = GcLimits {
     rows: 7,
     bytes: u64::MAX,
 };
@@ -51,21 +51,21 @@ impl Machine {
         store.set_genesis(genesis.clone());
         let reader = store.reader();
         let sweeper = store.garbage_collector().expect("tables in memory can be read");
-        let hub = store.hub(BOUNDS);
+        let hub = store.hub(WATCH_LIMITS);
         Machine {
             store,
             reader,
             sweeper,
             hub,
-            slip: None,
+            deduplication_mutant: None,
         }
     }
 
     /// Enables the mutant if it concerns the deduplication of commands.
-    pub(crate) fn wrong(mut self, mutant: Option<Mutant>) -> Machine {
-        self.slip = mutant
+    pub(crate) fn with_mutant(mut self, mutant: Option<Mutant>) -> Machine {
+        self.deduplication_mutant = mutant
             .filter(|mutant| matches!(mutant, Mutant::RepeatApplied | Mutant::EarlierProcessApplied))
-            .map(|mutant| Slip {
+            .map(|mutant| DeduplicationMutant {
                 mutant,
                 done: BTreeSet::new(),
                 newest: BTreeMap::new(),
@@ -104,9 +104,9 @@ impl Machine {
     pub(crate) fn apply(&mut self, entries: &[Entry], wanted: impl Fn(CommandId) -> bool) -> Vec<(CommandId, CommandResult)> {
         let mut answers = Vec::new();
         let renamed: Vec<Entry>;
-        let entries = match &mut self.slip {
-            Some(slip) => {
-                renamed = entries.iter().map(|entry| slip.rename(entry)).collect();
+        let entries = match &mut self.deduplication_mutant {
+            Some(deduplication_mutant) => {
+                renamed = entries.iter().map(|entry| deduplication_mutant.rename(entry)).collect();
                 &renamed
             }
             None => entries,
@@ -129,7 +129,7 @@ impl Machine {
     }
 
     /// Returns the lease changes since the last call.
-    pub(crate) fn lease_news(&mut self) -> Vec<LeaseEvent> {
+    pub(crate) fn take_lease_changes(&mut self) -> Vec<LeaseEvent> {
         self.store.take_lease_events()
     }
 
@@ -144,13 +144,13 @@ impl Machine {
     }
 
     /// Runs one garbage collection step on compacted versions. Returns whether there was any work.
-    pub(crate) fn sweep(&mut self) -> bool {
-        let swept = self.sweeper.step(STRIDE).expect("tables in memory do not fail");
+    pub(crate) fn collect_garbage(&mut self) -> bool {
+        let swept = self.sweeper.step(GC_STEP).expect("tables in memory do not fail");
         swept.is_some()
     }
 
     /// Returns a digest of the tables' contents, excluding compacted versions.
-    pub(crate) fn bits(&self) -> u64 {
+    pub(crate) fn tables_digest(&self) -> u64 {
         self.store.tables().digest(self.store.progress().compacted)
     }
 
@@ -160,15 +160,15 @@ impl Machine {
     }
 
     /// Reads from the applied state.
-    pub(crate) fn read(&self, query: &Query) -> Found {
+    pub(crate) fn read(&self, query: &Query) -> QueryResult {
         match query {
-            Query::Range(range) => Found::Range(self.reader.range(range).map_err(|error| error.to_string())),
-            Query::Txn(txn) => Found::Txn(self.reader.txn(txn).map_err(|error| error.to_string())),
+            Query::Range(range) => QueryResult::Range(self.reader.range(range).map_err(|error| error.to_string())),
+            Query::Txn(txn) => QueryResult::Txn(self.reader.txn(txn).map_err(|error| error.to_string())),
         }
     }
 }
 
-impl Slip {
+impl DeduplicationMutant {
     /// Returns the entry with a new ID for each command that the mutant wrongly applies.
     fn rename(&mut self, entry: &Entry) -> Entry {
         let Value::Commands(batch) = &entry.value else {
@@ -187,7 +187,7 @@ impl Slip {
             };
             if slips {
                 self.renamed += 1;
-                command.id.origin = SLIP;
+                command.id.origin = MUTANT_ORIGIN;
                 command.id.sequence = self.renamed;
             }
         }

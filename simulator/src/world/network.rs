@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
-use crate::judge::coverage::{Fault, Tally};
+use crate::judge::coverage::{Fault, RunCounters};
 use crate::node_index::NodeIndex;
 use crate::random::Random;
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 
 /// The background fault rates of a run, which apply to all links.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Weather {
+pub(crate) struct NetworkProfile {
     /// The share of messages that are lost, per mille.
     pub(crate) loss: u32,
     /// The share of messages that are duplicated, per mille.
@@ -37,7 +37,7 @@ struct Link {
     /// The number of active faults that degrade the link.
     degraded: u32,
     /// Messages are held until this time.
-    clogged: Moment,
+    clogged: TrueTime,
     /// The number of the current connection. Messages sent on an earlier one are lost.
     connection: u32,
 }
@@ -48,8 +48,8 @@ const DEGRADED_LOSS: u32 = 300;
 const DEGRADED_DELAY: u32 = 8;
 
 /// The share of loss notifications that are late, per mille. They take `LATE_LOSS_REPORT_FACTOR` times as long.
-const LATE_WORDS: u32 = 100;
-const LATE: u32 = 16;
+const LATE_LOSS_REPORTS: u32 = 100;
+const LATE_LOSS_REPORT_FACTOR: u32 = 16;
 
 /// All links of the cluster.
 pub(crate) struct Network {
@@ -57,13 +57,13 @@ pub(crate) struct Network {
     /// The links, indexed by `from * nodes + to`.
     links: Vec<Link>,
     /// For each link, whether its first node has a pending notification of a loss.
-    words: Vec<bool>,
-    weather: Weather,
+    pending_loss_reports: Vec<bool>,
+    profile: NetworkProfile,
     random: Random,
 }
 
 impl Network {
-    pub(crate) fn new(delays: Vec<Vec<Duration>>, weather: Weather, random: Random) -> Network {
+    pub(crate) fn new(delays: Vec<Vec<Duration>>, profile: NetworkProfile, random: Random) -> Network {
         let nodes = delays.len();
         let link = |delay| Link {
             delay,
@@ -72,8 +72,8 @@ impl Network {
         Network {
             nodes,
             links: delays.concat().into_iter().map(link).collect(),
-            words: vec![false; nodes * nodes],
-            weather,
+            pending_loss_reports: vec![false; nodes * nodes],
+            profile,
             random,
         }
     }
@@ -85,7 +85,7 @@ impl Network {
     /// Returns the mean round trip between two nodes, as a transport would estimate it.
     pub(crate) fn round_trip(&self, one: NodeIndex, other: NodeIndex) -> Duration {
         let (there, back) = (self.links[self.link(one, other)], self.links[self.link(other, one)]);
-        there.delay + back.delay + self.weather.jitter * 2
+        there.delay + back.delay + self.profile.jitter * 2
     }
 
     /// Returns the number of the current connection from one node to another.
@@ -95,7 +95,7 @@ impl Network {
 
     /// Decides whether a message is corrupted in transit, and returns the bit to flip.
     pub(crate) fn damages(&mut self, bytes: usize) -> Option<usize> {
-        let damaged = self.weather.damage > 0 && self.random.below(10_000) < u64::from(self.weather.damage);
+        let damaged = self.profile.damage > 0 && self.random.below(10_000) < u64::from(self.profile.damage);
         damaged.then(|| self.random.index(bytes * 8))
     }
 
@@ -105,13 +105,13 @@ impl Network {
     }
 
     /// Returns the arrival times of a message that is sent now: none, one or two.
-    pub(crate) fn carry(
+    pub(crate) fn arrival_times(
         &mut self,
-        now: Moment,
+        now: TrueTime,
         from: NodeIndex,
         to: NodeIndex,
-        tally: &mut Tally,
-    ) -> [Option<Moment>; 2] {
+        tally: &mut RunCounters,
+    ) -> [Option<TrueTime>; 2] {
         if from == to {
             return [Some(now), None];
         }
@@ -120,52 +120,52 @@ impl Network {
             return [None, None];
         }
         let loss = match self.links[self.link(from, to)].degraded {
-            0 => self.weather.loss,
-            _ => self.weather.loss.max(DEGRADED_LOSS),
+            0 => self.profile.loss,
+            _ => self.profile.loss.max(DEGRADED_LOSS),
         };
         if self.random.chance(loss) {
             tally.faults.hit(Fault::Lost);
             return [None, None];
         }
         let first = self.arrival(now, from, to, tally);
-        if !self.random.chance(self.weather.repeat) {
+        if !self.random.chance(self.profile.repeat) {
             return [Some(first), None];
         }
         tally.faults.hit(Fault::Duplicated);
         [Some(first), Some(self.arrival(now, from, to, tally))]
     }
 
-    fn arrival(&mut self, now: Moment, from: NodeIndex, to: NodeIndex, tally: &mut Tally) -> Moment {
+    fn arrival(&mut self, now: TrueTime, from: NodeIndex, to: NodeIndex, tally: &mut RunCounters) -> TrueTime {
         let link = self.links[self.link(from, to)];
-        let mut delay = link.delay + self.random.exponential(self.weather.jitter);
+        let mut delay = link.delay + self.random.exponential(self.profile.jitter);
         if link.degraded > 0 {
             delay *= DEGRADED_DELAY;
         }
-        if self.random.chance(self.weather.straggle) {
+        if self.random.chance(self.profile.straggle) {
             tally.faults.hit(Fault::Delayed);
-            delay += self.random.exponential(self.weather.straggle_mean);
+            delay += self.random.exponential(self.profile.straggle_mean);
         }
         now.max(link.clogged) + delay
     }
 
     /// Returns when node `to` is notified of a loss on its link with `about`, or `None` if a notification is already
     /// pending.
-    pub(crate) fn word_of_loss(&mut self, now: Moment, to: NodeIndex, about: NodeIndex) -> Option<Moment> {
+    pub(crate) fn schedule_loss_report(&mut self, now: TrueTime, to: NodeIndex, about: NodeIndex) -> Option<TrueTime> {
         let link = self.link(to, about);
-        if std::mem::replace(&mut self.words[link], true) {
+        if std::mem::replace(&mut self.pending_loss_reports[link], true) {
             return None;
         }
         let mut mean = self.round_trip(to, about);
-        if self.random.chance(LATE_WORDS) {
-            mean *= LATE;
+        if self.random.chance(LATE_LOSS_REPORTS) {
+            mean *= LATE_LOSS_REPORT_FACTOR;
         }
         Some(now + self.random.exponential(mean))
     }
 
     /// Clears the pending loss notification.
-    pub(crate) fn word_arrives(&mut self, to: NodeIndex, about: NodeIndex) {
+    pub(crate) fn on_loss_reported(&mut self, to: NodeIndex, about: NodeIndex) {
         let link = self.link(to, about);
-        self.words[link] = false;
+        self.pending_loss_reports[link] = false;
     }
 
     fn link_mut(&mut self, from: NodeIndex, to: NodeIndex) -> &mut Link {
@@ -185,7 +185,7 @@ impl Network {
     }
 
     /// Holds all messages on a directed link until the given time.
-    pub(crate) fn clog(&mut self, from: NodeIndex, to: NodeIndex, until: Moment) {
+    pub(crate) fn clog(&mut self, from: NodeIndex, to: NodeIndex, until: TrueTime) {
         let clogged = &mut self.link_mut(from, to).clogged;
         *clogged = until.max(*clogged);
     }
@@ -206,13 +206,13 @@ impl Network {
     }
 
     /// Heals all links, and stops losing, duplicating, delaying and corrupting messages.
-    pub(crate) fn calm(&mut self) {
-        self.weather.loss = 0;
-        self.weather.repeat = 0;
-        self.weather.straggle = 0;
-        self.weather.damage = 0;
+    pub(crate) fn heal_all(&mut self) {
+        self.profile.loss = 0;
+        self.profile.repeat = 0;
+        self.profile.straggle = 0;
+        self.profile.damage = 0;
         for link in &mut self.links {
-            (link.cuts, link.degraded, link.clogged) = (0, 0, Moment::START);
+            (link.cuts, link.degraded, link.clogged) = (0, 0, TrueTime::START);
         }
     }
 }
@@ -220,30 +220,30 @@ impl Network {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::random::Concern;
+    use crate::random::RandomStream;
 
-    fn network(weather: Weather) -> Network {
+    fn network(profile: NetworkProfile) -> Network {
         let delays = vec![vec![Duration::from_millis(1); 2]; 2];
-        Network::new(delays, weather, Random::new(3, Concern::Network))
+        Network::new(delays, profile, Random::new(3, RandomStream::Network))
     }
 
     #[test]
-    fn loses_and_repeats_as_often_as_told() {
-        let mut tally = Tally::default();
-        let mut network = network(Weather {
+    fn loses_and_duplicates_at_the_configured_rates() {
+        let mut tally = RunCounters::default();
+        let mut network = network(NetworkProfile {
             loss: 250,
             repeat: 100,
-            ..Weather::default()
+            ..NetworkProfile::default()
         });
         let mut arrived = 0;
         for _ in 0..20_000 {
             arrived += network
-                .carry(Moment::START, NodeIndex(0), NodeIndex(1), &mut tally)
+                .arrival_times(TrueTime::START, NodeIndex(0), NodeIndex(1), &mut tally)
                 .iter()
                 .flatten()
                 .count();
         }
-        let (lost, repeated) = (tally.faults.of(Fault::Lost), tally.faults.of(Fault::Duplicated));
+        let (lost, repeated) = (tally.faults.get(Fault::Lost), tally.faults.get(Fault::Duplicated));
         assert_eq!(arrived as u64, 20_000 - lost + repeated);
         assert!(
             (4_700..5_300).contains(&lost) && (1_300..1_700).contains(&repeated),
@@ -253,12 +253,12 @@ mod tests {
 
     #[test]
     fn a_clogged_link_delivers_late_and_a_degraded_one_slowly() {
-        let mut tally = Tally::default();
-        let mut network = network(Weather::default());
-        let until = Moment::START + Duration::from_secs(3);
+        let mut tally = RunCounters::default();
+        let mut network = network(NetworkProfile::default());
+        let until = TrueTime::START + Duration::from_secs(3);
         network.clog(NodeIndex(0), NodeIndex(1), until);
-        let arrives = |network: &mut Network, tally: &mut Tally, from, to| {
-            std::iter::repeat_with(|| network.carry(Moment::START, NodeIndex(from), NodeIndex(to), tally)[0])
+        let arrives = |network: &mut Network, tally: &mut RunCounters, from, to| {
+            std::iter::repeat_with(|| network.arrival_times(TrueTime::START, NodeIndex(from), NodeIndex(to), tally)[0])
                 .take(200)
                 .flatten()
                 .collect::<Vec<_>>()
@@ -271,23 +271,23 @@ mod tests {
         );
         network.degrade(NodeIndex(1), NodeIndex(0), true);
         let slow = arrives(&mut network, &mut tally, 1, 0);
-        assert!(slow.len() < 180 && slow[0] >= Moment::START + Duration::from_millis(8));
+        assert!(slow.len() < 180 && slow[0] >= TrueTime::START + Duration::from_millis(8));
         let before = network.connection(NodeIndex(0), NodeIndex(1));
         network.reset(NodeIndex(0), NodeIndex(1));
         assert_ne!(network.connection(NodeIndex(0), NodeIndex(1)), before);
     }
 
     #[test]
-    fn a_cut_is_one_way_and_counts() {
-        let mut tally = Tally::default();
-        let mut network = network(Weather::default());
+    fn cuts_are_directed_and_counted() {
+        let mut tally = RunCounters::default();
+        let mut network = network(NetworkProfile::default());
         network.cut(NodeIndex(0), NodeIndex(1));
         network.cut(NodeIndex(0), NodeIndex(1));
         assert_eq!(
-            network.carry(Moment::START, NodeIndex(0), NodeIndex(1), &mut tally),
+            network.arrival_times(TrueTime::START, NodeIndex(0), NodeIndex(1), &mut tally),
             [None, None]
         );
-        assert!(network.carry(Moment::START, NodeIndex(1), NodeIndex(0), &mut tally)[0].is_some());
+        assert!(network.arrival_times(TrueTime::START, NodeIndex(1), NodeIndex(0), &mut tally)[0].is_some());
         network.heal(NodeIndex(0), NodeIndex(1));
         assert!(!network.is_open(NodeIndex(0), NodeIndex(1)));
         network.heal(NodeIndex(0), NodeIndex(1));

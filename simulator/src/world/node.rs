@@ -6,14 +6,14 @@ use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
 use crate::judge::coverage::CrashPoint;
-use crate::world::client::Op;
-use crate::world::clock::{Clock, Moment};
-use crate::world::cluster::event::Happening;
-use crate::world::cluster::holders::Errand;
-use crate::world::cluster::snapshots::Transfers;
+use crate::world::client::OpenOp;
+use crate::world::clock::{Clock, TrueTime};
+use crate::world::cluster::event::NodeEvent;
+use crate::world::cluster::holders::PendingTask;
+use crate::world::cluster::snapshots::SnapshotTransfers;
 use crate::world::disk::Disk;
 use crate::world::machine::Machine;
-use crate::world::store::Store;
+use crate::world::store::JournalContents;
 use crate::world::tables::DiskTables;
 
 /// The parts of a node that outlive its processes.
@@ -24,14 +24,14 @@ pub(crate) struct Node {
     /// The slot up to which the state machine is durable.
     pub(crate) flushed: Slot,
     /// The durable chosen prefix before the last disk fault (R6).
-    pub(crate) once_kept: Slot,
+    pub(crate) former_chosen_prefix: Slot,
     pub(crate) process: Option<Process>,
     /// Whether the process is paused, so that its events are queued.
     pub(crate) paused: bool,
     /// The time at which the current or last pause began.
-    pub(crate) frozen: Moment,
+    pub(crate) paused_at: TrueTime,
     /// The events queued during a pause, each with the process that it is for.
-    pub(crate) waiting: VecDeque<(Option<u64>, Happening)>,
+    pub(crate) waiting: VecDeque<(Option<u64>, NodeEvent)>,
     /// The incarnation of the node's disk.
     pub(crate) incarnation: Incarnation,
     /// The configuration that the node was given when it became a member.
@@ -40,7 +40,7 @@ pub(crate) struct Node {
     /// again.
     pub(crate) lost: bool,
     /// Whether the node was reported as no longer needed, and is shut down until it is a member again (R6).
-    pub(crate) off: bool,
+    pub(crate) shut_down: bool,
     /// A complete snapshot, which the next start installs (C3).
     pub(crate) incoming: Option<DiskTables>,
     /// The number of further starts soon after which the process crashes.
@@ -50,16 +50,16 @@ pub(crate) struct Node {
     /// A copy of the whole disk.
     pub(crate) copy: Option<DiskCopy>,
     /// Whether the disk was rolled back to a copy, and the node has not been told yet.
-    pub(crate) put_back: bool,
+    pub(crate) rolled_back: bool,
     /// Whether any process of this node has had local reads enabled (D12).
-    pub(crate) has_lent: bool,
+    pub(crate) had_local_reads: bool,
     /// Only with a mutant that loses synced writes: older contents of the disk.
-    pub(crate) old_store: Option<Store>,
+    pub(crate) old_store: Option<JournalContents>,
 }
 
 /// The contents of a whole disk: journal and state.
 pub(crate) struct DiskCopy {
-    pub(crate) store: Store,
+    pub(crate) store: JournalContents,
     pub(crate) tables: DiskTables,
     /// The applied slot of the state.
     pub(crate) flushed: Slot,
@@ -67,9 +67,9 @@ pub(crate) struct DiskCopy {
 
 /// A request that a process has accepted and not yet answered.
 #[derive(Clone, Debug)]
-pub(crate) struct Pending {
+pub(crate) struct PendingRequest {
     pub(crate) client: usize,
-    pub(crate) op: Op,
+    pub(crate) op: OpenOp,
 }
 
 /// The parts of a node that a crash loses.
@@ -80,24 +80,24 @@ pub(crate) struct Process {
     pub(crate) clock: Clock,
     pub(crate) machine: Machine,
     pub(crate) to_apply: VecDeque<Entry>,
-    pub(crate) pending: BTreeMap<u64, Pending>,
+    pub(crate) pending: BTreeMap<u64, PendingRequest>,
     /// Tracks the expiry of client leases. `tasks` holds the pending requests outside the normal workload.
     pub(crate) lessor: Lessor,
-    pub(crate) errands: BTreeMap<u64, Errand>,
-    pub(crate) transfers: Transfers,
+    pub(crate) tasks: BTreeMap<u64, PendingTask>,
+    pub(crate) transfers: SnapshotTransfers,
     /// Whether the process believes that its disk has free space.
     pub(crate) may_write: bool,
     /// The IDs of the unanswered configuration changes.
     pub(crate) changes: BTreeSet<u64>,
     /// The time of the scheduled wake-up. `deadline` is the replica's deadline that it is for.
-    pub(crate) wake: Moment,
+    pub(crate) wake: TrueTime,
     pub(crate) deadline: (Time, WakeReason),
     /// The number of consecutive wake-ups during which no time passed.
     pub(crate) idle_wakes: u32,
     /// The crash point at which the process will crash, and how often it passes that point first.
-    pub(crate) doom: Option<(CrashPoint, u32)>,
+    pub(crate) crash_point: Option<(CrashPoint, u32)>,
     /// The last time that the process resumed from a pause.
-    pub(crate) resumed: Moment,
+    pub(crate) resumed: TrueTime,
     /// The ballot in which the process leads, according to its events.
     pub(crate) leads: Option<Ballot>,
     /// Whether the process is in phase 1.
@@ -117,24 +117,24 @@ impl Node {
     /// Returns the longest chosen prefix that was ever durable on this node. A node may report a prefix and lose its
     /// disk before the leader receives the report. The cluster is designed to survive that, because the node is then in
     /// no phase-1 quorum any more (R6).
-    pub(crate) fn ever_kept(&self) -> Slot {
-        self.disk.store().chosen.max(self.flushed).max(self.once_kept)
+    pub(crate) fn max_durable_chosen(&self) -> Slot {
+        self.disk.store().chosen.max(self.flushed).max(self.former_chosen_prefix)
     }
 
     /// Returns whether any of the node's data is lost, corrupt or outdated.
-    pub(crate) fn is_spoilt(&self) -> bool {
+    pub(crate) fn is_damaged(&self) -> bool {
         self.cannot_run() || self.lacks_state()
     }
 
     /// Returns whether the node cannot start, or may fail to start later.
     pub(crate) fn cannot_run(&self) -> bool {
-        self.lost || self.put_back || self.disk.is_spoilt()
+        self.lost || self.rolled_back || self.disk.is_damaged()
     }
 
     /// Returns whether the state is older than the start of the journal, so that the node needs a snapshot. Queued
     /// trims count, because they may survive a crash.
     pub(crate) fn lacks_state(&self) -> bool {
-        self.flushed < self.disk.trim_ahead()
+        self.flushed < self.disk.pending_trim()
     }
 
     /// Returns whether the node's process is the leader.

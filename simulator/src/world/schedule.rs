@@ -3,18 +3,18 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd)]
-struct Key {
-    at: Moment,
+struct HeapKey {
+    at: TrueTime,
     sequence: u64,
     place: u32,
 }
 
 /// A priority queue of future events.
 pub(crate) struct Schedule<E> {
-    heap: BinaryHeap<Reverse<Key>>,
+    heap: BinaryHeap<Reverse<HeapKey>>,
     places: Vec<Option<E>>,
     free: Vec<u32>,
     sequence: u64,
@@ -30,14 +30,14 @@ impl<E> Schedule<E> {
         }
     }
 
-    pub(crate) fn push(&mut self, at: Moment, event: E) {
+    pub(crate) fn push(&mut self, at: TrueTime, event: E) {
         let place = self.free.pop().unwrap_or_else(|| {
             self.places.push(None);
             (self.places.len() - 1) as u32
         });
         self.places[place as usize] = Some(event);
         self.sequence += 1;
-        self.heap.push(Reverse(Key {
+        self.heap.push(Reverse(HeapKey {
             at,
             sequence: self.sequence,
             place,
@@ -45,8 +45,8 @@ impl<E> Schedule<E> {
     }
 
     /// Returns the time of the next event, or the maximum time if there is none.
-    pub(crate) fn next_at(&self) -> Moment {
-        self.heap.peek().map_or(Moment(u64::MAX), |Reverse(key)| key.at)
+    pub(crate) fn next_at(&self) -> TrueTime {
+        self.heap.peek().map_or(TrueTime(u64::MAX), |Reverse(key)| key.at)
     }
 
     /// Returns all pending events, in no particular order.
@@ -54,7 +54,7 @@ impl<E> Schedule<E> {
         self.places.iter().flatten()
     }
 
-    pub(crate) fn pop(&mut self) -> Option<(Moment, E)> {
+    pub(crate) fn pop(&mut self) -> Option<(TrueTime, E)> {
         let Reverse(key) = self.heap.pop()?;
         self.free.push(key.place);
         let event = self.places[key.place as usize]
@@ -72,13 +72,13 @@ mod tests {
     fn equal_moments_keep_their_order() {
         let mut schedule = Schedule::new();
         for (at, event) in [(5, 'b'), (1, 'a'), (5, 'c'), (9, 'e'), (5, 'd')] {
-            schedule.push(Moment(at), event);
+            schedule.push(TrueTime(at), event);
         }
         let mut order = String::new();
         while let Some((_, event)) = schedule.pop() {
             order.push(event);
             if event == 'a' {
-                schedule.push(Moment(9), 'f');
+                schedule.push(TrueTime(9), 'f');
             }
         }
         assert_eq!(order, "abcdef");

@@ -10,13 +10,13 @@ use storage::tables::{MemorySnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, Tabl
 use crate::judge::trace::digest;
 
 /// The key under which the state machine stores its applied slot.
-const PROGRESS: &[u8] = b"m";
+const PROGRESS_KEY: &[u8] = b"m";
 
 /// Only with a mutant: the fake node under whose ID the state machine applies commands that it should ignore.
-pub(crate) const SLIP: NodeId = NodeId(u64::MAX);
+pub(crate) const MUTANT_ORIGIN: NodeId = NodeId(u64::MAX);
 
-fn is_slip(key: &[u8]) -> bool {
-    is_session(key) && key.ends_with(&SLIP.0.to_be_bytes())
+fn is_mutant_session(key: &[u8]) -> bool {
+    is_session(key) && key.ends_with(&MUTANT_ORIGIN.0.to_be_bytes())
 }
 
 /// The tables of one node. Clones share the same tables.
@@ -45,7 +45,7 @@ impl DiskTables {
     }
 
     /// Returns tables with the same mutant setting and these contents.
-    pub(crate) fn beside(&self, memory: MemoryTables) -> DiskTables {
+    pub(crate) fn with_contents(&self, memory: MemoryTables) -> DiskTables {
         DiskTables {
             memory: Arc::new(memory),
             late: self.late.as_ref().map(|_| Arc::default()),
@@ -56,19 +56,19 @@ impl DiskTables {
     pub(crate) fn with_progress_of(&self, other: &DiskTables) -> DiskTables {
         let copy = self.copy();
         let mut batch = copy.memory.batch(64);
-        if let Some(progress) = other.memory.get(PROGRESS).expect("memory does not fail") {
-            batch.put(PROGRESS, &progress);
+        if let Some(progress) = other.memory.get(PROGRESS_KEY).expect("memory does not fail") {
+            batch.put(PROGRESS_KEY, &progress);
         }
         copy.memory.write(batch).expect("memory does not fail");
         copy
     }
 
     /// Only with a mutant: flips one bit in the last row.
-    pub(crate) fn taint(tables: &MemoryTables) {
+    pub(crate) fn flip_bit(tables: &MemoryTables) {
         let mut last = None;
         tables
             .scan(b"", None, &mut |key, value| {
-                if key.first() != Some(&LOCAL_PREFIX) && key != PROGRESS && !value.is_empty() {
+                if key.first() != Some(&LOCAL_PREFIX) && key != PROGRESS_KEY && !value.is_empty() {
                     last = Some((key.to_vec(), value.to_vec()));
                 }
                 ScanStep::Next
@@ -92,7 +92,7 @@ impl DiskTables {
         let mut leftovers = CompactionFilter::new(compacted);
         self.memory
             .scan(b"", None, &mut |key, value| {
-                if key.first() == Some(&LOCAL_PREFIX) || is_slip(key) || leftovers.drops(key, value) {
+                if key.first() == Some(&LOCAL_PREFIX) || is_mutant_session(key) || leftovers.drops(key, value) {
                     return ScanStep::Next;
                 }
                 for part in [digest(key), digest(value)] {
@@ -192,7 +192,7 @@ pub(crate) struct DiskBatch {
 impl TableBatch for DiskBatch {
     fn put(&mut self, key: &[u8], value: &[u8]) {
         match &self.late {
-            Some(late) if key == PROGRESS => {
+            Some(late) if key == PROGRESS_KEY => {
                 let before = late
                     .lock()
                     .expect("the simulator is single-threaded")

@@ -41,17 +41,17 @@ pub(crate) fn guarded(auth: &AuthState, payload: Bytes) -> Bytes {
 
 /// The reference model of the users, according to the log.
 #[derive(Debug, Default)]
-pub(crate) struct Users {
+pub(crate) struct ReferenceUsers {
     enabled: bool,
     /// The number of changes to users and roles. The auth revision is one higher.
     changes: u64,
     names: BTreeSet<String>,
-    root_rules: bool,
+    root_has_role: bool,
 }
 
-impl Users {
+impl ReferenceUsers {
     /// Returns the client's command, unless the auth state has changed since the command was authorized.
-    pub(crate) fn allow(&self, command: Command) -> Result<Command, KvError> {
+    pub(crate) fn authorize(&self, command: Command) -> Result<Command, KvError> {
         let needs = match &command {
             Command::Put(_) | Command::DeleteRange(_) | Command::LeaseRevoke(_) | Command::Auth(_) => true,
             Command::Txn(txn) => !txn.is_read_only(),
@@ -76,7 +76,7 @@ impl Users {
                 if !self.enabled && !self.names.contains(ROOT) {
                     return Err(KvError::NoRootUser);
                 }
-                if !self.enabled && !self.root_rules {
+                if !self.enabled && !self.root_has_role {
                     return Err(KvError::NoRootRole);
                 }
                 self.enabled = true;
@@ -100,7 +100,7 @@ impl Users {
                 if !self.names.contains(ROOT) {
                     return Err(KvError::UserNotFound);
                 }
-                !std::mem::replace(&mut self.root_rules, true)
+                !std::mem::replace(&mut self.root_has_role, true)
             }
             other => unreachable!("no client asks for {other:?}"),
         };

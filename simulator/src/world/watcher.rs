@@ -10,15 +10,15 @@ use std::task::{Context, Poll, Waker};
 use bytes::Bytes;
 use storage::machine::watch::{WatchLimits, CloseReason, MailboxDelivery, WatchHub, WatchMessage, Mailbox, WatchSpec, WatchPayload, EventFilter};
 
-use crate::judge::checker::{Verdict, watches};
-use crate::judge::coverage::{CoveragePoint, Tally};
-use crate::judge::reference::Reference;
+use crate::judge::checker::{CheckResult, watches};
+use crate::judge::coverage::{CoveragePoint, RunCounters};
+use crate::judge::reference::ReferenceStore;
 use crate::node_index::NodeIndex;
-use crate::random::{Concern, Random};
+use crate::random::{RandomStream, Random};
 use crate::world::tables::DiskTables;
 
 /// Limits that are so low that watches constantly fall behind.
-pub(crate) const BOUNDS: WatchLimits = WatchLimits {
+pub(crate) const WATCH_LIMITS: WatchLimits = WatchLimits {
     stream_watches: 8,
     watches: 64,
     mailbox_bytes: 2500,
@@ -29,10 +29,10 @@ pub(crate) const BOUNDS: WatchLimits = WatchLimits {
 };
 
 /// The number of versions that a pass over the tables reads in one step.
-const STRIDE: usize = 9;
+const VERSIONS_PER_STEP: usize = 9;
 
 /// The watched key ranges.
-const TOPICS: [(&str, &str); 5] = [("\0", "\0"), ("k00", "k02"), ("k00", ""), ("k01", ""), ("k03", "\0")];
+const WATCHED_RANGES: [(&str, &str); 5] = [("\0", "\0"), ("k00", "k02"), ("k00", ""), ("k01", ""), ("k03", "\0")];
 
 /// All watchers of a run.
 pub(crate) struct Watchers {
@@ -42,7 +42,7 @@ pub(crate) struct Watchers {
 
 struct Watcher {
     request: WatchSpec,
-    at: Option<Connection>,
+    connection: Option<Connection>,
 }
 
 /// A watch at one process.
@@ -54,12 +54,12 @@ struct Connection {
 }
 
 /// The process that serves watches, with the data needed to check its events.
-pub(crate) struct Teller<'t> {
+pub(crate) struct WatchServer<'t> {
     pub(crate) host: NodeIndex,
     pub(crate) boot: u64,
     pub(crate) hub: &'t mut WatchHub<DiskTables>,
-    pub(crate) reference: &'t Reference,
-    pub(crate) tally: &'t mut Tally,
+    pub(crate) reference: &'t ReferenceStore,
+    pub(crate) tally: &'t mut RunCounters,
 }
 
 impl Watchers {
@@ -77,51 +77,51 @@ impl Watchers {
                 progress: false,
                 fragment: false,
             },
-            at: None,
+            connection: None,
         };
         Watchers {
-            random: Random::new(seed, Concern::Watches),
-            all: TOPICS.iter().map(watcher).collect(),
+            random: Random::new(seed, RandomStream::Watches),
+            all: WATCHED_RANGES.iter().map(watcher).collect(),
         }
     }
 
     /// Lets the watchers act after a process has applied entries. `lives` returns whether a process is still running.
-    pub(crate) fn on_applied(&mut self, mut teller: Teller<'_>, lives: impl Fn(NodeIndex, u64) -> bool) -> Verdict {
+    pub(crate) fn on_applied(&mut self, mut teller: WatchServer<'_>, lives: impl Fn(NodeIndex, u64) -> bool) -> CheckResult {
         for watcher in &mut self.all {
-            if watcher.at.as_ref().is_some_and(|at| !lives(at.host, at.boot)) {
+            if watcher.connection.as_ref().is_some_and(|at| !lives(at.host, at.boot)) {
                 teller.tally.coverage.hit(CoveragePoint::WatchResumed);
-                watcher.at = None;
+                watcher.connection = None;
             }
-            if watcher.at.is_none() && self.random.chance(300) {
+            if watcher.connection.is_none() && self.random.chance(300) {
                 if self.random.chance(50) {
                     let now = teller.reference.revision().0;
                     watcher.request.start = watcher.request.start.max(now + self.random.between(1, 3) as i64);
                 }
-                watcher.come(&mut teller);
+                watcher.connect(&mut teller);
             }
         }
         for _ in 0..self.random.index(5) {
             match self.random.index(4) {
                 0 | 1 => teller.hub.process_changes().expect("tables in memory do not fail"),
                 2 => _ = teller.hub.catch_up().expect("tables in memory do not fail"),
-                _ => teller.read(),
+                _ => teller.step_pass(),
             }
         }
         for watcher in &mut self.all {
             let letters = self.random.index(4);
             for _ in 0..letters {
-                if !watcher.take(&mut teller)? {
+                if !watcher.receive(&mut teller)? {
                     break;
                 }
             }
             let here = watcher
-                .at
+                .connection
                 .as_ref()
                 .is_some_and(|at| (at.host, at.boot) == (teller.host, teller.boot));
             if here && self.random.chance(15) {
-                watcher.leave(&mut teller);
+                watcher.disconnect(&mut teller);
             }
-            if let Some(at) = watcher.at.as_ref().filter(|_| here && self.random.chance(30)) {
+            if let Some(at) = watcher.connection.as_ref().filter(|_| here && self.random.chance(30)) {
                 teller.hub.request_progress(at.stream);
             }
         }
@@ -129,20 +129,20 @@ impl Watchers {
     }
 
     /// Makes this process deliver all remaining events to every watcher, at the end of a run.
-    pub(crate) fn finish(&mut self, mut teller: Teller<'_>) -> Verdict {
+    pub(crate) fn finish(&mut self, mut teller: WatchServer<'_>) -> CheckResult {
         teller.hub.close_streams(CloseReason::Stopping);
-        self.all.iter_mut().for_each(|watcher| watcher.at = None);
+        self.all.iter_mut().for_each(|watcher| watcher.connection = None);
         let mut busy = true;
         while busy {
             teller.hub.process_changes().expect("tables in memory do not fail");
             busy = teller.hub.catch_up().expect("tables in memory do not fail");
-            teller.read();
+            teller.step_pass();
             for watcher in &mut self.all {
-                if watcher.at.is_none() {
-                    watcher.come(&mut teller);
+                if watcher.connection.is_none() {
+                    watcher.connect(&mut teller);
                     busy = true;
                 }
-                while watcher.take(&mut teller)? {
+                while watcher.receive(&mut teller)? {
                     busy = true;
                 }
             }
@@ -150,27 +150,27 @@ impl Watchers {
         }
         for watcher in &mut self.all {
             watches::on_end(teller.host, &watcher.request, teller.reference)?;
-            watcher.leave(&mut teller);
+            watcher.disconnect(&mut teller);
         }
         Ok(())
     }
 }
 
-impl Teller<'_> {
+impl WatchServer<'_> {
     /// Runs one step of a pass over the tables.
-    fn read(&mut self) {
+    fn step_pass(&mut self) {
         if let Some(mut pass) = self.hub.next_scan() {
-            pass.step(STRIDE).expect("tables in memory do not fail");
+            pass.step(VERSIONS_PER_STEP).expect("tables in memory do not fail");
             self.hub.return_scan(pass);
         }
     }
 }
 
 impl Watcher {
-    fn come(&mut self, teller: &mut Teller<'_>) {
+    fn connect(&mut self, teller: &mut WatchServer<'_>) {
         let (stream, mailbox) = teller.hub.open(false);
         teller.hub.watch(stream, self.request.clone());
-        self.at = Some(Connection {
+        self.connection = Some(Connection {
             host: teller.host,
             boot: teller.boot,
             stream,
@@ -178,31 +178,31 @@ impl Watcher {
         });
     }
 
-    fn leave(&mut self, teller: &mut Teller<'_>) {
-        if let Some(at) = self.at.take() {
-            teller.hub.close(at.stream);
+    fn disconnect(&mut self, teller: &mut WatchServer<'_>) {
+        if let Some(connection) = self.connection.take() {
+            teller.hub.close(connection.stream);
         }
     }
 
     /// Receives one response from this process. Returns whether there was one.
-    fn take(&mut self, teller: &mut Teller<'_>) -> Result<bool, crate::judge::checker::Violation> {
-        let here = |at: &&Connection| (at.host, at.boot) == (teller.host, teller.boot);
-        let Some(at) = self.at.as_ref().filter(here) else {
+    fn receive(&mut self, teller: &mut WatchServer<'_>) -> Result<bool, crate::judge::checker::Violation> {
+        let here = |connection: &&Connection| (connection.host, connection.boot) == (teller.host, teller.boot);
+        let Some(connection) = self.connection.as_ref().filter(here) else {
             return Ok(false);
         };
-        let Poll::Ready(Ok(MailboxDelivery { letter, room })) = at.mailbox.poll(&mut Context::from_waker(Waker::noop()))
+        let Poll::Ready(Ok(MailboxDelivery { letter, room })) = connection.mailbox.poll(&mut Context::from_waker(Waker::noop()))
         else {
             return Ok(false);
         };
         if room {
             teller.tally.coverage.hit(CoveragePoint::WatchSlow);
-            teller.hub.on_mailbox_space(at.stream);
+            teller.hub.on_mailbox_space(connection.stream);
         }
-        self.judge(&letter, teller)?;
+        self.check(&letter, teller)?;
         Ok(true)
     }
 
-    fn judge(&mut self, letter: &WatchMessage, teller: &mut Teller<'_>) -> Verdict {
+    fn check(&mut self, letter: &WatchMessage, teller: &mut WatchServer<'_>) -> CheckResult {
         match &letter.told {
             WatchPayload::Events { events, .. } => {
                 watches::on_events(teller.host, &self.request, events, teller.reference)?;
@@ -217,7 +217,7 @@ impl Watcher {
                 watches::on_compacted(teller.host, &self.request, *revision, teller.reference)?;
                 teller.tally.coverage.hit(CoveragePoint::WatchCompacted);
                 self.request.start = *revision;
-                self.leave(teller);
+                self.disconnect(teller);
             }
             _ => {}
         }

@@ -23,9 +23,9 @@ impl OpId {
 
 /// The kinds of operations that a run uses.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum WorkloadKind {
     /// Single-key puts, gets, deletes and compare-and-puts, so that histories can be checked key by key.
-    ByKey,
+    SingleKey,
     /// All operations, including ranges, multi-key transactions and reads of old revisions.
     Wide,
     /// Only puts and gets.
@@ -34,8 +34,8 @@ pub(crate) enum Kind {
 
 /// The distribution of operations.
 #[derive(Clone, Debug)]
-pub(crate) struct Mix {
-    pub(crate) kind: Kind,
+pub(crate) struct OperationMix {
+    pub(crate) kind: WorkloadKind,
     /// The number of keys.
     pub(crate) keys: u64,
     /// The share of transactions among writes, per mille.
@@ -59,7 +59,7 @@ pub(crate) enum Query {
 
 /// The result of a read with its revision, or the error's text.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Found {
+pub(crate) enum QueryResult {
     Range(Result<(RangeReply, Revision), String>),
     Txn(Result<(TxnReply, Revision), String>),
 }
@@ -86,10 +86,10 @@ fn value(op: OpId, len: u64) -> Bytes {
     bytes.freeze()
 }
 
-impl Mix {
+impl OperationMix {
     /// Returns whether every operation uses a single key.
-    pub(crate) fn by_key(&self) -> bool {
-        self.kind != Kind::Wide
+    pub(crate) fn is_single_key(&self) -> bool {
+        self.kind != WorkloadKind::Wide
     }
 
     /// Draws a write. `too_large` is a value size that does not fit into a slot.
@@ -99,12 +99,12 @@ impl Mix {
         } else {
             self.len(op)
         };
-        let plain = self.kind == Kind::Puts;
+        let plain = self.kind == WorkloadKind::Puts;
         let command = if let Some(compact) = self.compact(op) {
             Command::Compact(compact)
         } else if !plain && random.chance(self.txns) {
             match self.kind {
-                Kind::ByKey => Command::Txn(self.compare_and_put(random, op, len)),
+                WorkloadKind::SingleKey => Command::Txn(self.compare_and_put(random, op, len)),
                 _ => Command::Txn(self.txn(random, op, len)),
             }
         } else if !plain && random.chance(self.deletes) {
@@ -118,7 +118,7 @@ impl Mix {
     /// Occasionally returns a compaction, whose revision may be too old or too new. Only workloads that read old
     /// revisions compact.
     fn compact(&self, op: OpId) -> Option<Compact> {
-        let due = self.kind == Kind::Wide && op.0 % 23 == 22;
+        let due = self.kind == WorkloadKind::Wide && op.0 % 23 == 22;
         due.then(|| Compact {
             revision: (op.0 / 2).wrapping_sub(op.0 % 5 * 10).cast_signed(),
         })
@@ -126,7 +126,7 @@ impl Mix {
 
     /// Draws a read.
     pub(crate) fn read(&self, random: &mut Random) -> Request {
-        let query = if self.kind != Kind::Wide || !random.chance(self.wide) {
+        let query = if self.kind != WorkloadKind::Wide || !random.chance(self.wide) {
             Query::Range(self.get(random))
         } else if random.chance(300) {
             let success = vec![Op::Range(self.get(random)), Op::Range(self.range(random))];
@@ -162,7 +162,7 @@ impl Mix {
     }
 
     fn delete(&self, random: &mut Random) -> DeleteRange {
-        let wide = self.kind == Kind::Wide && random.chance(200);
+        let wide = self.kind == WorkloadKind::Wide && random.chance(200);
         let range = if wide { self.range(random) } else { self.get(random) };
         DeleteRange {
             key: range.key,
@@ -284,14 +284,14 @@ mod tests {
     use storage::machine::{RequestLimits, validate, validate_range, validate_txn};
 
     use super::*;
-    use crate::random::Concern;
+    use crate::random::RandomStream;
 
     #[test]
-    fn clients_ask_only_what_a_node_would_propose() {
-        let mut random = Random::new(1, Concern::Workload);
+    fn all_generated_requests_are_valid() {
+        let mut random = Random::new(1, RandomStream::Workload);
         let mut seen = HashSet::new();
-        for kind in [Kind::ByKey, Kind::Wide, Kind::Puts] {
-            let mix = Mix {
+        for kind in [WorkloadKind::SingleKey, WorkloadKind::Wide, WorkloadKind::Puts] {
+            let mix = OperationMix {
                 kind,
                 keys: 5,
                 txns: 300,

@@ -158,7 +158,7 @@ impl Drills {
             known.map(|member| member.incarnation).max()
         };
         let before = incarnation().await;
-        let asking = self.random.span(Duration::ZERO, Duration::from_millis(60));
+        let asking = self.random.duration_between(Duration::ZERO, Duration::from_millis(60));
         {
             let mut process = cluster.process(node);
             process.start(cluster.spawner(), &cluster.synod, false, None)?;
@@ -197,7 +197,7 @@ impl Drills {
     /// Wipes the disk of `nodes[0]`, and requests maintenance permits for the others while it fetches a snapshot.
     async fn leave_during_snapshot(&mut self, nodes: &[NodeId]) -> Result<(), Abort> {
         let ballast: Vec<u8> = (0..BALLAST_BYTES / 8)
-            .flat_map(|_| self.random.word().to_le_bytes())
+            .flat_map(|_| self.random.next_u64().to_le_bytes())
             .collect();
         let (cluster, behind) = (&self.context.cluster, nodes[0]);
         self.await_votes().await?;

@@ -61,7 +61,7 @@ impl Scene {
             self.cluster.process(*node).unmount();
             self.cluster.restart(*node, None)?;
         }
-        let span = random.span(Duration::from_secs(1), Duration::from_secs(4));
+        let span = random.duration_between(Duration::from_secs(1), Duration::from_secs(4));
         self.rest(span).await;
         victims.iter().try_for_each(|node| self.cluster.process(*node).mount())
     }

@@ -23,7 +23,7 @@ impl Lives {
     pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         let millis = Duration::from_millis;
         while !self.context.is_over() {
-            let pause = self.random.span(millis(500), millis(5000));
+            let pause = self.random.duration_between(millis(500), millis(5000));
             self.context.rest(pause).await;
             if self.context.is_over() {
                 break;
@@ -54,14 +54,14 @@ impl Lives {
                 for victim in victims {
                     self.context.cluster.process(victim).kill_if_up();
                 }
-                let down = self.random.span(millis(0), millis(3000));
+                let down = self.random.duration_between(millis(0), millis(3000));
                 self.context.rest(down).await;
                 self.bring_back()
             }
             35..70 => {
                 self.context.strike("SIGSTOP", &format!("node {victim}"));
                 self.context.cluster.process(victim).pause();
-                let length = self.random.span(millis(50), millis(4000));
+                let length = self.random.duration_between(millis(50), millis(4000));
                 self.context.rest(length).await;
                 self.bring_back()
             }
@@ -81,12 +81,12 @@ impl Lives {
                 self.bring_back()
             }
             _ => {
-                let delay = self.random.span(millis(5), millis(120));
+                let delay = self.random.duration_between(millis(5), millis(120));
                 self.context
                     .strike("slow disk", &format!("node {victim}, {delay:?} more for each sync"));
                 self.context.cluster.process(victim).kill_if_up();
                 self.context.cluster.restart(victim, Some(delay))?;
-                let length = self.random.span(millis(500), millis(5000));
+                let length = self.random.duration_between(millis(500), millis(5000));
                 self.context.rest(length).await;
                 self.context.cluster.process(victim).kill_if_up();
                 self.bring_back()

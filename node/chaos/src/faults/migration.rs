@@ -112,7 +112,7 @@ impl Migration {
             self.migrate_in(&mut random).await;
             self.check(Store::Keyspace, &mut random).await;
             // The fenced etcd stays up for a while, and the client keeps trying it.
-            sleep(random.span(Duration::from_secs(1), Duration::from_secs(5))).await;
+            sleep(random.duration_between(Duration::from_secs(1), Duration::from_secs(5))).await;
             drop(etcd);
             self.migrate_back(cycle, &mut random).await?;
             etcd = self.start_etcd(cycle)?;
@@ -137,7 +137,7 @@ impl Migration {
         // Pass no `--home`, because any region may lose its last node that can lead.
         let switch = self.take_over("--system majority --accept-risk one-zone --switch --yes");
         if random.chance(500) {
-            let life = random.span(Duration::from_millis(300), Duration::from_secs(3));
+            let life = random.duration_between(Duration::from_millis(300), Duration::from_secs(3));
             self.context
                 .command("a switch with little time", &words(&switch), life)
                 .await;

@@ -21,7 +21,7 @@ impl Network {
     pub(crate) async fn run(mut self) {
         let millis = Duration::from_millis;
         while !self.context.is_over() {
-            let pause = self.random.span(millis(300), millis(4000));
+            let pause = self.random.duration_between(millis(300), millis(4000));
             self.context.rest(pause).await;
             if self.context.is_over() {
                 break;
@@ -31,7 +31,7 @@ impl Network {
                 // Sometimes combine two faults.
                 self.strike().await;
             }
-            let length = self.random.span(millis(200), millis(5000));
+            let length = self.random.duration_between(millis(200), millis(5000));
             self.context.rest(length).await;
             self.context.cluster.heal();
         }
@@ -80,7 +80,7 @@ impl Network {
                 }
             }
             8 => {
-                let delay = self.random.span(Duration::from_millis(30), Duration::from_millis(400));
+                let delay = self.random.duration_between(Duration::from_millis(30), Duration::from_millis(400));
                 self.context
                     .strike("delay", &format!("{delay:?} to {}", REGIONS[region]));
                 for (from, to) in self.context.cluster.pairs() {
@@ -108,7 +108,7 @@ impl Network {
                         }
                     }
                 }
-                let pause = self.random.span(shortest, longest);
+                let pause = self.random.duration_between(shortest, longest);
                 self.context.rest(pause).await;
             }
         }

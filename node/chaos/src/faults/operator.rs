@@ -49,7 +49,7 @@ impl Operator {
     pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         let millis = Duration::from_millis;
         while !self.context.is_over() {
-            let pause = self.random.span(millis(300), millis(4000));
+            let pause = self.random.duration_between(millis(300), millis(4000));
             self.context.rest(pause).await;
             if !self.context.is_over() {
                 self.turn().await?;

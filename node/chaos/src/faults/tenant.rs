@@ -109,7 +109,7 @@ impl Tenant {
     /// Saves a backup from a node that has just returned all keys.
     async fn save(&mut self, node: NodeId) {
         let keys = self.history.keys();
-        let file = format!("{}-{}.snap", self.name(), self.random.word());
+        let file = format!("{}-{}.snap", self.name(), self.random.next_u64());
         let endpoint = format!("127.0.0.1:{}", self.port(node));
         let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
         if self.command("a keyspace saved", &save).await {

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use simulator::linearizable::list::{self, Elements, List};
-use simulator::linearizable::register::{self, Content, Held, Register};
-use simulator::linearizable::{Call, History, Model, Verdict, check};
+use simulator::linearizable::register::{self, RegisterState, VersionedValue, Register};
+use simulator::linearizable::{CallId, History, Model, Linearizability, check};
 use simulator::random::Random;
 
 use super::once;
@@ -92,7 +92,7 @@ pub(super) struct Pending {
     pub(super) deed: Deed,
     /// The operation's entry in the linearizability history. Serializable reads have none, and are checked only by
     /// revision.
-    call: Option<Call>,
+    call: Option<CallId>,
 }
 
 /// The result of checking a key.
@@ -309,11 +309,11 @@ impl Key {
 fn reply_of_register(deed: &Deed, seen: &Seen) -> register::Reply {
     match (deed, seen) {
         (_, Seen::Found(found)) => {
-            let held = found.as_ref().map(|entry| Held {
+            let held = found.as_ref().map(|entry| VersionedValue {
                 value: entry.values.first().copied().unwrap_or(0),
                 version: entry.version.unsigned_abs(),
             });
-            register::Reply::Got(Content(held))
+            register::Reply::Got(RegisterState(held))
         }
         (_, Seen::Deleted(there)) => register::Reply::Deleted(*there),
         (Deed::WriteIf(..), seen) => register::Reply::Compared(*seen == Seen::Written),
@@ -324,9 +324,9 @@ fn reply_of_register(deed: &Deed, seen: &Seen) -> register::Reply {
 /// Checks linearizability without using revisions. Returns the violations, and whether the search was undecided.
 fn black_box<M: Model>(history: &History<M>) -> (Vec<Violation>, bool) {
     match check(history, STEPS).verdict {
-        Verdict::Linearizable => (Vec::new(), false),
-        Verdict::Undecided(_) => (Vec::new(), true),
-        Verdict::NotLinearizable(key, window) => {
+        Linearizability::Linearizable => (Vec::new(), false),
+        Linearizability::Undecided(_) => (Vec::new(), true),
+        Linearizability::NotLinearizable(key, window) => {
             let key = String::from_utf8_lossy(&key).into_owned();
             let mut violation = Violation::new(LINEARIZABLE, format!("{key}: no order explains the clients' history"));
             violation.lines.push(format!("before: {}", window.before.join(", or ")));

@@ -1,6 +1,6 @@
 //! Tests the checks against a fake store with deliberate bugs.
 
-use simulator::random::Concern;
+use simulator::random::RandomStream;
 
 use super::*;
 
@@ -92,7 +92,7 @@ impl Store {
 fn violated(lie: Option<Lie>) -> Vec<&'static str> {
     let (history, mut store) = (KeyHistory::empty(), Store::default());
     store.lie = lie;
-    let mut random = Random::new(7, Concern::Workload);
+    let mut random = Random::new(7, RandomStream::Workload);
     for count in 0_u64.. {
         if count == 4000 {
             history.finish();
@@ -142,7 +142,7 @@ fn an_honest_store_is_acquitted_and_every_lie_is_found() {
 #[test]
 fn lost_keys_and_invented_keys_are_found() {
     let (history, mut store) = (KeyHistory::empty(), Store::default());
-    let mut random = Random::new(8, Concern::Workload);
+    let mut random = Random::new(8, RandomStream::Workload);
     for count in 0_u64.. {
         if count == 500 {
             history.finish();

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use simulator::linearizable::register::{Content, Held, Op, Register, Reply};
-use simulator::linearizable::{History, Verdict, check};
+use simulator::linearizable::register::{RegisterState, VersionedValue, Op, Register, Reply};
+use simulator::linearizable::{History, Linearizability, check};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
@@ -95,7 +95,7 @@ impl Witnesses {
         }
         let history = std::mem::take(&mut *self.shared.history.lock().expect("no client panics"));
         let report = check(&history, STEPS);
-        assert_eq!(report.verdict, Verdict::Linearizable, "{report}");
+        assert_eq!(report.verdict, Linearizability::Linearizable, "{report}");
         report.to_string()
     }
 }
@@ -160,12 +160,12 @@ impl Shared {
         let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, node.range(request)).await else {
             return false;
         };
-        let held = answer.into_inner().kvs.first().map(|kv| Held {
+        let held = answer.into_inner().kvs.first().map(|kv| VersionedValue {
             value: String::from_utf8_lossy(&kv.value).parse().unwrap_or(0),
             version: kv.version.unsigned_abs(),
         });
         let mut history = self.history.lock().expect("no client panics");
-        history.answer(call, Reply::Got(Content(held)), self.now());
+        history.answer(call, Reply::Got(RegisterState(held)), self.now());
         true
     }
 }

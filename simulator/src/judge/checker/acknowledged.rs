@@ -8,16 +8,16 @@ use std::fmt::Display;
 use paxos::Slot;
 use quorum::NodeSet;
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 
 #[derive(Default)]
-pub(crate) struct Acknowledged {
+pub(crate) struct AcknowledgedWrites {
     /// The slots with acknowledged writes, in the order of acknowledgement, without consecutive duplicates.
     slots: Vec<Slot>,
 }
 
-impl Acknowledged {
+impl AcknowledgedWrites {
     /// Checks a write that is being acknowledged. `slot` is its slot in the ledger, and `holders` are the nodes that
     /// have that slot on disk.
     pub(crate) fn on_done(
@@ -26,7 +26,7 @@ impl Acknowledged {
         slot: Option<Slot>,
         holders: NodeSet,
         what: &dyn Display,
-    ) -> Verdict {
+    ) -> CheckResult {
         let Some(slot) = slot else {
             ensure!(false, Acknowledged, "{what} is acknowledged but chosen nowhere");
             return Ok(());
@@ -34,18 +34,18 @@ impl Acknowledged {
         if self.slots.last() != Some(&slot) {
             self.slots.push(slot);
         }
-        holds(ledger, slot, holders, what)
+        check_quorum_holds(ledger, slot, holders, what)
     }
 
     /// Checks that a quorum still holds every acknowledged write.
-    pub(crate) fn audit(&self, ledger: &Ledger, holders: impl Fn(Slot) -> NodeSet) -> Verdict {
+    pub(crate) fn audit(&self, ledger: &Ledger, holders: impl Fn(Slot) -> NodeSet) -> CheckResult {
         self.slots
             .iter()
-            .try_for_each(|slot| holds(ledger, *slot, holders(*slot), &"a write acknowledged earlier"))
+            .try_for_each(|slot| check_quorum_holds(ledger, *slot, holders(*slot), &"a write acknowledged earlier"))
     }
 }
 
-fn holds(ledger: &Ledger, slot: Slot, holders: NodeSet, what: &dyn Display) -> Verdict {
+fn check_quorum_holds(ledger: &Ledger, slot: Slot, holders: NodeSet, what: &dyn Display) -> CheckResult {
     ensure!(
         ledger.quorums(slot).is_phase2(holders),
         Acknowledged,

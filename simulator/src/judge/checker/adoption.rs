@@ -7,11 +7,11 @@
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeSet;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::ledger::{Ledger, SlotFacts, same};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::ledger::{Ledger, SlotFacts, same_value};
 
 /// Checks a proposal that was just added to the ledger.
-pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) -> Verdict {
+pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) -> CheckResult {
     let promised = ledger.promised(ballot);
     ensure!(
         ledger.quorums(slot).is_phase1(promised),
@@ -32,15 +32,15 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) 
     // is for the value.
     let free = ledger
         .quorums(slot)
-        .is_phase1(silent_above(facts, promised, ballot, None));
+        .is_phase1(without_votes_above(facts, promised, ballot, None));
     let spoke = ledger.promised_for(ballot, slot);
     let adopted = facts.proposals.iter().any(|earlier| {
         earlier.ballot < ballot
-            && same(&earlier.value, value)
-            && !(earlier.voters & silent_above(facts, spoke, ballot, Some(earlier.ballot))).is_empty()
+            && same_value(&earlier.value, value)
+            && !(earlier.voters & without_votes_above(facts, spoke, ballot, Some(earlier.ballot))).is_empty()
             && ledger
                 .quorums(slot)
-                .is_phase1(silent_above(facts, promised, ballot, Some(earlier.ballot)))
+                .is_phase1(without_votes_above(facts, promised, ballot, Some(earlier.ballot)))
     });
     if !free && !adopted {
         let votes: Vec<_> = facts
@@ -59,7 +59,7 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) 
 }
 
 /// Returns the nodes of `promised` that never voted in this slot in a ballot above `floor` and below `ballot`.
-fn silent_above(facts: &SlotFacts, promised: NodeSet, ballot: Ballot, floor: Option<Ballot>) -> NodeSet {
+fn without_votes_above(facts: &SlotFacts, promised: NodeSet, ballot: Ballot, floor: Option<Ballot>) -> NodeSet {
     facts
         .proposals
         .iter()

@@ -4,11 +4,11 @@
 
 use paxos::{Ballot, Slot, Value};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 
 /// Reports a violation if `contradicted`, which means that a second value was chosen in the slot.
-pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value, contradicted: bool) -> Verdict {
+pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value, contradicted: bool) -> CheckResult {
     if contradicted {
         let first = ledger.slot(slot).and_then(|facts| facts.chosen());
         ensure!(

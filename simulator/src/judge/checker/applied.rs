@@ -5,68 +5,68 @@ use paxos::{Entry, Slot};
 use quorum::Configuration;
 use storage::machine::Revision;
 
-use crate::judge::checker::{Verdict, claims, ensure};
+use crate::judge::checker::{CheckResult, claims, ensure};
 use crate::judge::ledger::Ledger;
-use crate::judge::slots::Slots;
+use crate::judge::slots::SlotMap;
 use crate::node_index::NodeIndex;
 use crate::world::machine::Machine;
 use crate::world::tables::DiskTables;
 
 /// The number of slots after which the checker flushes its own state machine, to discard the undo data.
-const FLUSH: u64 = 64;
+const FLUSH_INTERVAL_SLOTS: u64 = 64;
 
-pub(crate) struct Applied {
+pub(crate) struct AppliedChecker {
     /// The last slot that each process was told to apply.
-    handed: Vec<Slot>,
+    last_applied: Vec<Slot>,
     /// The digest and revision after each slot, computed by the checker's own state machine.
-    states: Slots<(u64, Revision)>,
-    twin: Machine,
+    states: SlotMap<(u64, Revision)>,
+    shadow: Machine,
 }
 
-impl Applied {
-    pub(crate) fn new(nodes: usize, genesis: &Configuration) -> Applied {
-        Applied {
-            handed: vec![Slot::ZERO; nodes],
-            states: Slots::default(),
-            twin: Machine::open(DiskTables::default(), genesis),
+impl AppliedChecker {
+    pub(crate) fn new(nodes: usize, genesis: &Configuration) -> AppliedChecker {
+        AppliedChecker {
+            last_applied: vec![Slot::ZERO; nodes],
+            states: SlotMap::default(),
+            shadow: Machine::open(DiskTables::default(), genesis),
         }
     }
 
     /// Records that a process started with its state machine at `applied`.
     pub(crate) fn on_start(&mut self, host: NodeIndex, applied: Slot) {
-        self.handed[host.index()] = applied;
+        self.last_applied[host.index()] = applied;
     }
 
     /// Applies the newly chosen slots to the checker's own state machine.
     pub(crate) fn follow(&mut self, ledger: &Ledger) {
-        while let Some(value) = ledger.chosen(self.twin.applied().next()) {
+        while let Some(value) = ledger.chosen(self.shadow.applied().next()) {
             let entry = Entry {
-                slot: self.twin.applied().next(),
+                slot: self.shadow.applied().next(),
                 value: value.clone(),
             };
-            self.twin.apply(std::slice::from_ref(&entry), |_| false);
-            self.states.put(entry.slot, (self.twin.digest(), self.twin.revision()));
-            if entry.slot.0.is_multiple_of(FLUSH) {
-                self.twin.flush();
+            self.shadow.apply(std::slice::from_ref(&entry), |_| false);
+            self.states.put(entry.slot, (self.shadow.digest(), self.shadow.revision()));
+            if entry.slot.0.is_multiple_of(FLUSH_INTERVAL_SLOTS) {
+                self.shadow.flush();
             }
         }
     }
 
     /// Returns the revision after the chosen prefix.
     pub(crate) fn revision(&self) -> Revision {
-        self.twin.revision()
+        self.shadow.revision()
     }
 
     /// Returns the end of the chosen prefix, and a digest of all table bytes at that slot.
-    pub(crate) fn bits(&self) -> (Slot, u64) {
-        (self.twin.applied(), self.twin.bits())
+    pub(crate) fn tables_digest(&self) -> (Slot, u64) {
+        (self.shadow.applied(), self.shadow.tables_digest())
     }
 
     /// Checks an entry that a process is told to apply.
-    pub(crate) fn on_apply(&mut self, ledger: &Ledger, host: NodeIndex, entry: &Entry) -> Verdict {
-        let handed = &mut self.handed[host.index()];
-        let expected = handed.next();
-        *handed = entry.slot;
+    pub(crate) fn on_apply(&mut self, ledger: &Ledger, host: NodeIndex, entry: &Entry) -> CheckResult {
+        let last_applied = &mut self.last_applied[host.index()];
+        let expected = last_applied.next();
+        *last_applied = entry.slot;
         ensure!(
             entry.slot == expected,
             Applied,
@@ -77,7 +77,7 @@ impl Applied {
     }
 
     /// Checks a state machine's digest and revision at its applied slot.
-    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> Verdict {
+    pub(crate) fn on_state(&self, host: NodeIndex, machine: &Machine) -> CheckResult {
         let slot = machine.applied();
         let expected = if slot == Slot::ZERO {
             Some((0, Revision::FIRST))

@@ -4,13 +4,13 @@
 
 use paxos::{Ballot, Message, LeaseRelease, message};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
 
 /// Checks a message sent by process `boot` of `host`, whose highest durable promise is `durable`.
-pub(crate) fn check(ledger: &mut Ledger, host: NodeIndex, boot: u64, durable: Ballot, message: &Message) -> Verdict {
+pub(crate) fn check(ledger: &mut Ledger, host: NodeIndex, boot: u64, durable: Ballot, message: &Message) -> CheckResult {
     let (Message::Prepare(message::Prepare { ballot, .. })
     | Message::HandOver(message::HandOver {
         release: LeaseRelease { ballot, .. },

@@ -2,21 +2,21 @@
 
 use paxos::{Record, Status, Write};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
 
 /// The maximum number of outputs for one batch of inputs.
-const OUTPUTS: usize = 50_000;
+const MAX_OUTPUTS: usize = 50_000;
 /// The maximum number of writes queued for a disk.
-const WRITES: usize = 50_000;
+const MAX_QUEUED_WRITES: usize = 50_000;
 /// The maximum number of consecutive wake-ups of a process during which no time passes.
-const WAKES: u32 = 1000;
+const MAX_IMMEDIATE_WAKEUPS: u32 = 1000;
 
 /// Checks the number of outputs that a process produced for one batch of inputs.
-pub(crate) fn on_outputs(host: NodeIndex, outputs: usize) -> Verdict {
+pub(crate) fn on_outputs(host: NodeIndex, outputs: usize) -> CheckResult {
     ensure!(
-        outputs <= OUTPUTS,
+        outputs <= MAX_OUTPUTS,
         Bounds,
         "{host} has made {outputs} outputs of one batch of inputs"
     );
@@ -24,22 +24,22 @@ pub(crate) fn on_outputs(host: NodeIndex, outputs: usize) -> Verdict {
 }
 
 /// Checks the number of writes queued for a disk.
-pub(crate) fn on_backlog(host: NodeIndex, writes: usize) -> Verdict {
-    ensure!(writes <= WRITES, Bounds, "{writes} writes wait for the disk of {host}");
+pub(crate) fn on_backlog(host: NodeIndex, writes: usize) -> CheckResult {
+    ensure!(writes <= MAX_QUEUED_WRITES, Bounds, "{writes} writes wait for the disk of {host}");
     Ok(())
 }
 
 /// The number of slots that a node may hold beyond its window, because its recorded chosen prefix may be out of date.
-const SLACK: u64 = 4096;
+const EXTRA_SLOTS: u64 = 4096;
 
 /// The assumed size of a configuration change, to which the batch size limit does not apply.
-const CHANGE: usize = 1024;
+const CONFIGURATION_BYTES: usize = 1024;
 
 /// Checks the memory use that a replica reports, while `writes` of its writes are not yet durable.
-pub(crate) fn on_status(host: NodeIndex, status: &Status, plan: &Plan, writes: usize) -> Verdict {
+pub(crate) fn on_status(host: NodeIndex, status: &Status, plan: &Plan, writes: usize) -> CheckResult {
     let (alpha, options) = (plan.configuration.alpha(), &plan.tuning);
     ensure!(
-        status.last.0 <= status.known.0 + 2 * alpha + SLACK,
+        status.last.0 <= status.known.0 + 2 * alpha + EXTRA_SLOTS,
         Bounds,
         "{host} holds slot {}, but knows of {} as chosen and has a window of {alpha}",
         status.last,
@@ -47,7 +47,7 @@ pub(crate) fn on_status(host: NodeIndex, status: &Status, plan: &Plan, writes: u
     );
     // Allow a full batch or a configuration change for each slot that is unapplied or not yet durable, plus the cache.
     let slots = status.last.0 - status.applied.0 + writes as u64 + 1;
-    let most = options.cache_bytes as u64 + slots * (options.max_batch_bytes.max(CHANGE) as u64 + 64);
+    let most = options.cache_bytes as u64 + slots * (options.max_batch_bytes.max(CONFIGURATION_BYTES) as u64 + 64);
     ensure!(
         status.log_bytes as u64 <= most,
         Bounds,
@@ -66,7 +66,7 @@ pub(crate) fn on_status(host: NodeIndex, status: &Status, plan: &Plan, writes: u
 }
 
 /// Checks a write that a process issues. `room` is whether the process was told that its disk has free space (E5).
-pub(crate) fn on_write(host: NodeIndex, write: &Write, room: bool) -> Verdict {
+pub(crate) fn on_write(host: NodeIndex, write: &Write, room: bool) -> CheckResult {
     ensure!(
         room || write.records.is_empty(),
         Bounds,
@@ -77,7 +77,7 @@ pub(crate) fn on_write(host: NodeIndex, write: &Write, room: bool) -> Verdict {
 }
 
 /// E6: checks a write that a process issues while `unwritten` bytes are queued for its disk. `most` is the limit.
-pub(crate) fn on_value(host: NodeIndex, write: &Write, unwritten: usize, most: usize) -> Verdict {
+pub(crate) fn on_value(host: NodeIndex, write: &Write, unwritten: usize, most: usize) -> CheckResult {
     let taken = |record: &Record| matches!(record, Record::Voted { .. } | Record::Learned { .. });
     ensure!(
         unwritten < most || !write.records.iter().any(taken),
@@ -88,9 +88,9 @@ pub(crate) fn on_value(host: NodeIndex, write: &Write, unwritten: usize, most: u
 }
 
 /// Checks how often a process was woken without time passing.
-pub(crate) fn on_wakes(host: NodeIndex, wakes: u32, why: &dyn std::fmt::Debug) -> Verdict {
+pub(crate) fn on_wakes(host: NodeIndex, wakes: u32, why: &dyn std::fmt::Debug) -> CheckResult {
     ensure!(
-        wakes <= WAKES,
+        wakes <= MAX_IMMEDIATE_WAKEUPS,
         Bounds,
         "{host} asked {wakes} times to be woken at once, the last time for {why:?}"
     );

@@ -4,11 +4,11 @@
 
 use paxos::Slot;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::ledger::{Ledger, same};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::ledger::{Ledger, same_value};
 
 /// Checks a slot that has a new proposal or has just been chosen.
-pub(crate) fn check(ledger: &Ledger, slot: Slot) -> Verdict {
+pub(crate) fn check(ledger: &Ledger, slot: Slot) -> CheckResult {
     let Some(facts) = ledger.slot(slot) else { return Ok(()) };
     let Some((ballot, value)) = facts.chosen() else {
         return Ok(());
@@ -16,7 +16,7 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot) -> Verdict {
     let other = facts
         .proposals
         .iter()
-        .find(|later| later.ballot > ballot && !same(&later.value, value));
+        .find(|later| later.ballot > ballot && !same_value(&later.value, value));
     if let Some(other) = other {
         ensure!(
             false,

@@ -3,22 +3,22 @@
 
 use paxos::{JournalEntry, Message, Record, Slot, Value, message};
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::ledger::{Ledger, same};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::ledger::{Ledger, same_value};
 use crate::node_index::NodeIndex;
-use crate::world::store::Store;
+use crate::world::store::JournalContents;
 
 /// Checks a record that a process writes.
-pub(crate) fn on_record(ledger: &Ledger, host: NodeIndex, record: &Record) -> Verdict {
+pub(crate) fn on_record(ledger: &Ledger, host: NodeIndex, record: &Record) -> CheckResult {
     match record {
-        Record::Chosen(slot) => prefix(ledger, host, *slot, "records that all is chosen"),
+        Record::Chosen(slot) => check_prefix(ledger, host, *slot, "records that all is chosen"),
         Record::Learned { slot, value } => chosen(ledger, host, *slot, value, "learned"),
         Record::Promised(_) | Record::Voted { .. } | Record::Configurations(_) | Record::Heard(_) => Ok(()),
     }
 }
 
 /// Checks that the log holds the chosen values when the durable chosen prefix advances from `from` to `to`.
-pub(crate) fn on_durable_prefix(ledger: &Ledger, host: NodeIndex, store: &Store, from: Slot, to: Slot) -> Verdict {
+pub(crate) fn on_durable_prefix(ledger: &Ledger, host: NodeIndex, store: &JournalContents, from: Slot, to: Slot) -> CheckResult {
     for slot in from.0 + 1..=to.0 {
         let slot = Slot(slot);
         if slot <= store.trimmed {
@@ -38,7 +38,7 @@ pub(crate) fn on_durable_prefix(ledger: &Ledger, host: NodeIndex, store: &Store,
 }
 
 /// Checks the claims in a message that a node sends.
-pub(crate) fn on_send(ledger: &Ledger, host: NodeIndex, message: &Message) -> Verdict {
+pub(crate) fn on_send(ledger: &Ledger, host: NodeIndex, message: &Message) -> CheckResult {
     match message {
         Message::Canvass(message::Canvass { chosen, .. })
         | Message::CanvassReply(message::CanvassReply { chosen, .. })
@@ -48,21 +48,21 @@ pub(crate) fn on_send(ledger: &Ledger, host: NodeIndex, message: &Message) -> Ve
         | Message::HandOver(message::HandOver { chosen, .. })
         | Message::Heartbeat(message::Heartbeat { chosen, .. })
         | Message::HeartbeatAck(message::HeartbeatAck { chosen, .. }) => {
-            prefix(ledger, host, *chosen, "says that all is chosen")
+            check_prefix(ledger, host, *chosen, "says that all is chosen")
         }
-        Message::Promise(message::Promise { chosen, trimmed, .. }) => prefix(
+        Message::Promise(message::Promise { chosen, trimmed, .. }) => check_prefix(
             ledger,
             host,
             (*chosen).max(*trimmed),
             "promises and says that all is chosen",
         ),
-        Message::Trimmed(message::Trimmed { trimmed }) => prefix(ledger, host, *trimmed, "has trimmed"),
+        Message::Trimmed(message::Trimmed { trimmed }) => check_prefix(ledger, host, *trimmed, "has trimmed"),
         Message::Chosen(message::Chosen {
             from,
             values,
             chosen: up_to,
         }) => {
-            prefix(ledger, host, *up_to, "says that all is chosen")?;
+            check_prefix(ledger, host, *up_to, "says that all is chosen")?;
             for (slot, value) in (from.0..).zip(values) {
                 chosen(ledger, host, Slot(slot), value, "sends a peer")?;
             }
@@ -72,7 +72,7 @@ pub(crate) fn on_send(ledger: &Ledger, host: NodeIndex, message: &Message) -> Ve
     }
 }
 
-fn prefix(ledger: &Ledger, host: NodeIndex, slot: Slot, how: &str) -> Verdict {
+fn check_prefix(ledger: &Ledger, host: NodeIndex, slot: Slot, how: &str) -> CheckResult {
     let known = ledger.chosen_prefix();
     ensure!(
         slot <= known,
@@ -83,10 +83,10 @@ fn prefix(ledger: &Ledger, host: NodeIndex, slot: Slot, how: &str) -> Verdict {
 }
 
 /// Checks that `value` is chosen in `slot`.
-pub(crate) fn chosen(ledger: &Ledger, host: NodeIndex, slot: Slot, value: &Value, how: &str) -> Verdict {
+pub(crate) fn chosen(ledger: &Ledger, host: NodeIndex, slot: Slot, value: &Value, how: &str) -> CheckResult {
     let fact = ledger.chosen(slot);
     ensure!(
-        fact.is_some_and(|fact| same(fact, value)),
+        fact.is_some_and(|fact| same_value(fact, value)),
         Claims,
         "{host} {how} {value:?} in slot {slot}, where the durable votes show that {fact:?} is chosen"
     );

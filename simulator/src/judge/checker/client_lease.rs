@@ -4,39 +4,39 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::world::clock::Moment;
+use crate::judge::checker::{CheckResult, ensure};
+use crate::world::clock::TrueTime;
 
 /// The lifetime that was guaranteed to a client, and the actual expiry.
 #[derive(Copy, Clone, Debug, Default)]
-struct Promised {
+struct LeaseGuarantee {
     /// The earliest moment at which the lease may expire.
-    until: Moment,
-    ended: Option<Moment>,
+    until: TrueTime,
+    ended: Option<TrueTime>,
 }
 
 /// All leases of a run, by ID. IDs are never reused.
 #[derive(Debug, Default)]
-pub(crate) struct ClientLeases(BTreeMap<i64, Promised>);
+pub(crate) struct ClientLeases(BTreeMap<i64, LeaseGuarantee>);
 
 impl ClientLeases {
     /// Records that a grant or keep-alive, sent at `sent`, was acknowledged with the TTL `lasts`.
-    pub(crate) fn on_kept(&mut self, id: i64, lasts: Duration, sent: Moment) -> Verdict {
+    pub(crate) fn on_renewed(&mut self, id: i64, lasts: Duration, sent: TrueTime) -> CheckResult {
         let promised = self.0.entry(id).or_default();
         promised.until = promised.until.max(sent + lasts);
         promised.check(id)
     }
 
     /// Records that the expiry of a lease was chosen.
-    pub(crate) fn on_expired(&mut self, id: i64, now: Moment) -> Verdict {
+    pub(crate) fn on_expired(&mut self, id: i64, now: TrueTime) -> CheckResult {
         let promised = self.0.entry(id).or_default();
         promised.ended = Some(now);
         promised.check(id)
     }
 }
 
-impl Promised {
-    fn check(&self, id: i64) -> Verdict {
+impl LeaseGuarantee {
+    fn check(&self, id: i64) -> CheckResult {
         ensure!(
             self.ended.is_none_or(|ended| ended >= self.until),
             ClientLease,
@@ -53,13 +53,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_early_end_is_noticed_whichever_is_heard_first() {
+    fn an_early_expiry_is_detected_in_either_order() {
         let lasts = Duration::from_nanos(10);
         let mut leases = ClientLeases::default();
-        assert!(leases.on_kept(1, lasts, Moment(5)).is_ok());
-        assert!(leases.on_expired(1, Moment(15)).is_ok());
-        assert!(leases.on_kept(1, lasts, Moment(6)).is_err());
-        assert!(leases.on_expired(2, Moment(9)).is_ok());
-        assert!(leases.on_kept(2, lasts, Moment(0)).is_err());
+        assert!(leases.on_renewed(1, lasts, TrueTime(5)).is_ok());
+        assert!(leases.on_expired(1, TrueTime(15)).is_ok());
+        assert!(leases.on_renewed(1, lasts, TrueTime(6)).is_err());
+        assert!(leases.on_expired(2, TrueTime(9)).is_ok());
+        assert!(leases.on_renewed(2, lasts, TrueTime(0)).is_err());
     }
 }

@@ -6,12 +6,12 @@
 use paxos::{Configurations, Slot};
 use quorum::{Epoch, NodeSet};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 use crate::node_index::NodeIndex;
 
 /// Checks the configurations that a node records or reports.
-pub(crate) fn check(ledger: &Ledger, host: NodeIndex, known: &Configurations) -> Verdict {
+pub(crate) fn check(ledger: &Ledger, host: NodeIndex, known: &Configurations) -> CheckResult {
     for (from, configuration) in known.entries() {
         ensure!(
             ledger.governs(*from, configuration),
@@ -19,7 +19,7 @@ pub(crate) fn check(ledger: &Ledger, host: NodeIndex, known: &Configurations) ->
             "{host} has epoch {} in force from slot {from}, which does not follow from the log",
             configuration.epoch()
         );
-        let returned = ledger.returned(configuration);
+        let returned = ledger.readded_member(configuration);
         ensure!(
             returned.is_none(),
             Configurations,
@@ -32,7 +32,7 @@ pub(crate) fn check(ledger: &Ledger, host: NodeIndex, known: &Configurations) ->
 
 /// Checks the configurations in the state at `applied` with which a node starts. `kept` is `None` if there was no
 /// change up to that slot (C3).
-pub(crate) fn on_state(ledger: &Ledger, host: NodeIndex, applied: Slot, kept: Option<Configurations>) -> Verdict {
+pub(crate) fn on_state(ledger: &Ledger, host: NodeIndex, applied: Slot, kept: Option<Configurations>) -> CheckResult {
     let all = ledger.as_of(applied);
     let first_only = all.entries().len() == 1 && all.newest_from() == Slot(1);
     let right = kept.as_ref().map_or(first_only, |kept| *kept == all);
@@ -46,7 +46,7 @@ pub(crate) fn on_state(ledger: &Ledger, host: NodeIndex, applied: Slot, kept: Op
 
 /// Checks a leader's report that all configurations before `epoch` are retired. `keepers` returns the nodes that have
 /// ever durably recorded all slots before a given one as chosen.
-pub(crate) fn on_retired(ledger: &Ledger, host: NodeIndex, epoch: Epoch, keepers: impl Fn(Slot) -> NodeSet) -> Verdict {
+pub(crate) fn on_retired(ledger: &Ledger, host: NodeIndex, epoch: Epoch, keepers: impl Fn(Slot) -> NodeSet) -> CheckResult {
     let keepers = ledger.could_retire(epoch, keepers);
     ensure!(
         keepers == Some(true),

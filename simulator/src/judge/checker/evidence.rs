@@ -3,10 +3,10 @@
 
 use paxos::{Ballot, JournalEntry, Message, Slot, Vote, message};
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::ledger::{Ledger, same};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::ledger::{Ledger, same_value};
 use crate::node_index::NodeIndex;
-use crate::world::store::Store;
+use crate::world::store::JournalContents;
 
 /// Checks a message sent by `host`, whose disk holds `store`. `durable` is the node's highest durable promise, and
 /// `asked` is the highest one for which it has issued a write.
@@ -14,10 +14,10 @@ pub(crate) fn check(
     ledger: &mut Ledger,
     host: NodeIndex,
     message: &Message,
-    store: &Store,
+    store: &JournalContents,
     durable: Ballot,
     asked: Ballot,
-) -> Verdict {
+) -> CheckResult {
     match message {
         Message::Promise(message::Promise {
             ballot,
@@ -43,9 +43,9 @@ pub(crate) fn check(
                 "{host} promises {ballot}, but durable is only {durable}"
             );
             for vote in votes {
-                reported(ledger, host, *ballot, vote)?;
+                check_reported_vote(ledger, host, *ballot, vote)?;
             }
-            complete(
+            check_page_complete(
                 host,
                 *ballot,
                 (*from).max(chosen.next()),
@@ -82,8 +82,8 @@ pub(crate) fn check(
 }
 
 /// Checks that a vote in a promise is durable. A node may also report a chosen value as a vote in the promised ballot.
-fn reported(ledger: &Ledger, host: NodeIndex, ballot: Ballot, vote: &Vote) -> Verdict {
-    let learned = || vote.ballot == ballot && ledger.chosen(vote.slot).is_some_and(|value| same(value, &vote.value));
+fn check_reported_vote(ledger: &Ledger, host: NodeIndex, ballot: Ballot, vote: &Vote) -> CheckResult {
+    let learned = || vote.ballot == ballot && ledger.chosen(vote.slot).is_some_and(|value| same_value(value, &vote.value));
     ensure!(
         ledger.has_voted(host, vote.slot, vote.ballot, &vote.value) || learned(),
         Evidence,
@@ -93,7 +93,7 @@ fn reported(ledger: &Ledger, host: NodeIndex, ballot: Ballot, vote: &Vote) -> Ve
 }
 
 /// Checks that a page contains every durable vote in its range that is below the promised ballot.
-fn complete(host: NodeIndex, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote], store: &Store) -> Verdict {
+fn check_page_complete(host: NodeIndex, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote], store: &JournalContents) -> CheckResult {
     let mut rest = votes.iter().peekable();
     for (slot, logged) in store.log.range(from, to) {
         let JournalEntry::Voted(voted, value) = logged else { continue };
@@ -103,7 +103,7 @@ fn complete(host: NodeIndex, ballot: Ballot, from: Slot, to: Slot, votes: &[Vote
         while rest.next_if(|vote| vote.slot < slot).is_some() {}
         let there = rest
             .peek()
-            .is_some_and(|vote| vote.slot == slot && vote.ballot == *voted && same(&vote.value, value));
+            .is_some_and(|vote| vote.slot == slot && vote.ballot == *voted && same_value(&vote.value, value));
         ensure!(
             there,
             Evidence,

@@ -4,11 +4,11 @@
 use paxos::{Message, Slot, message};
 use quorum::NodeSet;
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::node_index::NodeIndex;
 
 /// Checks a request to trim a journal up to `trimmed`.
-pub(crate) fn on_trim(host: NodeIndex, trimmed: Slot, flushed: Slot) -> Verdict {
+pub(crate) fn on_trim(host: NodeIndex, trimmed: Slot, flushed: Slot) -> CheckResult {
     ensure!(
         trimmed <= flushed,
         Trimming,
@@ -20,7 +20,7 @@ pub(crate) fn on_trim(host: NodeIndex, trimmed: Slot, flushed: Slot) -> Verdict 
 /// Checks a message that a node sends. `flushed` is the durable slot of each node's state machine. Claims about all
 /// members are checked only against the nodes in `always`, because the sender may not know a node that was not always a
 /// member.
-pub(crate) fn on_send(host: NodeIndex, message: &Message, flushed: &[Slot], always: NodeSet) -> Verdict {
+pub(crate) fn on_send(host: NodeIndex, message: &Message, flushed: &[Slot], always: NodeSet) -> CheckResult {
     match message {
         Message::HeartbeatAck(message::HeartbeatAck { flushed: said, .. }) => {
             let fact = flushed[host.index()];

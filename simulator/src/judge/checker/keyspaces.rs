@@ -2,30 +2,30 @@
 
 use quorum::{Configuration, Epoch};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 
 /// Tracks the membership changes of one keyspace.
 #[derive(Default)]
-pub(crate) struct Followed {
+pub(crate) struct MembershipFollowChecker {
     /// The configurations that leaders requested, each with the epoch of `default` that it follows.
-    asked: Vec<(Configuration, Epoch)>,
+    requested: Vec<(Configuration, Epoch)>,
     /// The last epoch that was checked. `newest` is the newest epoch of `default` that was followed up to then.
-    judged: u64,
+    checked_epoch: u64,
     newest: u64,
 }
 
-impl Followed {
+impl MembershipFollowChecker {
     /// Records that a leader requests the configuration `next`, to follow epoch `cluster` of `default`.
-    pub(crate) fn ask(&mut self, next: &Configuration, cluster: Epoch) {
-        self.asked.push((next.clone(), cluster));
+    pub(crate) fn on_requested(&mut self, next: &Configuration, cluster: Epoch) {
+        self.requested.push((next.clone(), cluster));
     }
 
     /// Checks the changes that have taken effect since the last call.
-    pub(crate) fn judge(&mut self, ledger: &Ledger) -> Verdict {
-        for made in ledger.since(Epoch(self.judged)) {
-            self.judged = made.epoch().0;
-            let by = self.asked.iter().filter(|(next, _)| next == made);
+    pub(crate) fn check(&mut self, ledger: &Ledger) -> CheckResult {
+        for made in ledger.since(Epoch(self.checked_epoch)) {
+            self.checked_epoch = made.epoch().0;
+            let by = self.requested.iter().filter(|(next, _)| next == made);
             let Some(cluster) = by.map(|(_, cluster)| cluster.0).max() else {
                 continue;
             };

@@ -11,12 +11,12 @@ use std::time::Duration;
 use paxos::{Ballot, Slot};
 use quorum::Epoch;
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::node_index::NodeIndex;
 
 /// A node that would serve a read under a leader lease.
 #[derive(Debug)]
-pub(crate) struct Holder {
+pub(crate) struct LeaseHolder {
     pub(crate) host: NodeIndex,
     /// The ballot in which the node leads.
     pub(crate) ballot: Ballot,
@@ -26,7 +26,7 @@ pub(crate) struct Holder {
 
 /// Checks that `host` may start leading with `ballot` in the slots of epoch `opened`, while `holders` hold leases. All
 /// slots before a holder's first open slot are already chosen, so a second leader for only those slots is harmless.
-pub(crate) fn on_leading(host: NodeIndex, ballot: Ballot, opened: Epoch, holders: &[Holder]) -> Verdict {
+pub(crate) fn on_leading(host: NodeIndex, ballot: Ballot, opened: Epoch, holders: &[LeaseHolder]) -> CheckResult {
     let beside = holders
         .iter()
         .find(|holder| holder.host != host && holder.ballot < ballot && opened >= holder.open);
@@ -40,7 +40,7 @@ pub(crate) fn on_leading(host: NodeIndex, ballot: Ballot, opened: Epoch, holders
 
 /// Checks a read lease with which `host` would serve the state after `prefix`, while some node may have applied
 /// `shown`.
-pub(crate) fn on_read_lease(host: NodeIndex, prefix: Slot, shown: Slot) -> Verdict {
+pub(crate) fn on_read_lease(host: NodeIndex, prefix: Slot, shown: Slot) -> CheckResult {
     ensure!(
         shown <= prefix,
         Stale,
@@ -51,7 +51,7 @@ pub(crate) fn on_read_lease(host: NodeIndex, prefix: Slot, shown: Slot) -> Verdi
 
 /// Checks a node's report that its state, at slot `applied`, is at most `stale` old. `seen` is the slot that clients
 /// had seen that long ago, measured by the slowest clock.
-pub(crate) fn on_stale(host: NodeIndex, applied: Slot, stale: Duration, seen: Slot) -> Verdict {
+pub(crate) fn on_stale(host: NodeIndex, applied: Slot, stale: Duration, seen: Slot) -> CheckResult {
     ensure!(
         seen <= applied,
         Stale,

@@ -3,14 +3,14 @@
 
 use paxos::{MemberId, Message, Record, Write};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 
 /// Checks a write that a process issues.
-pub(crate) fn on_write(ledger: &Ledger, who: MemberId, write: &Write) -> Verdict {
+pub(crate) fn on_write(ledger: &Ledger, who: MemberId, write: &Write) -> CheckResult {
     let votes = |record: &Record| matches!(record, Record::Promised(_) | Record::Voted { .. });
     ensure!(
-        !write.records.iter().any(votes) || ledger.knows(who),
+        !write.records.iter().any(votes) || ledger.was_ever_member(who),
         Membership,
         "{who:?} is not a member, but records {:?}",
         write.records
@@ -19,7 +19,7 @@ pub(crate) fn on_write(ledger: &Ledger, who: MemberId, write: &Write) -> Verdict
 }
 
 /// Checks a message that a node sends.
-pub(crate) fn on_send(ledger: &Ledger, from: MemberId, to: MemberId, message: &Message) -> Verdict {
+pub(crate) fn on_send(ledger: &Ledger, from: MemberId, to: MemberId, message: &Message) -> CheckResult {
     let votes = matches!(
         message,
         Message::Prepare(_)
@@ -30,7 +30,7 @@ pub(crate) fn on_send(ledger: &Ledger, from: MemberId, to: MemberId, message: &M
             | Message::HandOver(_)
     );
     ensure!(
-        !votes || (ledger.knows(from) && ledger.knows(to)),
+        !votes || (ledger.was_ever_member(from) && ledger.was_ever_member(to)),
         Membership,
         "{from:?} sends {to:?}, and one of them is not a member: {message:?}"
     );

@@ -120,7 +120,7 @@ impl fmt::Display for Violation {
 }
 
 /// The result of a check.
-pub(crate) type Verdict = Result<(), Violation>;
+pub(crate) type CheckResult = Result<(), Violation>;
 
 /// Returns a violation unless the condition holds.
 macro_rules! ensure {

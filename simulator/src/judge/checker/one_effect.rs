@@ -5,19 +5,19 @@
 use paxos::{Ballot, CommandId, Slot, Value};
 use storage::machine::Revision;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::commands::{CommandFacts, Commands, Fate};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::commands::{CommandFacts, CommandRegistry, CommandOutcome};
 
 /// Checks the commands of a slot that has just been chosen.
-pub(crate) fn on_chosen(commands: &mut Commands, slot: Slot, value: &Value) -> Verdict {
+pub(crate) fn on_chosen(commands: &mut CommandRegistry, slot: Slot, value: &Value) -> CheckResult {
     let Value::Commands(batch) = value else { return Ok(()) };
     for command in batch.iter() {
-        let Some(known) = commands.of_mut(command.id) else {
+        let Some(known) = commands.get_mut(command.id) else {
             continue;
         };
         known.chosen.get_or_insert(slot);
         ensure!(
-            known.fate != Fate::Refused,
+            known.outcome != CommandOutcome::Refused,
             ExactlyOnce,
             "command {:?} was refused, yet slot {slot} has it",
             command.id
@@ -27,17 +27,17 @@ pub(crate) fn on_chosen(commands: &mut Commands, slot: Slot, value: &Value) -> V
 }
 
 /// Checks the first proposal of a value in a slot. A leader must not propose a command that it has rejected.
-pub(crate) fn on_proposal(commands: &mut Commands, ballot: Ballot, value: &Value) -> Verdict {
+pub(crate) fn on_proposal(commands: &mut CommandRegistry, ballot: Ballot, value: &Value) -> CheckResult {
     let Value::Commands(batch) = value else { return Ok(()) };
     for command in batch.iter() {
-        let Some(known) = commands.of_mut(command.id) else {
+        let Some(known) = commands.get_mut(command.id) else {
             continue;
         };
         let first = known.proposed.is_none_or(|lowest| ballot < lowest);
         if first {
             known.proposed = Some(ballot);
         }
-        returned(known, command.id)?;
+        check_not_returned(known, command.id)?;
         ensure!(
             !known.late,
             ExactlyOnce,
@@ -50,11 +50,11 @@ pub(crate) fn on_proposal(commands: &mut Commands, ballot: Ballot, value: &Value
 
 /// Records that the leader of `ballot` returned forwarded commands to their origin, which asserts that it did not
 /// propose them.
-pub(crate) fn on_returned(commands: &mut Commands, ballot: Ballot, ids: impl Iterator<Item = CommandId>) -> Verdict {
+pub(crate) fn on_returned(commands: &mut CommandRegistry, ballot: Ballot, ids: impl Iterator<Item = CommandId>) -> CheckResult {
     for id in ids {
-        if let Some(known) = commands.of_mut(id) {
+        if let Some(known) = commands.get_mut(id) {
             known.returned.push(ballot);
-            returned(known, id)?;
+            check_not_returned(known, id)?;
         }
     }
     Ok(())
@@ -62,7 +62,7 @@ pub(crate) fn on_returned(commands: &mut Commands, ballot: Ballot, ids: impl Ite
 
 /// Checks that the first leader to propose a command did not return it. A later leader may return it, because a command
 /// that is resent in a later ballot is already known to be in doubt.
-fn returned(known: &CommandFacts, id: CommandId) -> Verdict {
+fn check_not_returned(known: &CommandFacts, id: CommandId) -> CheckResult {
     ensure!(
         known.proposed.is_none_or(|lowest| !known.returned.contains(&lowest)),
         ExactlyOnce,
@@ -74,7 +74,7 @@ fn returned(known: &CommandFacts, id: CommandId) -> Verdict {
 
 /// Compares the revision after `slot` in the reference store, which applies each command once, with that of the state
 /// machine.
-pub(crate) fn on_prefix(slot: Slot, expected: Revision, found: Revision) -> Verdict {
+pub(crate) fn on_prefix(slot: Slot, expected: Revision, found: Revision) -> CheckResult {
     ensure!(
         expected == found,
         ExactlyOnce,
@@ -84,11 +84,11 @@ pub(crate) fn on_prefix(slot: Slot, expected: Revision, found: Revision) -> Verd
 }
 
 /// Checks a command whose client is told that it was definitely not applied.
-pub(crate) fn on_refused(commands: &mut Commands, id: CommandId) -> Verdict {
-    let Some(known) = commands.of_mut(id) else {
+pub(crate) fn on_refused(commands: &mut CommandRegistry, id: CommandId) -> CheckResult {
+    let Some(known) = commands.get_mut(id) else {
         return Ok(());
     };
-    known.fate = Fate::Refused;
+    known.outcome = CommandOutcome::Refused;
     ensure!(
         known.chosen.is_none(),
         ExactlyOnce,

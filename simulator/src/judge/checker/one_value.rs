@@ -3,11 +3,11 @@
 
 use paxos::{Ballot, Slot};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::ledger::Ledger;
 
 /// Checks a proposal that was just added to the ledger.
-pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot) -> Verdict {
+pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot) -> CheckResult {
     let Some(facts) = ledger.slot(slot) else { return Ok(()) };
     let mut values = facts
         .proposals

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 
 use paxos::Slot;
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::judge::trace::digest;
 use crate::node_index::NodeIndex;
 
 /// The digest of each piece read so far, by slot and piece number, with the node that read it first.
 #[derive(Default)]
-pub(crate) struct Pieces {
+pub(crate) struct SnapshotPieces {
     known: BTreeMap<(Slot, u64), (u64, NodeIndex)>,
 }
 
-impl Pieces {
+impl SnapshotPieces {
     /// Checks a piece that a node has read for a peer.
-    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> Verdict {
+    pub(crate) fn on_piece(&mut self, host: NodeIndex, slot: Slot, number: u64, payload: &[u8]) -> CheckResult {
         let found = digest(payload);
         let (known, first) = *self.known.entry((slot, number)).or_insert((found, host));
         ensure!(

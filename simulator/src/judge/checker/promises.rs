@@ -6,31 +6,31 @@
 
 use paxos::{Ballot, Record};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::node_index::NodeIndex;
 
 #[derive(Clone, Copy, Default)]
-struct Acceptor {
+struct AcceptorPromises {
     /// The highest ballot in any promise or vote for which the process has issued a write.
-    asked: Ballot,
+    issued: Ballot,
     /// The highest ballot that is durably recorded.
     durable: Ballot,
 }
 
-pub(crate) struct Promises {
-    acceptors: Vec<Acceptor>,
+pub(crate) struct PromiseChecker {
+    acceptors: Vec<AcceptorPromises>,
 }
 
-impl Promises {
-    pub(crate) fn new(nodes: usize) -> Promises {
-        Promises {
-            acceptors: vec![Acceptor::default(); nodes],
+impl PromiseChecker {
+    pub(crate) fn new(nodes: usize) -> PromiseChecker {
+        PromiseChecker {
+            acceptors: vec![AcceptorPromises::default(); nodes],
         }
     }
 
     /// Returns the highest promise for which the process has issued a write.
-    pub(crate) fn asked(&self, host: NodeIndex) -> Ballot {
-        self.acceptors[host.index()].asked
+    pub(crate) fn issued(&self, host: NodeIndex) -> Ballot {
+        self.acceptors[host.index()].issued
     }
 
     /// Returns the highest durable promise.
@@ -39,22 +39,22 @@ impl Promises {
     }
 
     /// Checks a record that a process writes.
-    pub(crate) fn on_record(&mut self, host: NodeIndex, record: &Record) -> Verdict {
-        let asked = self.acceptors[host.index()].asked;
-        self.acceptors[host.index()].asked = asked.max(ballot_of(record));
+    pub(crate) fn on_record(&mut self, host: NodeIndex, record: &Record) -> CheckResult {
+        let issued = self.acceptors[host.index()].issued;
+        self.acceptors[host.index()].issued = issued.max(ballot_of(record));
         match record {
             Record::Promised(ballot) => {
                 ensure!(
-                    *ballot >= asked,
+                    *ballot >= issued,
                     PromisesGrow,
-                    "{host} promises {ballot} after it had promised {asked}"
+                    "{host} promises {ballot} after it had promised {issued}"
                 );
             }
             Record::Voted { slot, ballot, .. } => {
                 ensure!(
-                    *ballot >= asked,
+                    *ballot >= issued,
                     NoVoteBelow,
-                    "{host} votes in {ballot}, slot {slot}, after it had promised {asked}"
+                    "{host} votes in {ballot}, slot {slot}, after it had promised {issued}"
                 );
             }
             Record::Learned { .. } | Record::Chosen(_) | Record::Configurations(_) | Record::Heard(_) => {}
@@ -69,12 +69,12 @@ impl Promises {
     }
 
     /// Resets a node that has a new disk and is therefore a new member.
-    pub(crate) fn begin_life(&mut self, host: NodeIndex) {
-        self.acceptors[host.index()] = Acceptor::default();
+    pub(crate) fn begin_incarnation(&mut self, host: NodeIndex) {
+        self.acceptors[host.index()] = AcceptorPromises::default();
     }
 
     /// Checks the promise that a process recovered from its disk.
-    pub(crate) fn on_found(&self, host: NodeIndex, promised: Ballot) -> Verdict {
+    pub(crate) fn on_recovered(&self, host: NodeIndex, promised: Ballot) -> CheckResult {
         let durable = self.acceptors[host.index()].durable;
         ensure!(
             promised >= durable,
@@ -87,7 +87,7 @@ impl Promises {
     /// Resets the issued promise to the durable one when a process starts.
     pub(crate) fn on_start(&mut self, host: NodeIndex) {
         let acceptor = &mut self.acceptors[host.index()];
-        acceptor.asked = acceptor.durable;
+        acceptor.issued = acceptor.durable;
     }
 }
 

@@ -5,11 +5,11 @@
 
 use quorum::NodeSet;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::ledger::Quorums;
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::ledger::QuorumTable;
 
 /// Checks the quorums at the start of a run.
-pub(crate) fn check(quorums: &Quorums, nodes: usize) -> Verdict {
+pub(crate) fn check(quorums: &QuorumTable, nodes: usize) -> CheckResult {
     let sets = || (0..1u64 << nodes).map(NodeSet::from_bits);
     for one in sets().filter(|set| quorums.is_phase1(*set)) {
         // Take the largest disjoint set. If that is not a quorum, no smaller set is.
@@ -28,8 +28,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quorums_that_miss_each_other_are_noticed() {
-        let counts = |one, two| Quorums::tabulate(5, move |set| set.len() >= one, move |set| set.len() >= two);
+    fn disjoint_quorums_are_detected() {
+        let counts = |one, two| QuorumTable::tabulate(5, move |set| set.len() >= one, move |set| set.len() >= two);
         assert!(check(&counts(4, 2), 5).is_ok());
         assert!(check(&counts(3, 3), 5).is_ok());
         assert!(check(&counts(3, 2), 5).is_err());

@@ -6,23 +6,23 @@
 
 use paxos::Slot;
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::world::workload::OpId;
 
 #[derive(Default)]
-pub(crate) struct RealTime {
+pub(crate) struct RealTimeChecker {
     /// The highest slot whose effect any completed operation has observed.
     shown: Slot,
 }
 
-impl RealTime {
+impl RealTimeChecker {
     /// Returns the slot after which an operation that begins now must be ordered.
     pub(crate) fn begin(&self) -> Slot {
         self.shown
     }
 
     /// Checks a completed write, which must be ordered after `begun`.
-    pub(crate) fn on_done(&mut self, op: OpId, slot: Slot, begun: Slot) -> Verdict {
+    pub(crate) fn on_done(&mut self, op: OpId, slot: Slot, begun: Slot) -> CheckResult {
         self.shown = self.shown.max(slot);
         ensure!(
             slot > begun,
@@ -34,7 +34,7 @@ impl RealTime {
     }
 
     /// Checks a completed read of the state after `slot`, which must include `begun`.
-    pub(crate) fn on_read(&mut self, op: OpId, slot: Slot, begun: Slot) -> Verdict {
+    pub(crate) fn on_read(&mut self, op: OpId, slot: Slot, begun: Slot) -> CheckResult {
         self.shown = self.shown.max(slot);
         ensure!(
             slot >= begun,

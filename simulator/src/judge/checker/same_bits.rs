@@ -3,11 +3,11 @@
 
 use paxos::Slot;
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::node_index::NodeIndex;
 
 /// Compares the digest of a node's tables after `slot` with the expected one.
-pub(crate) fn check(host: NodeIndex, slot: Slot, tables: u64, expected: (Slot, u64)) -> Verdict {
+pub(crate) fn check(host: NodeIndex, slot: Slot, tables: u64, expected: (Slot, u64)) -> CheckResult {
     ensure!(
         slot != expected.0 || tables == expected.1,
         IdenticalState,

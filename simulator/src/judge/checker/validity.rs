@@ -3,16 +3,16 @@
 
 use paxos::{Slot, Value};
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::commands::Commands;
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::commands::CommandRegistry;
 use crate::judge::ledger::Ledger;
 use crate::judge::trace::digest;
 
 /// Checks a value that no earlier ballot has proposed in this slot.
-pub(crate) fn check(commands: &Commands, ledger: &Ledger, slot: Slot, value: &Value) -> Verdict {
+pub(crate) fn check(commands: &CommandRegistry, ledger: &Ledger, slot: Slot, value: &Value) -> CheckResult {
     if let Value::Reconfigure(change) = value {
         ensure!(
-            ledger.was_asked(&change.configuration),
+            ledger.was_requested(&change.configuration),
             Validity,
             "slot {slot} has a proposal for a configuration that no administrator requested: {:?}",
             change.configuration.proposal()
@@ -25,7 +25,7 @@ pub(crate) fn check(commands: &Commands, ledger: &Ledger, slot: Slot, value: &Va
         "slot {slot} has a proposal with an empty batch"
     );
     for command in batch.iter() {
-        let known = commands.of(command.id);
+        let known = commands.get(command.id);
         ensure!(
             known.is_some_and(|known| known.payload == digest(&command.payload)),
             Validity,

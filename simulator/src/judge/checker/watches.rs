@@ -5,12 +5,12 @@
 use storage::machine::KeyValue;
 use storage::machine::watch::{WatchEvent, EventBatch, WatchSpec};
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::reference::{Happened, Reference};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::reference::{KeyChange, ReferenceStore};
 use crate::node_index::NodeIndex;
 
 /// Checks the events sent to a client that has received everything before `request.start`.
-pub(crate) fn on_events(host: NodeIndex, request: &WatchSpec, events: &EventBatch, reference: &Reference) -> Verdict {
+pub(crate) fn on_events(host: NodeIndex, request: &WatchSpec, events: &EventBatch, reference: &ReferenceStore) -> CheckResult {
     let last = events.list.last().map_or(0, |event| event.revision());
     let mut expected = reference.changes(&request.key, &request.range_end, request.start, last);
     let in_order = events.list.is_sorted_by_key(|event| event.revision());
@@ -18,7 +18,7 @@ pub(crate) fn on_events(host: NodeIndex, request: &WatchSpec, events: &EventBatc
     let mut told: Vec<&WatchEvent> = events.list.iter().map(|event| &**event).collect();
     told.sort_by_key(|event| (event.revision(), event.kv.key.clone()));
     expected.sort_by_key(|happened| (happened.revision, happened.key));
-    let same = told.len() == expected.len() && told.iter().zip(&expected).all(|(told, happened)| is(told, happened));
+    let same = told.len() == expected.len() && told.iter().zip(&expected).all(|(told, happened)| matches_change(told, happened));
     ensure!(
         in_order && same,
         Watches,
@@ -41,7 +41,7 @@ pub(crate) fn on_events(host: NodeIndex, request: &WatchSpec, events: &EventBatc
     Ok(())
 }
 
-fn is(told: &WatchEvent, happened: &Happened<'_>) -> bool {
+fn matches_change(told: &WatchEvent, happened: &KeyChange<'_>) -> bool {
     let kv = match happened.kv {
         Some(kv) => kv.clone(),
         None => KeyValue {
@@ -54,7 +54,7 @@ fn is(told: &WatchEvent, happened: &Happened<'_>) -> bool {
 }
 
 /// Checks a notification that a watch cannot start before `revision` because of compaction.
-pub(crate) fn on_compacted(host: NodeIndex, request: &WatchSpec, revision: i64, reference: &Reference) -> Verdict {
+pub(crate) fn on_compacted(host: NodeIndex, request: &WatchSpec, revision: i64, reference: &ReferenceStore) -> CheckResult {
     let compacted = reference.compacted();
     ensure!(
         request.start < revision && revision <= compacted + 1,
@@ -66,7 +66,7 @@ pub(crate) fn on_compacted(host: NodeIndex, request: &WatchSpec, revision: i64, 
 }
 
 /// W3: checks a progress notification, which asserts that all events up to `revision` were sent.
-pub(crate) fn on_progress(host: NodeIndex, request: &WatchSpec, revision: i64, reference: &Reference) -> Verdict {
+pub(crate) fn on_progress(host: NodeIndex, request: &WatchSpec, revision: i64, reference: &ReferenceStore) -> CheckResult {
     let missed = reference.changes(&request.key, &request.range_end, request.start, revision);
     ensure!(
         missed.is_empty(),
@@ -78,7 +78,7 @@ pub(crate) fn on_progress(host: NodeIndex, request: &WatchSpec, revision: i64, r
 }
 
 /// Checks at the end of a run that the watch has received all its events.
-pub(crate) fn on_end(host: NodeIndex, request: &WatchSpec, reference: &Reference) -> Verdict {
+pub(crate) fn on_end(host: NodeIndex, request: &WatchSpec, reference: &ReferenceStore) -> CheckResult {
     let missed = reference.changes(&request.key, &request.range_end, request.start, i64::MAX);
     ensure!(
         missed.is_empty(),

@@ -3,11 +3,11 @@
 
 use paxos::{Message, message};
 
-use crate::judge::checker::{Verdict, ensure};
+use crate::judge::checker::{CheckResult, ensure};
 use crate::node_index::NodeIndex;
 
 /// Checks a message that a node sends in a cluster with window `alpha`.
-pub(crate) fn on_send(host: NodeIndex, message: &Message, alpha: u64) -> Verdict {
+pub(crate) fn on_send(host: NodeIndex, message: &Message, alpha: u64) -> CheckResult {
     if let Message::Accept(message::Accept {
         ballot, slot, chosen, ..
     }) = message

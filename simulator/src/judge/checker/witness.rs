@@ -5,12 +5,12 @@
 use paxos::Slot;
 use storage::machine::CommandResult;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::reference::Reference;
-use crate::world::workload::{Found, OpId, Query};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::reference::ReferenceStore;
+use crate::world::workload::{QueryResult, OpId, Query};
 
 /// Checks the reply to a write.
-pub(crate) fn on_done(op: OpId, told: &CommandResult, reply: Option<&CommandResult>) -> Verdict {
+pub(crate) fn on_done(op: OpId, told: &CommandResult, reply: Option<&CommandResult>) -> CheckResult {
     ensure!(
         reply == Some(told),
         Replies,
@@ -21,7 +21,7 @@ pub(crate) fn on_done(op: OpId, told: &CommandResult, reply: Option<&CommandResu
 }
 
 /// Checks the result of a read of the state after `slot`.
-pub(crate) fn on_read(reference: &Reference, op: OpId, query: &Query, slot: Slot, found: &Found) -> Verdict {
+pub(crate) fn on_read(reference: &ReferenceStore, op: OpId, query: &Query, slot: Slot, found: &QueryResult) -> CheckResult {
     let expected = reference.read(slot, query);
     ensure!(
         *found == expected,
@@ -50,8 +50,8 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_not_the_logs_is_noticed() {
-        let mut reference = Reference::new();
+    fn a_reply_that_differs_from_the_log_is_detected() {
+        let mut reference = ReferenceStore::new();
         let id = |sequence| CommandId {
             origin: NodeId(1),
             boot: 1,

@@ -7,23 +7,23 @@ use bytes::Bytes;
 
 use crate::judge::linearizable::history::{History, Operation};
 use crate::judge::linearizable::model::Model;
-use crate::judge::linearizable::search::{Outcome, Search};
-use crate::judge::linearizable::window::{self, Window};
+use crate::judge::linearizable::search::{SearchOutcome, Search};
+use crate::judge::linearizable::window::{self, ViolationWindow};
 
 /// Whether a history is linearizable.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub enum Verdict {
+pub enum Linearizability {
     /// The operations on every key have a valid order.
     Linearizable,
     /// The search on these keys exceeded the step limit. This is not a pass.
     Undecided(Vec<Bytes>),
     /// The operations on this key have no valid order.
-    NotLinearizable(Bytes, Window),
+    NotLinearizable(Bytes, ViolationWindow),
 }
 
 /// The size of a checked history, and the result.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct CheckReport {
     /// The number of operations that were checked.
     pub operations: usize,
     /// The number of operations with an unknown outcome.
@@ -33,19 +33,19 @@ pub struct Report {
     /// The number of search steps. A step tries one operation at one position.
     pub steps: u64,
     /// The result.
-    pub verdict: Verdict,
+    pub verdict: Linearizability,
 }
 
 /// Checks a history, with at most `limit` search steps per key.
 #[must_use]
-pub fn check<M: Model>(history: &History<M>, limit: u64) -> Report {
+pub fn check<M: Model>(history: &History<M>, limit: u64) -> CheckReport {
     let keys = by_key(history);
-    let mut report = Report {
+    let mut report = CheckReport {
         operations: keys.values().map(Vec::len).sum(),
         unknown: keys.values().flatten().filter(|op| op.answered.is_none()).count(),
         keys: keys.len(),
         steps: 0,
-        verdict: Verdict::Linearizable,
+        verdict: Linearizability::Linearizable,
     };
     let mut undecided = Vec::new();
     for (key, operations) in keys {
@@ -53,16 +53,16 @@ pub fn check<M: Model>(history: &History<M>, limit: u64) -> Report {
         let outcome = Search::new(M::State::default(), &operations).find(&mut left);
         report.steps += limit - left;
         match outcome {
-            Outcome::Ordered => {}
-            Outcome::Undecided => undecided.push(key.clone()),
-            Outcome::Impossible => {
-                report.verdict = Verdict::NotLinearizable(key.clone(), window::narrow(&operations, limit));
+            SearchOutcome::Ordered => {}
+            SearchOutcome::Undecided => undecided.push(key.clone()),
+            SearchOutcome::Impossible => {
+                report.verdict = Linearizability::NotLinearizable(key.clone(), window::narrow(&operations, limit));
                 return report;
             }
         }
     }
     if !undecided.is_empty() {
-        report.verdict = Verdict::Undecided(undecided);
+        report.verdict = Linearizability::Undecided(undecided);
     }
     report
 }
@@ -76,9 +76,9 @@ pub(super) fn by_key<M: Model>(history: &History<M>) -> BTreeMap<&Bytes, Vec<&Op
     keys
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for CheckReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Report {
+        let CheckReport {
             operations,
             unknown,
             keys,
@@ -87,9 +87,9 @@ impl fmt::Display for Report {
         } = self;
         let counts = format!("{operations} operations ({unknown} unknown) on {keys} keys, {steps} steps");
         match verdict {
-            Verdict::Linearizable => write!(f, "linearizable: {counts}"),
-            Verdict::Undecided(keys) => write!(f, "undecided on {keys:?}: {counts}"),
-            Verdict::NotLinearizable(key, window) => {
+            Linearizability::Linearizable => write!(f, "linearizable: {counts}"),
+            Linearizability::Undecided(keys) => write!(f, "undecided on {keys:?}: {counts}"),
+            Linearizability::NotLinearizable(key, window) => {
                 write!(
                     f,
                     "not linearizable: no order explains the history of {key:?} ({counts})\n{window}"

@@ -2,7 +2,7 @@
 
 /// A deliberate bug in the search.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub(super) enum Flaw {
+pub(super) enum SearchMutant {
     /// An operation may come before one that had ended when it was called.
     IgnoreRealTime,
     /// Replies are not compared with the model.
@@ -27,23 +27,23 @@ pub(super) enum Flaw {
 
 #[cfg(test)]
 thread_local! {
-    static FLAW: std::cell::Cell<Option<Flaw>> = const { std::cell::Cell::new(None) };
+    static FLAW: std::cell::Cell<Option<SearchMutant>> = const { std::cell::Cell::new(None) };
 }
 
 /// Enables this mutant for all searches on the current thread.
 #[cfg(test)]
-pub(super) fn set(flaw: Option<Flaw>) {
+pub(super) fn set(flaw: Option<SearchMutant>) {
     FLAW.set(flaw);
 }
 
 /// Returns whether this mutant is enabled.
 #[cfg(test)]
-pub(super) fn flawed(flaw: Flaw) -> bool {
+pub(super) fn is_enabled(flaw: SearchMutant) -> bool {
     FLAW.get() == Some(flaw)
 }
 
 /// Returns false: mutants exist only in tests.
 #[cfg(not(test))]
-pub(super) const fn flawed(_: Flaw) -> bool {
+pub(super) const fn is_enabled(_: SearchMutant) -> bool {
     false
 }

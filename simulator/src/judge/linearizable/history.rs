@@ -43,7 +43,7 @@ impl<M: Model> Clone for Operation<M> {
 
 /// Identifies an operation in a [`History`].
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub struct Call(usize);
+pub struct CallId(usize);
 
 /// The clients' operations and replies. All times come from one clock. An operation precedes another if its reply is
 /// *strictly earlier* than the other's call. An operation that is neither answered nor refused has an unknown outcome.
@@ -59,7 +59,7 @@ impl<M: Model> Default for History<M> {
 
 impl<M: Model> History<M> {
     /// Records that a client called an operation.
-    pub fn call(&mut self, client: u64, key: Bytes, op: M::Op, at: u64) -> Call {
+    pub fn call(&mut self, client: u64, key: Bytes, op: M::Op, at: u64) -> CallId {
         self.operations.push(Some(Operation {
             client,
             key,
@@ -67,14 +67,14 @@ impl<M: Model> History<M> {
             called: at,
             answered: None,
         }));
-        Call(self.operations.len() - 1)
+        CallId(self.operations.len() - 1)
     }
 
     /// Records the reply to an operation.
     ///
     /// # Panics
     /// If the operation was refused or already answered, or if `at` is earlier than its call.
-    pub fn answer(&mut self, call: Call, reply: M::Reply, at: u64) {
+    pub fn answer(&mut self, call: CallId, reply: M::Reply, at: u64) {
         let operation = self.operations[call.0]
             .as_mut()
             .expect("a refused operation has no reply");
@@ -88,7 +88,7 @@ impl<M: Model> History<M> {
     }
 
     /// Records that an operation definitely had no effect.
-    pub fn refuse(&mut self, call: Call) {
+    pub fn refuse(&mut self, call: CallId) {
         self.operations[call.0] = None;
     }
 

@@ -42,7 +42,7 @@ mod search;
 mod tests;
 mod window;
 
-pub use check::{Report, Verdict, check};
-pub use history::{Call, History, Operation};
+pub use check::{CheckReport, Linearizability, check};
+pub use history::{CallId, History, Operation};
 pub use model::Model;
-pub use window::Window;
+pub use window::ViolationWindow;

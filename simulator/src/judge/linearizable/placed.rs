@@ -3,16 +3,16 @@
 /// A bit set of operations. Answered operations come first, numbered from 0 in the order of their calls, followed by
 /// the unanswered ones.
 #[derive(Clone, Debug)]
-pub(super) struct Placed {
+pub(super) struct PlacedSet {
     words: Vec<u64>,
     /// The index of the first word that holds unanswered operations.
     unknown: usize,
 }
 
-impl Placed {
-    pub(super) fn none(answered: usize, unknown: usize) -> Placed {
+impl PlacedSet {
+    pub(super) fn empty(answered: usize, unknown: usize) -> PlacedSet {
         let first = answered.div_ceil(64);
-        Placed {
+        PlacedSet {
             words: vec![0; first + unknown.div_ceil(64)],
             unknown: first,
         }

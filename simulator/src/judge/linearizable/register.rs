@@ -12,7 +12,7 @@ pub struct Register;
 
 /// The value and version of an existing key.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
-pub struct Held {
+pub struct VersionedValue {
     /// The value. Each put in a history writes a unique value, so every read identifies its put.
     pub value: u64,
     /// The number of puts since the key was created.
@@ -21,7 +21,7 @@ pub struct Held {
 
 /// The state of a key: `None` if it does not exist.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug, Default)]
-pub struct Content(pub Option<Held>);
+pub struct RegisterState(pub Option<VersionedValue>);
 
 /// The condition that a transaction checks before it puts.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
@@ -49,7 +49,7 @@ pub enum Op {
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub enum Reply {
     /// The result of a get.
-    Got(Content),
+    Got(RegisterState),
     /// The put succeeded.
     Done,
     /// Whether a transaction's comparison held.
@@ -58,10 +58,10 @@ pub enum Reply {
     Deleted(bool),
 }
 
-impl Content {
-    fn put(self, value: u64) -> Content {
+impl RegisterState {
+    fn put(self, value: u64) -> RegisterState {
         let version = self.0.map_or(0, |held| held.version) + 1;
-        Content(Some(Held { value, version }))
+        RegisterState(Some(VersionedValue { value, version }))
     }
 
     fn satisfies(self, compare: Compare) -> bool {
@@ -73,17 +73,17 @@ impl Content {
 }
 
 impl Model for Register {
-    type State = Content;
+    type State = RegisterState;
     type Op = Op;
     type Reply = Reply;
 
-    fn step(state: &Content, op: &Op, reply: Option<&Reply>) -> Option<Content> {
+    fn step(state: &RegisterState, op: &Op, reply: Option<&Reply>) -> Option<RegisterState> {
         let (right, after) = match *op {
             Op::Get => (Reply::Got(*state), *state),
             Op::Put(value) => (Reply::Done, state.put(value)),
             Op::CompareAndPut(compare, value) if state.satisfies(compare) => (Reply::Compared(true), state.put(value)),
             Op::CompareAndPut(..) => (Reply::Compared(false), *state),
-            Op::Delete => (Reply::Deleted(state.0.is_some()), Content(None)),
+            Op::Delete => (Reply::Deleted(state.0.is_some()), RegisterState(None)),
         };
         reply.is_none_or(|reply| *reply == right).then_some(after)
     }
@@ -93,11 +93,11 @@ impl Model for Register {
     }
 }
 
-impl fmt::Display for Content {
+impl fmt::Display for RegisterState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             None => f.write_str("nothing"),
-            Some(Held { value, version }) => write!(f, "{value} (version {version})"),
+            Some(VersionedValue { value, version }) => write!(f, "{value} (version {version})"),
         }
     }
 }

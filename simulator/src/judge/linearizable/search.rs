@@ -6,14 +6,14 @@
 
 use std::collections::HashSet;
 
-use crate::judge::linearizable::flaw::{Flaw, flawed};
+use crate::judge::linearizable::flaw::{SearchMutant, is_enabled};
 use crate::judge::linearizable::history::Operation;
 use crate::judge::linearizable::model::Model;
-use crate::judge::linearizable::placed::Placed;
+use crate::judge::linearizable::placed::PlacedSet;
 
 /// The result of a search.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-pub(super) enum Outcome {
+pub(super) enum SearchOutcome {
     /// A valid order exists.
     Ordered,
     /// No valid order exists.
@@ -23,7 +23,7 @@ pub(super) enum Outcome {
 }
 
 /// A possible state after all answered operations.
-pub(super) struct Standing<'a, M: Model> {
+pub(super) struct EndState<'a, M: Model> {
     pub(super) state: M::State,
     /// The unanswered operations that have not taken effect yet.
     pub(super) left: Vec<&'a Operation<M>>,
@@ -33,14 +33,14 @@ pub(super) struct Standing<'a, M: Model> {
 const HEAD: usize = 0;
 
 #[derive(Copy, Clone)]
-enum Mark {
+enum ListEntry {
     Head,
     Call(usize),
     Answer,
 }
 
 /// A placement that backtracking can undo.
-struct Choice<S> {
+struct Decision<S> {
     entry: usize,
     before: S,
     /// Whether the operation changed nothing, so that no alternative needs to be tried.
@@ -54,22 +54,22 @@ pub(super) struct Search<'a, M: Model> {
     answered: usize,
     /// The number of replies that are still in the list.
     open: usize,
-    marks: Vec<Mark>,
+    marks: Vec<ListEntry>,
     next: Vec<usize>,
     previous: Vec<usize>,
     /// For each operation, the list index of its reply.
     answers: Vec<Option<usize>>,
     state: M::State,
-    placed: Placed,
-    choices: Vec<Choice<M::State>>,
-    entered: HashSet<(Box<[u64]>, M::State)>,
+    placed: PlacedSet,
+    choices: Vec<Decision<M::State>>,
+    visited: HashSet<(Box<[u64]>, M::State)>,
 }
 
 impl<'a, M: Model> Search<'a, M> {
     /// Creates a search that starts in `state`.
     pub(super) fn new(state: M::State, operations: &[&'a Operation<M>]) -> Search<'a, M> {
         let mut operations = operations.to_vec();
-        if flawed(Flaw::DropUnknown) {
+        if is_enabled(SearchMutant::DropUnknown) {
             operations.retain(|operation| operation.answered.is_some());
         }
         operations.sort_by_key(|operation| (operation.answered.is_none(), operation.called));
@@ -79,19 +79,19 @@ impl<'a, M: Model> Search<'a, M> {
         let answers = operations[..answered].iter().enumerate();
         let mut events: Vec<_> = calls.chain(answers.map(|(at, op)| (op.returned(), true, at))).collect();
         events.sort_unstable();
-        let mut marks = vec![Mark::Head];
+        let mut marks = vec![ListEntry::Head];
         let mut places = vec![None; operations.len()];
         for (_, is_answer, at) in events {
             if is_answer {
                 places[at] = Some(marks.len());
-                marks.push(Mark::Answer);
+                marks.push(ListEntry::Answer);
             } else {
-                marks.push(Mark::Call(at));
+                marks.push(ListEntry::Call(at));
             }
         }
         let len = marks.len();
         Search {
-            placed: Placed::none(answered, operations.len() - answered),
+            placed: PlacedSet::empty(answered, operations.len() - answered),
             open: answered,
             operations,
             answered,
@@ -101,48 +101,48 @@ impl<'a, M: Model> Search<'a, M> {
             answers: places,
             state,
             choices: Vec::new(),
-            entered: HashSet::new(),
+            visited: HashSet::new(),
         }
     }
 
     /// Searches for a valid order of all answered operations, including unanswered ones where needed. Decrements
     /// `steps`, and gives up when it reaches zero.
-    pub(super) fn find(&mut self, steps: &mut u64) -> Outcome {
+    pub(super) fn find(&mut self, steps: &mut u64) -> SearchOutcome {
         self.run(steps, |_| true)
     }
 
     /// Returns all possible states after the answered operations, or `None` if the step limit is exceeded.
-    pub(super) fn ends(&mut self, steps: &mut u64) -> Option<Vec<Standing<'a, M>>> {
-        let mut ends = Vec::new();
+    pub(super) fn end_states(&mut self, steps: &mut u64) -> Option<Vec<EndState<'a, M>>> {
+        let mut end_states = Vec::new();
         let outcome = self.run(steps, |search| {
             let left = (search.answered..search.operations.len())
-                .filter(|at| !search.placed.contains(Placed::bit(*at, search.answered)));
-            ends.push(Standing {
+                .filter(|at| !search.placed.contains(PlacedSet::bit(*at, search.answered)));
+            end_states.push(EndState {
                 state: search.state.clone(),
                 left: left.map(|at| search.operations[at]).collect(),
             });
             false
         });
-        (outcome == Outcome::Impossible).then_some(ends)
+        (outcome == SearchOutcome::Impossible).then_some(end_states)
     }
 
     /// Enumerates valid orders until `enough` accepts one.
-    fn run(&mut self, steps: &mut u64, mut enough: impl FnMut(&Self) -> bool) -> Outcome {
+    fn run(&mut self, steps: &mut u64, mut enough: impl FnMut(&Self) -> bool) -> SearchOutcome {
         let mut entry = self.next[HEAD];
         loop {
             if self.is_complete() {
                 if enough(self) {
-                    return Outcome::Ordered;
+                    return SearchOutcome::Ordered;
                 }
-                match self.take_back() {
+                match self.backtrack() {
                     Some(next) => entry = next,
-                    None => return Outcome::Impossible,
+                    None => return SearchOutcome::Impossible,
                 }
             }
             entry = match self.marks[entry] {
-                Mark::Call(at) => {
+                ListEntry::Call(at) => {
                     if *steps == 0 {
-                        return Outcome::Undecided;
+                        return SearchOutcome::Undecided;
                     }
                     *steps -= 1;
                     if self.place(entry, at) {
@@ -151,80 +151,80 @@ impl<'a, M: Model> Search<'a, M> {
                         self.next[entry]
                     }
                 }
-                Mark::Answer if flawed(Flaw::IgnoreRealTime) => self.next[entry],
-                Mark::Answer | Mark::Head => match self.take_back() {
+                ListEntry::Answer if is_enabled(SearchMutant::IgnoreRealTime) => self.next[entry],
+                ListEntry::Answer | ListEntry::Head => match self.backtrack() {
                     Some(next) => next,
-                    None => return Outcome::Impossible,
+                    None => return SearchOutcome::Impossible,
                 },
             };
         }
     }
 
     fn is_complete(&self) -> bool {
-        self.open == 0 && (!flawed(Flaw::DemandUnknown) || self.next[HEAD] == HEAD)
+        self.open == 0 && (!is_enabled(SearchMutant::DemandUnknown) || self.next[HEAD] == HEAD)
     }
 
     /// Places the operation next in the order, if it fits and leads to an unvisited state. Returns whether it was
     /// placed.
     fn place(&mut self, entry: usize, at: usize) -> bool {
         let operation = self.operations[at];
-        let reply = operation.reply().filter(|_| !flawed(Flaw::IgnoreReplies));
+        let reply = operation.reply().filter(|_| !is_enabled(SearchMutant::IgnoreReplies));
         let Some(after) = M::step(&self.state, &operation.op, reply) else {
             return false;
         };
         let idle = after == self.state;
-        if idle && operation.answered.is_none() && !flawed(Flaw::PlaceUnknownAtOnce) && !flawed(Flaw::DemandUnknown) {
+        if idle && operation.answered.is_none() && !is_enabled(SearchMutant::PlaceUnknownAtOnce) && !is_enabled(SearchMutant::DemandUnknown) {
             // The operation could equally have happened later, or never.
             return false;
         }
-        let bit = Placed::bit(at, self.answered);
+        let bit = PlacedSet::bit(at, self.answered);
         self.placed.insert(bit);
         // An answered operation that changes nothing cannot conflict with another, so placing it now excludes no valid
         // order.
-        let at_once = idle || flawed(Flaw::PlaceWritesAtOnce);
-        if !at_once && !self.enter(&after) {
+        let at_once = idle || is_enabled(SearchMutant::PlaceWritesAtOnce);
+        if !at_once && !self.visit(&after) {
             self.placed.remove(bit);
             return false;
         }
-        self.take_out(entry);
+        self.unlink(entry);
         if let Some(answer) = self.answers[at] {
-            self.take_out(answer);
+            self.unlink(answer);
             self.open -= 1;
         }
         let before = std::mem::replace(&mut self.state, after);
-        self.choices.push(Choice { entry, before, at_once });
+        self.choices.push(Decision { entry, before, at_once });
         true
     }
 
     /// Marks the pair of `state` and the placed operations as visited. Returns whether it is new.
-    fn enter(&mut self, state: &M::State) -> bool {
-        let placed = if flawed(Flaw::ForgetPlaced) {
+    fn visit(&mut self, state: &M::State) -> bool {
+        let placed = if is_enabled(SearchMutant::ForgetPlaced) {
             Box::default()
         } else {
             self.placed.key()
         };
-        let state = if flawed(Flaw::ForgetState) {
+        let state = if is_enabled(SearchMutant::ForgetState) {
             M::State::default()
         } else {
             state.clone()
         };
-        self.entered.insert((placed, state))
+        self.visited.insert((placed, state))
     }
 
     /// Undoes decisions up to the last one that has an alternative. Returns the list index at which to continue.
-    fn take_back(&mut self) -> Option<usize> {
+    fn backtrack(&mut self) -> Option<usize> {
         loop {
-            let choice = self.choices.pop().filter(|_| !flawed(Flaw::NeverBacktrack))?;
-            let Mark::Call(at) = self.marks[choice.entry] else {
+            let choice = self.choices.pop().filter(|_| !is_enabled(SearchMutant::NeverBacktrack))?;
+            let ListEntry::Call(at) = self.marks[choice.entry] else {
                 unreachable!("only calls are chosen")
             };
             if let Some(answer) = self.answers[at] {
-                self.put_back(answer);
+                self.relink(answer);
                 self.open += 1;
             }
-            self.put_back(choice.entry);
-            self.placed.remove(Placed::bit(at, self.answered));
-            if !flawed(Flaw::KeepState) {
+            self.relink(choice.entry);
+            self.placed.remove(PlacedSet::bit(at, self.answered));
+            if !is_enabled(SearchMutant::KeepState) {
                 self.state = choice.before;
             }
             if !choice.at_once {
@@ -233,13 +233,13 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    fn take_out(&mut self, entry: usize) {
+    fn unlink(&mut self, entry: usize) {
         let (previous, next) = (self.previous[entry], self.next[entry]);
         self.next[previous] = next;
         self.previous[next] = previous;
     }
 
-    fn put_back(&mut self, entry: usize) {
+    fn relink(&mut self, entry: usize) {
         let (previous, next) = (self.previous[entry], self.next[entry]);
         self.next[previous] = entry;
         self.previous[next] = entry;

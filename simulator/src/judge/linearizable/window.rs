@@ -9,18 +9,18 @@ use std::fmt;
 
 use crate::judge::linearizable::history::Operation;
 use crate::judge::linearizable::model::Model;
-use crate::judge::linearizable::search::{Outcome, Search, Standing};
+use crate::judge::linearizable::search::{SearchOutcome, Search, EndState};
 
 /// A group of operations on one key that has no valid order, formatted as text.
 #[derive(Clone, Eq, PartialEq, Debug)]
-pub struct Window {
+pub struct ViolationWindow {
     /// The possible contents of the key at the start of the window.
     pub before: Vec<String>,
     /// The operations in the order of their calls; the last answer among them is the one that cannot be explained.
     pub lines: Vec<String>,
 }
 
-impl fmt::Display for Window {
+impl fmt::Display for ViolationWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "before: {}", self.before.join(", or "))?;
         self.lines.iter().try_for_each(|line| write!(f, "\n  {line}"))
@@ -29,12 +29,12 @@ impl fmt::Display for Window {
 
 /// Returns the window of `operations` on one key, which must have no valid order. Each search may take `limit` steps.
 /// If that is not enough, the window is larger than necessary.
-pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> Window {
-    let (starts, piece) = last_piece(operations, limit);
+pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> ViolationWindow {
+    let (starts, piece) = first_invalid_segment(operations, limit);
     let cannot = |piece: &[Operation<M>]| {
         starts.iter().all(|start| {
             let all: Vec<_> = start.left.iter().copied().chain(piece).collect();
-            Search::new(start.state.clone(), &all).find(&mut limit.clone()) == Outcome::Impossible
+            Search::new(start.state.clone(), &all).find(&mut limit.clone()) == SearchOutcome::Impossible
         })
     };
     let mut answers: Vec<u64> = piece
@@ -47,7 +47,7 @@ pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> Wind
     let mut rest = until(&piece, answers.get(first).copied().unwrap_or(u64::MAX));
     let reads: Vec<_> = rest.extract_if(.., |op| M::is_read(&op.op)).collect();
     let mut kept = Vec::new();
-    leave_out(&reads, &mut kept, &|reads| {
+    minimize_reads(&reads, &mut kept, &|reads| {
         let all: Vec<_> = rest.iter().chain(reads).cloned().collect();
         cannot(&all)
     });
@@ -59,14 +59,14 @@ pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> Wind
     let mut lines: Vec<_> = rest.iter().map(line).collect();
     lines.dedup();
     let before: BTreeSet<_> = starts.iter().map(|start| start.state.to_string()).collect();
-    Window {
+    ViolationWindow {
         before: before.into_iter().collect(),
         lines,
     }
 }
 
-fn nothing_done<'a, M: Model>() -> Standing<'a, M> {
-    Standing {
+fn initial_state<'a, M: Model>() -> EndState<'a, M> {
+    EndState {
         state: M::State::default(),
         left: Vec::new(),
     }
@@ -74,26 +74,26 @@ fn nothing_done<'a, M: Model>() -> Standing<'a, M> {
 
 /// Returns the first segment between two quiescent points that has no valid order, and the possible states before it.
 /// Returns the whole history if the search exceeds the limit.
-fn last_piece<'a, M: Model>(operations: &[&'a Operation<M>], limit: u64) -> (Vec<Standing<'a, M>>, Vec<Operation<M>>) {
-    let mut starts = vec![nothing_done()];
+fn first_invalid_segment<'a, M: Model>(operations: &[&'a Operation<M>], limit: u64) -> (Vec<EndState<'a, M>>, Vec<Operation<M>>) {
+    let mut starts = vec![initial_state()];
     for piece in split_at_quiescence(operations) {
-        let mut ends: Vec<Standing<M>> = Vec::new();
+        let mut ends: Vec<EndState<M>> = Vec::new();
         let mut steps = limit;
         for start in &starts {
             let all: Vec<_> = start.left.iter().chain(&piece).copied().collect();
-            let Some(found) = Search::new(start.state.clone(), &all).ends(&mut steps) else {
+            let Some(found) = Search::new(start.state.clone(), &all).end_states(&mut steps) else {
                 return (
-                    vec![nothing_done()],
+                    vec![initial_state()],
                     operations.iter().map(|op| (*op).clone()).collect(),
                 );
             };
-            for Standing { state, left } in found {
-                let known = |end: &Standing<M>| {
+            for EndState { state, left } in found {
+                let known = |end: &EndState<M>| {
                     let same = |(a, b): (&&Operation<M>, &&Operation<M>)| std::ptr::eq(*a, *b);
                     end.state == state && end.left.len() == left.len() && end.left.iter().zip(&left).all(same)
                 };
                 if !ends.iter().any(known) {
-                    ends.push(Standing { state, left });
+                    ends.push(EndState { state, left });
                 }
             }
         }
@@ -134,7 +134,7 @@ fn until<M: Model>(piece: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
 }
 
 /// Adds to `kept` those of `reads` that the violation needs. Tries to omit all of them, then each half, recursively.
-fn leave_out<M: Model>(
+fn minimize_reads<M: Model>(
     reads: &[Operation<M>],
     kept: &mut Vec<Operation<M>>,
     cannot: &impl Fn(&[Operation<M>]) -> bool,
@@ -151,9 +151,9 @@ fn leave_out<M: Model>(
     let (first, second) = reads.split_at(reads.len() / 2);
     let before = kept.len();
     kept.extend_from_slice(second);
-    leave_out(first, kept, cannot);
+    minimize_reads(first, kept, cannot);
     kept.drain(before..before + second.len());
-    leave_out(second, kept, cannot);
+    minimize_reads(second, kept, cannot);
 }
 
 /// Formats an operation as one line, with its times, client, request and reply.

@@ -1,36 +1,36 @@
 //! Mutants of maintenance permits.
 
-use super::Expected::Elsewhere;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Elsewhere;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::Liveness;
 
-pub(super) const ABSENCE: Chapter = Chapter {
+pub(super) const MAINTENANCE: Chapter = Chapter {
     title: "Maintenance permits",
     introduction: "Upgrades and reboots may begin everywhere at once. Each node first requests a maintenance permit, so that planned restarts never \
 cost a log its quorum.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "leaves-ignored",
             title: "Counting on a node that is about to stop",
             change: "The quorum check counts every node that responds to the leader, with or without a permit.",
             outcome: "A node with a permit votes until it stops. So the next node also gets a permit, and both stop.",
             expected: Elsewhere(Liveness),
         },
-        Entry {
+        CatalogueEntry {
             name: "keyspaces-unasked",
             title: "Only one log is checked",
             change: "Only the log of `default` is checked.",
             outcome: "It can spare two nodes, and a keyspace with another quorum system cannot.",
             expected: Elsewhere(Liveness),
         },
-        Entry {
+        CatalogueEntry {
             name: "version-ignored",
             title: "Two concurrent requests",
             change: "A permit takes effect although the list of permits has changed since the request was checked.",
             outcome: "Each of two nodes is checked while the other has no permit, and both get one.",
             expected: Elsewhere(Liveness),
         },
-        Entry {
+        CatalogueEntry {
             name: "back-before-gone",
             title: "A permit returned before the restart",
             change: "A node that is caught up returns its permit, no matter when it was granted.",

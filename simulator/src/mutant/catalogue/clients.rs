@@ -1,7 +1,7 @@
 //! Mutants of the replies to clients.
 
-use super::Expected::Killed;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Killed;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::{Applied, ExactlyOnce};
 
 pub(super) const CLIENTS: Chapter = Chapter {
@@ -9,14 +9,14 @@ pub(super) const CLIENTS: Chapter = Chapter {
     introduction: "A request ends as done, as refused, which means certainly not done, or as unknown. Commands travel from the node that \
 received them to the leader, messages are duplicated, and leaders change: each of these can make a command take effect twice, or after it was refused. So commands are numbered, and each takes effect once, even if it is chosen several times.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "forward-taken-twice",
             title: "A forwarded command, accepted twice",
             change: "A leader accepts every `Forward` that arrives, even one that the network delivers a second time.",
             outcome: "The command is proposed in two slots.",
             expected: Killed(ExactlyOnce),
         },
-        Entry {
+        CatalogueEntry {
             name: "repeat-refused",
             title: "A repeated forward, refused",
             change: "A leader that has accepted a `Forward` refuses its duplicate.",
@@ -24,14 +24,14 @@ received them to the leader, messages are duplicated, and leaders change: each o
 leader.",
             expected: Killed(ExactlyOnce),
         },
-        Entry {
+        CatalogueEntry {
             name: "earlier-process-refuses",
             title: "A refusal in the name of an earlier process",
             change: "A restarted leader refuses commands that were forwarded to it under a ballot of its earlier process.",
             outcome: "That process may have proposed them, and the restarted one does not know. It must not answer.",
             expected: Killed(ExactlyOnce),
         },
-        Entry {
+        CatalogueEntry {
             name: "repeat-applied",
             title: "Chosen twice, and applied twice",
             change: "State machines do not check whether they have applied a command before.",
@@ -39,7 +39,7 @@ leader.",
 later one brings it back: now the command is in the log twice. Its number must make the second one harmless.",
             expected: Killed(Applied),
         },
-        Entry {
+        CatalogueEntry {
             name: "earlier-process-applied",
             title: "A session from the past",
             change: "A command of an earlier process of its node starts a new session.",
@@ -47,7 +47,7 @@ later one brings it back: now the command is in the log twice. Its number must m
 new command.",
             expected: Killed(Applied),
         },
-        Entry {
+        CatalogueEntry {
             name: "doubt-forgotten",
             title: "In doubt once, and refused later",
             change: "A command that is resent to a second leader counts as one that no leader has seen yet.",
@@ -55,21 +55,21 @@ new command.",
 done. The first leader's proposal may still be found.",
             expected: Killed(ExactlyOnce),
         },
-        Entry {
+        CatalogueEntry {
             name: "late-taken",
             title: "Proposed after the deadline",
             change: "A command whose deadline passed before its node processed it is proposed.",
             outcome: "Its client has given up. It may have asked another node, or reported a failure, and then the command takes effect.",
             expected: Killed(ExactlyOnce),
         },
-        Entry {
+        CatalogueEntry {
             name: "doubt-refused",
             title: "In doubt, and refused",
             change: "When the leader changes, commands whose outcome is unknown are refused.",
             outcome: "The new leader does not know the command, but a later one may still find it.",
             expected: Killed(ExactlyOnce),
         },
-        Entry {
+        CatalogueEntry {
             name: "unknown-is-refused",
             title: "Unknown, reported as refused",
             change: "The node's edge answers its clients \"refused\" where the core said \"unknown\".",

@@ -1,7 +1,7 @@
 //! Mutants of the durability of promises and votes.
 
-use super::Expected::Killed;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Killed;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::{Acknowledged, Agreement, Ballots};
 
 pub(super) const DISKS: Chapter = Chapter {
@@ -10,14 +10,14 @@ pub(super) const DISKS: Chapter = Chapter {
 remember them after a crash: every message that depends on a record waits until the record is on disk. For that reason answers are attached to writes. In the diagrams \
 a disk may be slow: its last writes are not durable yet, and a crash loses them.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "promise-before-write",
             title: "A promise that is not durable yet",
             change: "An acceptor sends its promise while its disk is still writing it.",
             outcome: "It crashes, has promised nothing when it comes back, and votes in the lower ballot that it had promised to refuse.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "vote-before-write",
             title: "A vote that is not durable yet",
             change: "An acceptor answers `Accepted` while its disk is still writing the vote.",
@@ -25,7 +25,7 @@ a disk may be slow: its last writes are not durable yet, and a crash loses them.
 remembers it.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "own-vote-early",
             title: "The leader's own vote is not durable yet",
             change: "A leader counts itself as soon as it proposes.",
@@ -33,7 +33,7 @@ remembers it.",
 vote is not durable it is not a vote.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "answer-overtakes",
             title: "A repeated answer that overtakes the first",
             change: "An answer that changes nothing is sent at once instead of queueing behind earlier writes.",
@@ -41,7 +41,7 @@ vote is not durable it is not a vote.",
 one: the vote that it repeats is not on the disk yet.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "acknowledge-before-sync",
             title: "No waiting for the disk at all",
             change: "The driver around the core sends every message when its write is queued.",
@@ -49,7 +49,7 @@ one: the vote that it repeats is not on the disk yet.",
 does this.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "sync-off-by-one",
             title: "A sync that confirms one write too many",
             change: "When a group of writes is durable, the messages of the next write, which came too late for the group, are sent as well.",
@@ -57,7 +57,7 @@ does this.",
 of the group.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "lose-synced",
             title: "A disk that forgets what it synced",
             change: "After a crash the disk holds an older state: a failed sync was retried, or a cache reported writes that it had not done.",
@@ -65,14 +65,14 @@ of the group.",
 more disks do this than the cluster may lose, data is lost.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "forget-promise",
             title: "Recovery that forgets the promise",
             change: "A restarting node takes the highest ballot among its votes as its promise; the promise itself is not read back.",
             outcome: "A promise given without a vote is forgotten.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "forget-votes",
             title: "A damaged vote reported as none",
             change: "Recovery drops votes that it cannot read, and the node continues to vote.",
@@ -80,14 +80,14 @@ more disks do this than the cluster may lose, data is lost.",
 only a torn tail, which was never acknowledged, may be cut off.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "amnesia",
             title: "A node that lost its disk and does not say so",
             change: "A node starts on an empty disk under its old name.",
             outcome: "It still counts as a member, but has forgotten every promise and every vote.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "memory-ignored",
             title: "A rolled-back disk that keeps voting",
             change: "Another node tells it that its disk once held more, and it takes part anyway.",
@@ -95,14 +95,14 @@ only a torn tail, which was never acknowledged, may be cut off.",
 since. Nothing on the disk shows it. The other nodes know, and the node must believe them.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "untold-votes",
             title: "A vote before any peer was asked",
             change: "A process that has just started promises and votes before another node has told it the last known watermark of its disk.",
             outcome: "The disk may have been rolled back. The next heartbeat reveals that, but by then the vote has been counted.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "judged-late",
             title: "A rolled-back disk that catches up before it is checked",
             change: "The disk watermark that others remember is compared with the disk's present content, not with its content at the start of the process.",
@@ -110,14 +110,14 @@ since. Nothing on the disk shows it. The other nodes know, and the node must bel
 were not chosen yet are gone, and cannot be fetched.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "earlier-lives-counted",
             title: "A new disk, counted as the old member",
             change: "Members are identified by node id alone, so that a node with a new disk counts as the old member.",
             outcome: "The incarnation in every message exists for this: a node with a new disk is a new member, which must be added first.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "ballot-reused",
             title: "A ballot used by two processes",
             change: "A restarted node campaigns with the ballot that it finds on its disk instead of a larger one.",
@@ -125,7 +125,7 @@ were not chosen yet are gone, and cannot be fetched.",
 same, so both values get a quorum.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "prepare-before-write",
             title: "A campaign that is not durable yet",
             change: "A `Prepare` is sent before the candidate's own promise is on its disk.",

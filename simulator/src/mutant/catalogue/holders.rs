@@ -1,16 +1,16 @@
 //! Mutants of client leases.
 
-use super::Expected::Killed;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Killed;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::ClientLease;
 
-pub(super) const HOLDERS: Chapter = Chapter {
+pub(super) const CLIENT_LEASES: Chapter = Chapter {
     title: "Client leases",
     introduction: "A client holds a lease as long as it keeps it alive, and its keys are deleted when it ends: locks and registrations \
 depend on that. Only the leader knows the remaining time of a lease, and keep-alives are not logged. So a new leader must keep \
 the promises of the old one without knowing them.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "answer-unconfirmed",
             title: "Kept alive by a deposed leader",
             change: "A leader acknowledges keep-alives without a round that confirms that it still leads.",
@@ -18,7 +18,7 @@ the promises of the old one without knowing them.",
 since, and ends the lease, although the client has just got an acknowledgement.",
             expected: Killed(ClientLease),
         },
-        Entry {
+        CatalogueEntry {
             name: "rest-armed",
             title: "The remaining time",
             change: "A new leader counts the time of each lease from its grant.",
@@ -26,7 +26,7 @@ since, and ends the lease, although the client has just got an acknowledgement."
 each lease gets its full time again.",
             expected: Killed(ClientLease),
         },
-        Entry {
+        CatalogueEntry {
             name: "old-term-heeded",
             title: "A late expiry of an earlier leader",
             change: "A lease ends when any leader has found it expired, also an earlier one.",
@@ -34,14 +34,14 @@ each lease gets its full time again.",
 leader. Then the old command is tried again, like every command in doubt, and takes effect.",
             expected: Killed(ClientLease),
         },
-        Entry {
+        CatalogueEntry {
             name: "term-unlogged",
             title: "Keep-alives acknowledged too early",
             change: "A new leader acknowledges keep-alives before its term is in the log.",
             outcome: "Until then the expiries of the leader before it still take effect, and one may still be chosen.",
             expected: Killed(ClientLease),
         },
-        Entry {
+        CatalogueEntry {
             name: "ending-renewed",
             title: "Between expiry and deletion",
             change: "A lease is kept alive although its expiry is proposed.",

@@ -1,7 +1,7 @@
 //! Mutants of keyspaces, which are several logs on the same nodes.
 
-use super::Expected::Killed;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Killed;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::{Followed, PromisesGrow};
 
 pub(super) const KEYSPACES: Chapter = Chapter {
@@ -9,7 +9,7 @@ pub(super) const KEYSPACES: Chapter = Chapter {
     introduction: "Each keyspace has a log of its own. A node that joins one with an empty directory must have promised nothing there. \
 The log of `default`, which every node has, helps to verify that.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "disk-forgotten",
             title: "A new disk for an old member",
             change: "A member of a keyspace starts on whatever disk its node has.",
@@ -17,14 +17,14 @@ The log of `default`, which every node has, helps to verify that.",
 and forgotten it.",
             expected: Killed(PromisesGrow),
         },
-        Entry {
+        CatalogueEntry {
             name: "directory-forgotten",
             title: "A lost directory, created again",
             change: "A member whose directory is lost starts with an empty one.",
             outcome: "The node looks like one that has never taken part. So a node records in a roster which keyspaces it has joined.",
             expected: Killed(PromisesGrow),
         },
-        Entry {
+        CatalogueEntry {
             name: "disk-unproven",
             title: "A disk rolled back to before the keyspace",
             change: "A node joins a keyspace before it knows whether its disk was rolled back.",
@@ -32,7 +32,7 @@ and forgotten it.",
 log of `default`.",
             expected: Killed(PromisesGrow),
         },
-        Entry {
+        CatalogueEntry {
             name: "behind-followed",
             title: "An outdated membership",
             change: "A keyspace follows an older configuration of the cluster than before.",

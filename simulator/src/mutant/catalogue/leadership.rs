@@ -1,10 +1,10 @@
 //! Mutants of leader election and of flow control.
 
-use super::Expected::{Stuck, Survives};
-use super::{Chapter, Entry};
+use super::ExpectedResult::{Stuck, Survives};
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::Bounds;
 
-const QUIET: &str = "Rules with an E decide only which node leads when. Scripts of the core test this one.";
+const LIVENESS_ONLY: &str = "Rules with an E decide only which node leads when. Scripts of the core test this one.";
 
 pub(super) const LEADERSHIP: Chapter = Chapter {
     title: "Leader election",
@@ -13,7 +13,7 @@ no violation in millions of events. Only stability and speed suffer. The first t
 need no mutant, because the real protocol does them: a promise may be given twice to the same ballot, a torn tail that was never acknowledged \
 may be cut off, phase 1 is done once for all slots, and quorums of the same phase need not meet.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "reject-ignored",
             title: "An ignored rejection",
             change: "A leader or candidate ignores rejections.",
@@ -21,7 +21,7 @@ may be cut off, phase 1 is done once for all slots, and quorums of the same phas
 cannot campaign again while the others hear that leader. A leader that sees the rejection takes a higher ballot, and all follow.",
             expected: Stuck,
         },
-        Entry {
+        CatalogueEntry {
             name: "thrifty",
             title: "Sending to one quorum only",
             change: "A leader sends an `Accept` to one phase-2 quorum first, and to the others only when that does not answer.",
@@ -29,21 +29,21 @@ cannot campaign again while the others hear that leader. A leader that sees the 
 choice for the sake of the slowest round trips.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "canvass-skipped",
             title: "A campaign without a pre-vote",
             change: "A node that times out on its leader campaigns immediately.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "canvass-granted",
             title: "Granting every pre-vote",
             change: "A node that hears a working leader grants pre-votes to others.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "canvass-untold",
             title: "A pre-vote without the chosen prefix",
             change: "A pre-vote and its answers do not carry the chosen prefix.",
@@ -51,7 +51,7 @@ choice for the sake of the slowest round trips.",
 old one, too few members were left to elect a leader; and a learner beside them had the whole log.",
             expected: Stuck,
         },
-        Entry {
+        CatalogueEntry {
             name: "no-back-off",
             title: "No random wait",
             change: "A candidate that is refused campaigns again immediately, without a random wait.",
@@ -59,21 +59,21 @@ old one, too few members were left to elect a leader; and a learner beside them 
 reliable.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "ailing-unnoticed",
             title: "A leader without answers",
             change: "A leader that hears no phase-2 quorum continues to accept commands.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "ailing-followed",
             title: "Followers of a leader that cannot commit",
             change: "A follower keeps waiting for a leader that reports that it hears no phase-2 quorum.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "space-ignored",
             title: "Writing on a full disk",
             change: "A node that was told that its disk has no space continues as before.",
@@ -81,21 +81,21 @@ reliable.",
 would free space.",
             expected: Survives(&[Bounds]),
         },
-        Entry {
+        CatalogueEntry {
             name: "overload-taken",
             title: "More commands than the links carry",
             change: "A node accepts new commands, however long its clients wait already.",
             outcome: "Every client waits a little longer with each, until the requests of all time out.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "stuck-counted",
             title: "One stuck command",
             change: "A node refuses new commands as long as one has waited for long, although others get done quickly.",
             outcome: "One lost message closes the node to all of its clients, until that command is done or its deadline has passed.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "backlog-ignored",
             title: "More votes than the disk can write",
             change: "A node votes for values and learns them without any bound on unwritten ones.",
@@ -103,7 +103,7 @@ would free space.",
 node's memory, and a node that could have waited crashes.",
             expected: Survives(&[Bounds]),
         },
-        Entry {
+        CatalogueEntry {
             name: "waiting-unbounded",
             title: "More values than fit into memory",
             change: "A leader proposes more, however many values wait in its memory for a lower slot.",

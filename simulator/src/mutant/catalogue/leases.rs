@@ -1,7 +1,7 @@
 //! Mutants of leader leases and leadership transfer.
 
-use super::Expected::{Elsewhere, Killed, Survives};
-use super::{Chapter, Entry};
+use super::ExpectedResult::{Elsewhere, Killed, Survives};
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::{RealTime, Stale};
 
 pub(super) const LEASES: Chapter = Chapter {
@@ -9,14 +9,14 @@ pub(super) const LEASES: Chapter = Chapter {
     introduction: "A leader that is granted leases need not contact other nodes for each read: the nodes that granted them elect no other leader for a while. \
 Only here do clocks matter, and only for the age of reads.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "lease-from-receipt",
             title: "Counted from the answer",
             change: "A leader counts its lease from when the grant arrives, not from when it asked.",
             outcome: "The grant was delayed, and the acceptor counts from when it gave it.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "lease-by-heads",
             title: "A majority of grants",
             change: "A lease holds when more than half of the nodes have granted it, in any quorum system.",
@@ -24,14 +24,14 @@ Only here do clocks matter, and only for the age of reads.",
 rival's phase-1 quorum.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "grant-ignored",
             title: "A grant without effect",
             change: "An acceptor that has granted a lease promises higher ballots as before.",
             outcome: "The holder does not ask other nodes, because it believes that no other leader can be elected; but one is.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "grant-outvoted",
             title: "A vote despite a lease",
             change: "An acceptor that has granted a lease votes for another leader, and so promises its ballot.",
@@ -39,14 +39,14 @@ rival's phase-1 quorum.",
 of the new one.",
             expected: Elsewhere(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "grant-replaced",
             title: "A lease in the place of another",
             change: "An acceptor that has granted a lease grants one to another leader, and forgets the first.",
             outcome: "It promises the other leader's ballot at once, while the first still serves reads.",
             expected: Elsewhere(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "grant-forgotten",
             title: "A grant that a restart forgets",
             change: "A restarted acceptor promises at once.",
@@ -55,14 +55,14 @@ long as any grant may last. The restart, the rival's election timeout and the en
 is tested in runs with long leases where leaders are cut off and others restarted, and little else happens.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "drift-ignored",
             title: "Clock drift that is ignored",
             change: "A holder counts the whole of its lease, without allowing for clocks that run at different rates.",
             outcome: "Its own clock is slow and that of an acceptor fast, and the grant is over before the lease.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "wrong-clock-trusted",
             title: "A clock that is known to be wrong",
             change: "A holder counts the grants of a member whose clock it has found to run faster or slower than leases allow for.",
@@ -70,7 +70,7 @@ is tested in runs with long leases where leaders are cut off and others restarte
 checkers allow that (D7), so a script covers it.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "wrong-clock-forgotten",
             title: "A wrong clock that is forgotten",
             change: "The comparison of two clocks begins without prior knowledge under each new leader, and after each restart.",
@@ -78,14 +78,14 @@ checkers allow that (D7), so a script covers it.",
 may be stale. The checkers allow that (D7), so a script covers it.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "wall-clock",
             title: "The wall clock",
             change: "Nodes read a clock that is set back now and then.",
             outcome: "For the holder time stands still, or runs twice, and its lease does not expire.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "clock-read-early",
             title: "An old reading of the clock",
             change: "A process that was paused serves the reads that arrived meanwhile by the time that it had read before.",
@@ -93,7 +93,7 @@ may be stale. The checkers allow that (D7), so a script covers it.",
 arrived, and must run through any pause.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "read-served-late",
             title: "Allowed now, served later",
             change: "A read that is allowed under a lease is served a good while later, when the lease may have passed.",
@@ -101,21 +101,21 @@ arrived, and must run through any pause.",
 The read takes effect at the moment of that check.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "lease-kept",
             title: "Reads after a leadership transfer",
             change: "A leader that transfers leadership continues to serve reads under the leases that it has returned.",
             outcome: "The successor tells the acceptors that those leases are returned, and is elected; but the old leader still uses them.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "release-for-ever",
             title: "Once returned, always returned",
             change: "An acceptor treats the return of some leases as the return of all leases of that ballot, even later ones.",
             outcome: "The transfer had failed, and the leader continued with new leases. Then the late request to campaign reaches the successor.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "fresh-from-arrival",
             title: "As fresh as the last message",
             change: "A node counts the age of its state from the arrival of the heartbeat with the chosen prefix.",
@@ -123,14 +123,14 @@ The read takes effect at the moment of that check.",
 at which a phase-2 quorum certainly still followed the leader, expressed in the receiver's own clock.",
             expected: Killed(Stale),
         },
-        Entry {
+        CatalogueEntry {
             name: "horizon-claimed",
             title: "Fresh, as far as the old members know",
             change: "A new leader tells the others how fresh they are before it knows whether a change that phase 1 found is chosen.",
             outcome: "The new members may have continued without any of the old ones. What the old ones know of is not all that is chosen.",
             expected: Elsewhere(Stale),
         },
-        Entry {
+        CatalogueEntry {
             name: "lease-of-old-configuration",
             title: "The old members alone",
             change: "A lease holds when a phase-2 quorum of the configuration of the next slot has granted it, even if another configuration governs later \

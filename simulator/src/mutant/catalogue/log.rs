@@ -1,7 +1,7 @@
 //! Mutants of how a new leader recovers the log.
 
-use super::Expected::Killed;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Killed;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::Agreement;
 
 pub(super) const RECOVERY: Chapter = Chapter {
@@ -9,7 +9,7 @@ pub(super) const RECOVERY: Chapter = Chapter {
     introduction: "A candidate asks once for all slots above the prefix that it knows to be chosen, and promises may be large and may leave \
 out decided slots. Each shortcut in the report needs its counterpart at the candidate.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "prefix-unreported",
             title: "Decided, and not reported",
             change: "A promise names neither the chosen prefix of its sender nor the trimmed one.",
@@ -17,21 +17,21 @@ out decided slots. Each shortcut in the report needs its counterpart at the cand
 without votes, and the candidate fills them.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "decided-ignored",
             title: "Decided, reported, and not learned",
             change: "A candidate leads before it has fetched the slots that a promise reports as decided.",
             outcome: "The same, from the other side: it knows that a value was chosen there, and proposes a no-op anyway.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "partial-promise",
             title: "The first page, mistaken for the whole",
             change: "A promise that comes in pages counts when its first page is there.",
             outcome: "A missing page is not an empty page: the vote on it may be for a chosen value.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "learned-outranked",
             title: "A chosen value, reported as if it were an old vote",
             change: "A value that was learned as chosen above a gap is reported in the lowest ballot instead of the promised one.",

@@ -2,19 +2,19 @@
 
 /// A possible bug that has no mutant.
 #[derive(Debug)]
-pub struct Missing {
+pub struct BugWithoutMutant {
     /// A short description of the bug.
     pub what: &'static str,
     /// The test that detects the bug.
     pub why: &'static str,
 }
 
-const fn missing(what: &'static str, why: &'static str) -> Missing {
-    Missing { what, why }
+const fn missing(what: &'static str, why: &'static str) -> BugWithoutMutant {
+    BugWithoutMutant { what, why }
 }
 
 /// All bugs that have no mutant.
-pub const MISSING: &[Missing] = &[
+pub const BUGS_WITHOUT_MUTANTS: &[BugWithoutMutant] = &[
     missing(
         "a failed sync is ignored or retried",
         "the journal's own tests in `storage`",

@@ -21,14 +21,14 @@ mod repetition;
 mod snapshots;
 mod store;
 
-pub use missing::{MISSING, Missing};
+pub use missing::{BUGS_WITHOUT_MUTANTS, BugWithoutMutant};
 
 use super::Mutant;
 use crate::judge::checker::Property;
 
 /// The expected result of testing a mutant.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Expected {
+pub enum ExpectedResult {
     /// A checker kills the mutant, and its scenario violates this property.
     Killed(Property),
     /// The mutant is safe, but a healed cluster makes no progress.
@@ -42,7 +42,7 @@ pub enum Expected {
 
 /// The description of one mutant.
 #[derive(Debug)]
-pub struct Entry {
+pub struct CatalogueEntry {
     /// The name used on the command line.
     pub name: &'static str,
     /// The title of its section in the generated page.
@@ -52,7 +52,7 @@ pub struct Entry {
     /// The consequence of that behaviour, with an explanation.
     pub outcome: &'static str,
     /// The expected result.
-    pub expected: Expected,
+    pub expected: ExpectedResult,
 }
 
 /// A group of mutants on one topic.
@@ -63,7 +63,7 @@ pub struct Chapter {
     /// The text before the first mutant.
     pub introduction: &'static str,
     /// The mutants.
-    pub entries: &'static [Entry],
+    pub entries: &'static [CatalogueEntry],
 }
 
 /// All mutants.
@@ -78,29 +78,29 @@ pub const CATALOGUE: &[Chapter] = &[
     snapshots::SNAPSHOTS,
     reads::READS,
     leases::LEASES,
-    lending::LENDING,
-    holders::HOLDERS,
+    lending::LOCAL_READS,
+    holders::CLIENT_LEASES,
     store::WATCHES,
     clients::CLIENTS,
-    store::USERS,
+    store::PERMISSIONS,
     leadership::LEADERSHIP,
-    repetition::REPETITION,
+    repetition::RETRANSMISSION,
     changes::CHANGES,
     keyspaces::KEYSPACES,
-    copies::COPIES,
-    copies::MIRRORS,
-    absence::ABSENCE,
+    copies::RESTORES,
+    copies::MIGRATION,
+    absence::MAINTENANCE,
 ];
 
 /// Returns all entries, in the order of the chapters.
-pub fn entries() -> impl Iterator<Item = &'static Entry> {
+pub fn entries() -> impl Iterator<Item = &'static CatalogueEntry> {
     CATALOGUE.iter().flat_map(|chapter| chapter.entries)
 }
 
-impl Entry {
+impl CatalogueEntry {
     /// Returns the entry with this name.
     #[must_use]
-    pub fn named(name: &str) -> Option<&'static Entry> {
+    pub fn named(name: &str) -> Option<&'static CatalogueEntry> {
         entries().find(|entry| entry.name == name)
     }
 
@@ -112,11 +112,11 @@ impl Entry {
 
     /// Returns the property that the mutant is expected to violate in the simulator.
     #[must_use]
-    pub fn harm(&self) -> Option<Property> {
+    pub fn violated_property(&self) -> Option<Property> {
         match self.expected {
-            Expected::Killed(property) => Some(property),
-            Expected::Stuck => Some(Property::Liveness),
-            Expected::Survives(_) | Expected::Elsewhere(_) => None,
+            ExpectedResult::Killed(property) => Some(property),
+            ExpectedResult::Stuck => Some(Property::Liveness),
+            ExpectedResult::Survives(_) | ExpectedResult::Elsewhere(_) => None,
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Mutants of the two phases: promises and votes, and the value that a leader proposes.
 
-use super::Expected::{Elsewhere, Killed, Stuck, Survives};
-use super::{Chapter, Entry};
+use super::ExpectedResult::{Elsewhere, Killed, Stuck, Survives};
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::{Acknowledged, Agreement, Evidence, NoPanic, NoVoteBelow, PromisesGrow};
 
 pub(super) const VOTES: Chapter = Chapter {
@@ -10,7 +10,7 @@ pub(super) const VOTES: Chapter = Chapter {
 tells the candidate its votes so far. In phase 2 it votes for a leader's proposal. Each phase depends on one comparison, and \
 both comparisons are easy to get wrong.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "promise-lowered",
             title: "A promise that can be withdrawn",
             change: "An acceptor grants a late `Prepare` of a lower ballot, and from then on its promise is the lower one.",
@@ -18,7 +18,7 @@ both comparisons are easy to get wrong.",
 proposes a value of its own; the lower leader, admitted again by mistake, gets another value chosen in the same slot.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "rounds-only",
             title: "Ballots without their leader",
             change: "Two ballots of the same round count as equal, as if the number alone were the ballot.",
@@ -26,7 +26,7 @@ proposes a value of its own; the lower leader, admitted again by mistake, gets a
 other. This is why a ballot is a pair of round and leader, so that no two leaders ever share one.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "votes-unreported",
             title: "A promise that does not report votes",
             change: "An acceptor promises, and does not report its votes.",
@@ -34,7 +34,7 @@ other. This is why a ballot is a pair of round and leader, so that no two leader
 older leaders; the report tells the new one of their values.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "only-last-reported",
             title: "A report of the highest slot only",
             change: "An acceptor reports its vote in the highest slot and leaves out the others.",
@@ -42,7 +42,7 @@ older leaders; the report tells the new one of their values.",
 it with a no-op, over a value that was chosen there.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "accept-unchecked",
             title: "A vote below the promise",
             change: "An acceptor votes for every proposal, also below its promise.",
@@ -50,7 +50,7 @@ it with a no-op, over a value that was chosen there.",
 new leader had found the slot free.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "vote-compared",
             title: "An `Accept` compared with the vote instead of the promise",
             change: "An acceptor refuses an `Accept` only if it has voted in a higher ballot in that slot; it ignores its promise.",
@@ -58,7 +58,7 @@ new leader had found the slot free.",
 the mutant before.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "vote-unpromised",
             title: "A vote that promises nothing",
             change: "An acceptor that votes in a ballot higher than its promise keeps the old promise.",
@@ -66,7 +66,7 @@ the mutant before.",
 higher one. The next candidate reads the lower vote and revives a value that had lost.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "vote-kept",
             title: "A vote that promises nothing, but is not replaced by a lower one",
             change: "As before, a vote does not raise the promise; but an `Accept` below the vote in its slot is refused.",
@@ -75,7 +75,7 @@ Raising the promise is the simpler way to the same end, and it lets one number d
 rule itself are left out here.)",
             expected: Survives(&[NoVoteBelow, PromisesGrow, Evidence]),
         },
-        Entry {
+        CatalogueEntry {
             name: "accept-strict",
             title: "The swapped comparison",
             change: "An acceptor votes only in ballots strictly higher than its promise.",
@@ -84,7 +84,7 @@ leader's proposals. A model or a simulator that checks only safety finds no faul
 values are chosen.",
             expected: Stuck,
         },
-        Entry {
+        CatalogueEntry {
             name: "higher-ballot-ignored",
             title: "A leader that promises a higher ballot and continues",
             change: "A node that promises another candidate's ballot does not step down, although it is itself the leader or a candidate.",
@@ -101,14 +101,14 @@ pub(super) const VALUES: Chapter = Chapter {
 rule L3 (iii) tells the leader to propose the value of the highest ballot reported. It is the heart of Paxos, and each word of it \
 has a mutant.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "adopt-none",
             title: "Ignored reports",
             change: "A new leader proposes its own commands from the first free slot on, and ignores all reported votes.",
             outcome: "It overwrites a value with the votes of a quorum.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "adopt-any",
             title: "Any reported value",
             change: "A candidate takes the vote that arrived last, in any ballot.",
@@ -116,7 +116,7 @@ has a mutant.",
 failed. The violation needs three ballots; the model with two ballots does not find it.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "latecomer-believed",
             title: "The vote that is reported late",
             change: "A leader asks the members of a new configuration for their votes after those of the old one, and takes their votes \
@@ -124,7 +124,7 @@ instead, in whatever ballot they are.",
             outcome: "A late report may be of an old ballot. The highest ballot counts, whenever its vote is reported.",
             expected: Elsewhere(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "adopt-first",
             title: "The first value that is reported",
             change: "A candidate takes the vote that arrived first and ignores later ones.",
@@ -132,7 +132,7 @@ instead, in whatever ballot they are.",
 long before B voted y at 2.B.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "adopt-lowest",
             title: "The oldest value that is reported",
             change: "A candidate takes the vote of the lowest ballot.",
@@ -140,7 +140,7 @@ long before B voted y at 2.B.",
 ballot.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "adopt-confirmed",
             title: "Only confirmed votes",
             change: "A candidate believes a vote only when a second acceptor of its quorum reports one for the slot as well.",
@@ -148,7 +148,7 @@ ballot.",
 be enough.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "adopt-by-acceptor",
             title: "One ballot for all slots of an acceptor",
             change: "Of each promise the candidate takes only the votes of that acceptor's highest ballot.",
@@ -156,7 +156,7 @@ be enough.",
 where the older vote counts.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "prepared-from-last",
             title: "Asking only about empty slots",
             change: "A candidate asks for the votes in slots above its own last vote.",
@@ -164,14 +164,14 @@ where the older vote counts.",
 heard. It must ask about all slots above the prefix that it knows to be chosen.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "two-values",
             title: "Two values under one ballot",
             change: "A leader that sends an `Accept` again sends a no-op instead of the value that it sent first.",
             outcome: "Votes are counted by ballot and slot, because under one ballot there is one value. With two, the leader counts votes for the second as votes for the first, and tells a client that its command is done.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "hole-filled",
             title: "Commands in holes",
             change: "A new leader fills a slot for which no vote was reported with a waiting command instead of a no-op.",
@@ -179,7 +179,7 @@ heard. It must ask about all slots above the prefix that it knows to be chosen."
 allowed. The no-op is a choice: it keeps commands in the order in which they were proposed.",
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "holes-left",
             title: "Holes that stay",
             change: "A new leader begins above every reported vote and leaves the slots below as they are.",
@@ -187,7 +187,7 @@ allowed. The no-op is a choice: it keeps commands in the order in which they wer
 for ever. Filling holes is what L3 (iii) asks the leader for first.",
             expected: Stuck,
         },
-        Entry {
+        CatalogueEntry {
             name: "window-ignored",
             title: "No window",
             change: "A leader proposes in any slot, however far above the chosen prefix.",
@@ -196,7 +196,7 @@ makes changes of the members safe: in a slot above it, the leader cannot know ye
 compares every proposal with the window.",
             expected: Killed(crate::judge::checker::Property::Window),
         },
-        Entry {
+        CatalogueEntry {
             name: "machine-outrun",
             title: "A leader that outruns its state machine",
             change: "A leader continues to propose while its own state machine is many windows behind.",

@@ -1,7 +1,7 @@
 //! Mutants of counting quorums.
 
-use super::Expected::Killed;
-use super::{Chapter, Entry};
+use super::ExpectedResult::Killed;
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::{Acknowledged, Agreement, Applied, Claims};
 
 pub(super) const COUNTING: Chapter = Chapter {
@@ -10,14 +10,14 @@ pub(super) const COUNTING: Chapter = Chapter {
 old one. Majorities do this, and so do 3 and 2 of 4, or the rows and columns of a grid: two quorums of the same phase need not intersect. A miscounted \
 quorum destroys this.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "phase-1-skipped",
             title: "No phase 1",
             change: "A candidate leads without waiting for promises.",
             outcome: "It has stopped no older leader and knows no votes.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "phase-2-twice",
             title: "Quorums that do not intersect",
             change: "A candidate accepts a phase-2 quorum as a phase-1 quorum; here two of four, where three must promise.",
@@ -25,28 +25,28 @@ quorum destroys this.",
 intersect, 2 and 2 do not.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "promise-counted-twice",
             title: "One promise, counted twice",
             change: "A candidate counts promises instead of the members that gave them, and the network delivers one of them twice.",
             outcome: "Two of five count as three. Every message may be duplicated, so quorums are sets of members.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "old-promise-counted",
             title: "A promise of another ballot",
             change: "A candidate counts a promise that answers its earlier campaign.",
             outcome: "The acceptor promised less than the candidate believes, and votes in the ballots between.",
             expected: Killed(Agreement),
         },
-        Entry {
+        CatalogueEntry {
             name: "chosen-by-one",
             title: "Chosen at the first vote",
             change: "A leader treats a slot as chosen when the first vote is in, its own included.",
             outcome: "It tells its client that the command is done, and no other disk has it.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "duplicates-counted",
             title: "One vote, counted twice",
             change: "A leader counts `Accepted` messages instead of the members that sent them, and the network delivers one twice.",
@@ -54,7 +54,7 @@ intersect, 2 and 2 do not.",
 choose another value.",
             expected: Killed(Acknowledged),
         },
-        Entry {
+        CatalogueEntry {
             name: "ballots-summed",
             title: "Votes of two ballots added up",
             change: "A leader counts an `Accepted` of an earlier ballot for the one under which it leads now.",
@@ -62,7 +62,7 @@ choose another value.",
 ballot 2 beside that of ballot 1 takes the former, and rightly.",
             expected: Killed(Applied),
         },
-        Entry {
+        CatalogueEntry {
             name: "prefix-over-gaps",
             title: "A prefix with gaps",
             change: "A leader announces everything up to its last chosen slot as chosen.",

@@ -1,7 +1,7 @@
 //! Mutants of linearizable reads.
 
-use super::Expected::{Elsewhere, Killed};
-use super::{Chapter, Entry};
+use super::ExpectedResult::{Elsewhere, Killed};
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::RealTime;
 
 pub(super) const READS: Chapter = Chapter {
@@ -9,28 +9,28 @@ pub(super) const READS: Chapter = Chapter {
     introduction: "A read must see every write that was acknowledged before the read began. A leader cannot know from its own state \
 that it still leads, so it confirms that with a round of heartbeats.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "read-unconfirmed",
             title: "A leader that trusts itself",
             change: "A leader serves reads from its own state at once.",
             outcome: "It was deposed a moment ago and does not know it; the new leader has already answered a write.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "read-locally",
             title: "Any node, at once",
             change: "Every node serves reads from its own state at once.",
             outcome: "Followers are behind most of the time.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "round-before-read",
             title: "An answer to an older question",
             change: "A read is confirmed by answers to a round of heartbeats that began before the read arrived.",
             outcome: "The answer was true when it was given. Between it and the read, another leader was elected and a write was done.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "round-outlived",
             title: "Confirmed by members that came later",
             change: "A change of configuration takes effect during the round that confirms a read. The new members confirm it, and the read sees \
@@ -38,14 +38,14 @@ what was chosen when the round began.",
             outcome: "The old members may have elected another leader, which chose the last of their slots and answered its clients.",
             expected: Elsewhere(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "heartbeat-always-answered",
             title: "Confirmed by an acceptor with a higher promise",
             change: "An acceptor that has promised a higher ballot still answers the old leader's heartbeats.",
             outcome: "The answer means \"I have promised nothing above you\"; if it is sent anyway, it confirms a deposed leader.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "heads-counted",
             title: "A majority of nodes",
             change: "A round is confirmed when more than half of the nodes have answered, in any quorum system.",
@@ -54,7 +54,7 @@ majority, and a rival was elected and has chosen a value without any of them. Th
 rival's phase-1 quorum intersects.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "horizon-ignored",
             title: "A new leader that reads too early",
             change: "A new leader serves confirmed reads before it has applied the slots that phase 1 found.",
@@ -62,7 +62,7 @@ rival's phase-1 quorum intersects.",
 yet.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "witness-forgotten",
             title: "A leader that is the last to know",
             change: "A leader serves reads from what it knows as chosen, although far nodes hear votes as soon as it does.",
@@ -70,21 +70,21 @@ yet.",
 waits for all proposals whose votes others hear.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "prefix-not-awaited",
             title: "A follower that does not wait",
             change: "A follower asks the leader for the confirmed prefix, and serves the read before it has applied it.",
             outcome: "It asked the right question and ignores the answer.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "read-before-applied",
             title: "Chosen is not applied",
             change: "A read is served when its prefix is known to be chosen here, though the state machine has not applied it yet.",
             outcome: "Reads see the state machine, not the log.",
             expected: Killed(RealTime),
         },
-        Entry {
+        CatalogueEntry {
             name: "change-unforgotten",
             title: "A stale cache entry",
             change: "A cached version of a key is kept although the key has changed.",

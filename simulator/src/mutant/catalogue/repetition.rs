@@ -1,31 +1,31 @@
 //! Mutants of retransmission and relays.
 
-use super::Expected::{Killed, Stuck, Survives};
-use super::{Chapter, Entry};
+use super::ExpectedResult::{Killed, Stuck, Survives};
+use super::{Chapter, CatalogueEntry};
 use crate::judge::checker::Property::OneValue;
 
-const QUIET: &str = "Another rule eventually repairs the loss. Scripts of the core test this one.";
+const LIVENESS_ONLY: &str = "Another rule eventually repairs the loss. Scripts of the core test this one.";
 
-pub(super) const REPETITION: Chapter = Chapter {
+pub(super) const RETRANSMISSION: Chapter = Chapter {
     title: "Retransmission and relays",
     introduction: "A connection delivers everything while it is open, so an unanswered message is retransmitted only if it may have been lost or skipped. A value for several nodes of a far region goes to one of them, which passes it on. Mistakes here cost time, or stop a cluster that \
 could continue; they break no guarantee to clients.",
     entries: &[
-        Entry {
+        CatalogueEntry {
             name: "break-ignored",
             title: "A loss that is not repaired",
             change: "A node ignores that a connection has ended.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "passed-over-forgotten",
             title: "A vote that is never asked for again",
             change: "A leader does not notice that a member has voted in later slots only.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "silence-endured",
             title: "Waiting for ever",
             change: "A leader never retransmits a proposal to a member that answers nothing at all.",
@@ -33,35 +33,35 @@ could continue; they break no guarantee to clients.",
 that a retransmission would help.",
             expected: Stuck,
         },
-        Entry {
+        CatalogueEntry {
             name: "overtaken-forgotten",
             title: "Overtaken, and dropped",
             change: "A leader accepts no forwarded command after a later one of the same node.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "fetched-in-flight",
             title: "Fetched while it arrives",
             change: "A follower fetches each value that it has heard of and not received.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "relay-trusted",
             title: "A relay that passes nothing on",
             change: "A leader continues to send through a relay, even if nothing is passed on.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "votes-detoured",
             title: "A needed vote sent through a relay",
             change: "A leader sends far regions their copies through the nearest one, although it needs their votes.",
-            outcome: QUIET,
+            outcome: LIVENESS_ONLY,
             expected: Survives(&[]),
         },
-        Entry {
+        CatalogueEntry {
             name: "payloads-guessed",
             title: "A command without its payload",
             change: "A node votes for a proposal although it no longer has all bytes of its own commands in it.",

@@ -2,19 +2,19 @@
 
 use paxos::Input;
 
-use crate::judge::checker::{Verdict, bounds, configurations};
+use crate::judge::checker::{CheckResult, bounds, configurations};
 use crate::judge::coverage::{CoveragePoint, CrashPoint};
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
 use crate::plan::adversary::FaultKind;
 use crate::world::node::{DiskCopy, Node};
-use crate::world::watcher::Teller;
+use crate::world::watcher::WatchServer;
 
 use super::Cluster;
-use super::event::Happening;
+use super::event::NodeEvent;
 
 impl Cluster {
-    pub(super) fn on_apply(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn on_apply(&mut self, host: NodeIndex) -> CheckResult {
         let node = &mut self.nodes[host.index()];
         let Some(process) = node.process.as_mut() else {
             return Ok(());
@@ -23,37 +23,37 @@ impl Cluster {
         let entries: Vec<_> = process.to_apply.drain(..count).collect();
         let mut rest = entries.as_slice();
         let restarted = process.boot > self.plan.nodes() as u64;
-        if self.plan.is(Mutant::SkipEntry) && restarted && !process.has_applied {
+        if self.plan.has_mutant(Mutant::SkipEntry) && restarted && !process.has_applied {
             process.machine.skip(entries[0].slot);
             rest = &entries[1..];
         }
         process.has_applied = true;
-        let (boot, pending, errands) = (process.boot, &process.pending, &process.errands);
+        let (boot, pending, errands) = (process.boot, &process.pending, &process.tasks);
         let answers = process.machine.apply(rest, |id| {
             let waits = pending.contains_key(&id.sequence) || errands.contains_key(&id.sequence);
             id.origin == host.node() && id.boot == boot && waits
         });
-        let news = process.machine.lease_news();
-        if process.machine.sweep() {
+        let news = process.machine.take_lease_changes();
+        if process.machine.collect_garbage() {
             self.tally.coverage.hit(CoveragePoint::GarbageCollected);
         }
         let applied = process.machine.applied();
         self.trace.mix(process.machine.digest());
         self.oracle.on_state(host, &process.machine)?;
         let more = !process.to_apply.is_empty();
-        self.tell_watchers(host)?;
+        self.notify_watchers(host)?;
         let now = self.now;
         self.trace
             .line(|| format!("{now:?} {host} has applied up to {applied}"));
-        if self.dies_at(host, CrashPoint::Applied)? {
+        if self.crashes_at(host, CrashPoint::Applied)? {
             return Ok(());
         }
-        self.tell_lessor(host, &news);
+        self.notify_lessor(host, &news);
         for (id, told) in answers {
-            if !self.is_done_for_holder(host, id, &told)? {
+            if !self.deliver_task_reply(host, id, &told)? {
                 self.answer_done(host, id, &told)?;
             }
-            if self.dies_at(host, CrashPoint::Answered)? {
+            if self.crashes_at(host, CrashPoint::Answered)? {
                 return Ok(());
             }
         }
@@ -65,7 +65,7 @@ impl Cluster {
     }
 
     /// Delivers a random part of the pending watch events of this node.
-    fn tell_watchers(&mut self, host: NodeIndex) -> Verdict {
+    fn notify_watchers(&mut self, host: NodeIndex) -> CheckResult {
         let Some(watchers) = &mut self.watchers else {
             return Ok(());
         };
@@ -73,7 +73,7 @@ impl Cluster {
         let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
         };
-        let teller = Teller {
+        let teller = WatchServer {
             host,
             boot: process.boot,
             hub: &mut process.machine.hub,
@@ -81,19 +81,19 @@ impl Cluster {
             tally: &mut self.tally,
         };
         let told = watchers.on_applied(teller, |host, boot| boots[host.index()] == Some(boot));
-        self.oracle.judge(told)
+        self.oracle.filter(told)
     }
 
     /// Makes every running node deliver all remaining events to the watchers.
-    pub(super) fn finish_watches(&mut self) -> Verdict {
+    pub(super) fn finish_watches(&mut self) -> CheckResult {
         let Some(mut watchers) = self.watchers.take() else {
             return Ok(());
         };
-        for host in self.core_members().collect::<Vec<_>>() {
+        for host in self.live_members().collect::<Vec<_>>() {
             let Some(process) = self.nodes[host.index()].process.as_mut() else {
                 continue;
             };
-            let teller = Teller {
+            let teller = WatchServer {
                 host,
                 boot: process.boot,
                 hub: &mut process.machine.hub,
@@ -101,37 +101,37 @@ impl Cluster {
                 tally: &mut self.tally,
             };
             let told = watchers.finish(teller);
-            self.oracle.judge(told)?;
+            self.oracle.filter(told)?;
         }
         Ok(())
     }
 
     pub(super) fn apply_later(&mut self, host: NodeIndex) {
         let span = self.random.process.exponential(self.plan.tuning.apply);
-        self.later_at(span, host, Happening::Apply);
+        self.schedule_at_node(span, host, NodeEvent::Apply);
     }
 
-    pub(super) fn on_flush(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn on_flush(&mut self, host: NodeIndex) -> CheckResult {
         let node = &mut self.nodes[host.index()];
         let Some(process) = node.process.as_ref() else {
             return Ok(());
         };
         let (status, writes) = (process.replica.status(), node.disk.backlog());
         self.oracle
-            .judge(bounds::on_status(host, &status, &self.plan, writes))?;
+            .filter(bounds::on_status(host, &status, &self.plan, writes))?;
         let known = configurations::check(self.oracle.ledger(), host, &status.configurations);
-        self.oracle.judge(known)?;
+        self.oracle.filter(known)?;
         let applied = process.machine.applied();
-        self.judge_staleness(host)?;
+        self.check_staleness(host)?;
         let node = &mut self.nodes[host.index()];
         let Some(process) = node.process.as_ref() else {
             return Ok(());
         };
-        if !self.plan.is(Mutant::ClaimFlushed) {
+        if !self.plan.has_mutant(Mutant::ClaimFlushed) {
             process.machine.flush();
             node.flushed = applied;
             let kept =
-                self.plan.faults.every.contains_key(&FaultKind::OldState) || self.plan.is(Mutant::SnapshotBehind);
+                self.plan.faults.every.contains_key(&FaultKind::OldState) || self.plan.has_mutant(Mutant::SnapshotBehind);
             if kept && self.random.disk.chance(200) {
                 node.backup = Some((node.tables.copy(), applied));
             }
@@ -147,8 +147,8 @@ impl Cluster {
         }
         self.trace.mix(applied.0);
         let span = self.random.disk.exponential(self.plan.tuning.flush);
-        self.later_at(span, host, Happening::Flush);
-        if !self.dies_at(host, CrashPoint::Flushed)? {
+        self.schedule_at_node(span, host, NodeEvent::Flush);
+        if !self.crashes_at(host, CrashPoint::Flushed)? {
             self.step(host, Input::Flushed(applied));
         }
         Ok(())

@@ -9,7 +9,7 @@ use paxos::{Envelope, DiskWatermark, Message, Slot};
 use quorum::{Configuration, QuorumSystem};
 use storage::tables::MemoryTables;
 
-use crate::judge::checker::Verdict;
+use crate::judge::checker::CheckResult;
 use crate::judge::coverage::Fault;
 use crate::node_index::NodeIndex;
 use crate::plan::adversary::FaultKind;
@@ -18,29 +18,29 @@ use crate::world::node::DiskCopy;
 use crate::world::tables::DiskTables;
 
 use super::Cluster;
-use super::event::{Event, Happening};
+use super::event::{Event, NodeEvent};
 
 impl Cluster {
-    pub(super) fn strike_disk(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) -> Verdict {
+    pub(super) fn inject_disk_fault(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) -> CheckResult {
         match kind {
             FaultKind::SlowDisk => {
                 self.nodes[target.index()].disk.slowness = random.magnitude(2, 64) as u32;
                 self.tally.faults.hit(Fault::SlowDisk);
-                let span = self.lasting(random);
-                self.later(span, Event::Quicken { host: target });
+                let span = self.fault_duration(random);
+                self.schedule_in(span, Event::RestoreDiskSpeed { host: target });
                 Ok(())
             }
             FaultKind::FullDisk => {
                 // The driver keeps a space reserve, so it usually warns the replica before the disk is full.
                 if random.chance(500) {
                     self.tally.faults.hit(Fault::LowDisk);
-                    self.set_room(target, false)?;
+                    self.set_disk_space(target, false)?;
                 } else {
                     self.nodes[target.index()].disk.full = true;
                     self.tally.faults.hit(Fault::FullDisk);
                 }
-                let span = self.lasting(random);
-                self.later(span, Event::MakeRoom { host: target });
+                let span = self.fault_duration(random);
+                self.schedule_in(span, Event::FreeDiskSpace { host: target });
                 Ok(())
             }
             FaultKind::SyncError => {
@@ -49,7 +49,7 @@ impl Cluster {
             }
             FaultKind::BitRot => {
                 if self.can_spare(target) {
-                    self.nodes[target.index()].disk.rot(random);
+                    self.nodes[target.index()].disk.corrupt(random);
                     self.tally.faults.hit(Fault::BitRot);
                 }
                 self.oracle.audit(self.holders())
@@ -67,7 +67,7 @@ impl Cluster {
                 self.oracle.audit(self.holders())
             }
             FaultKind::OldDisk => {
-                self.put_back(target)?;
+                self.roll_back_disk(target)?;
                 self.oracle.audit(self.holders())
             }
             _ => unreachable!("{kind:?} is not a disk fault"),
@@ -75,26 +75,26 @@ impl Cluster {
     }
 
     /// Sets whether a disk has enough free space, and notifies its node of a change.
-    pub(super) fn set_room(&mut self, host: NodeIndex, enough: bool) -> Verdict {
+    pub(super) fn set_disk_space(&mut self, host: NodeIndex, enough: bool) -> CheckResult {
         let disk = &mut self.nodes[host.index()].disk;
         disk.full &= !enough;
         if disk.low == enough {
             disk.low = !enough;
-            self.later_at(Duration::ZERO, host, Happening::DiskSpace { enough });
+            self.schedule_at_node(Duration::ZERO, host, NodeEvent::DiskSpace { enough });
         }
         Ok(())
     }
 
     /// Returns whether the nodes with intact disks still contain a quorum of each phase without this node.
     pub(super) fn can_spare(&self, host: NodeIndex) -> bool {
-        let whole = self.those(|node| !node.is_spoilt() && !node.off).minus(host.set());
-        self.serve(whole)
+        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down).minus(host.set());
+        self.can_make_progress(whole)
     }
 
     /// Replaces a node's disk by an empty one. In half of the cases the node is also restarted as a new incarnation.
-    fn wipe(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
+    fn wipe(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
         // A new incarnation remembers no disk watermarks, so it could not detect another node's rollback (A10).
-        let needed = self.nodes.iter().any(|node| node.put_back);
+        let needed = self.nodes.iter().any(|node| node.rolled_back);
         if self.nodes[host.index()].lost || needed || !self.can_spare(host) {
             return Ok(());
         }
@@ -103,16 +103,16 @@ impl Cluster {
         self.start(host)?;
         assert!(self.nodes[host.index()].lost, "a node started on an empty disk");
         if random.chance(500) {
-            self.begin_new_life(host)?;
+            self.start_new_incarnation(host)?;
         }
         Ok(())
     }
 
     /// Crashes the process, and erases the journal and the state.
-    pub(super) fn lose_disk(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn lose_disk(&mut self, host: NodeIndex) -> CheckResult {
         self.crash(host)?;
         let node = &mut self.nodes[host.index()];
-        node.once_kept = node.ever_kept();
+        node.former_chosen_prefix = node.max_durable_chosen();
         (node.tables, node.flushed) = (DiskTables::default(), Slot::ZERO);
         (node.backup, node.copy, node.incoming) = (None, None, None);
         node.disk.wipe();
@@ -121,10 +121,10 @@ impl Cluster {
 
     /// Rolls the whole disk back to its saved copy. This happens only if every peer that the node may hear from has
     /// recorded a higher watermark for it, because A10 guarantees nothing otherwise.
-    fn put_back(&mut self, host: NodeIndex) -> Verdict {
+    fn roll_back_disk(&mut self, host: NodeIndex) -> CheckResult {
         let node = &self.nodes[host.index()];
-        let another = self.nodes.iter().any(|node| node.put_back);
-        let noticed = node.copy.as_ref().is_some_and(|copy| self.is_noticed(host, copy));
+        let another = self.nodes.iter().any(|node| node.rolled_back);
+        let noticed = node.copy.as_ref().is_some_and(|copy| self.is_rollback_detectable(host, copy));
         if node.lost || another || !noticed || !self.can_spare(host) {
             return Ok(());
         }
@@ -140,23 +140,23 @@ impl Cluster {
     pub(super) fn restore_disk(&mut self, host: NodeIndex, copy: DiskCopy) {
         self.tally.faults.hit(Fault::OldDisk);
         let node = &mut self.nodes[host.index()];
-        node.once_kept = node.ever_kept();
+        node.former_chosen_prefix = node.max_durable_chosen();
         (node.tables, node.flushed) = (copy.tables, copy.flushed);
         (node.backup, node.incoming) = (None, None);
         node.disk.restore(copy.store);
-        node.put_back = true;
+        node.rolled_back = true;
         self.restart_later(host);
     }
 
     /// Returns whether every peer that the node may hear from can detect that the copy is outdated, and no older
     /// message in flight vouches for it.
-    pub(super) fn is_noticed(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
+    pub(super) fn is_rollback_detectable(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
         let extent = DiskWatermark {
             promised: copy.store.promised,
             chosen: copy.store.chosen,
         };
         self.all_remember_more(host, extent)
-            && !self.needs_no_peer(host, copy)
+            && !self.is_quorum_alone(host, copy)
             && (self.plan.restores_despite_old_messages || !self.is_vouched_for(host, extent))
     }
 
@@ -165,7 +165,7 @@ impl Cluster {
         let frames = self.schedule.pending().filter_map(|event| match event {
             Event::At {
                 host: to,
-                what: Happening::Deliver { frame, .. },
+                what: NodeEvent::Deliver { frame, .. },
                 ..
             } if *to == host => Envelope::decode(frame.clone()).ok(),
             _ => None,
@@ -180,7 +180,7 @@ impl Cluster {
     }
 
     /// Returns whether the node is a quorum by itself in a configuration of the copy. Such a node consults no peer.
-    fn needs_no_peer(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
+    fn is_quorum_alone(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
         let member = self.member(host);
         let alone = |configuration: &Configuration| {
             let me = configuration
@@ -209,26 +209,26 @@ impl Cluster {
 
     /// Replaces the state by an older backup, and keeps the journal. If the journal reaches back that far, nothing is
     /// lost; otherwise the node needs a snapshot.
-    fn restore_state(&mut self, host: NodeIndex) -> Verdict {
+    fn restore_state(&mut self, host: NodeIndex) -> CheckResult {
         let node = &self.nodes[host.index()];
         let Some((tables, flushed)) = &node.backup else {
             return Ok(());
         };
         let (tables, flushed) = (tables.copy(), *flushed);
-        if node.lost || !(flushed >= node.disk.trim_ahead() || self.can_spare(host)) {
+        if node.lost || !(flushed >= node.disk.pending_trim() || self.can_spare(host)) {
             return Ok(());
         }
         self.crash(host)?;
         self.tally.faults.hit(Fault::OldState);
         let node = &mut self.nodes[host.index()];
-        node.once_kept = node.ever_kept();
+        node.former_chosen_prefix = node.max_durable_chosen();
         (node.tables, node.flushed, node.incoming) = (tables, flushed, None);
         self.restart_later(host);
         Ok(())
     }
 
     /// Replaces the state by an empty one, and keeps the journal.
-    fn lose_state(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
+    fn lose_state(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
         if self.nodes[host.index()].lost || !self.can_spare(host) {
             return Ok(());
         }
@@ -237,8 +237,8 @@ impl Cluster {
         let node = &mut self.nodes[host.index()];
         // Crash some of the next processes while they fetch a snapshot.
         node.crash_loop += random.below(4) as u32;
-        let tables = node.tables.beside(MemoryTables::new());
-        node.once_kept = node.ever_kept();
+        let tables = node.tables.with_contents(MemoryTables::new());
+        node.former_chosen_prefix = node.max_durable_chosen();
         (node.tables, node.flushed, node.incoming) = (tables, Slot::ZERO, None);
         self.restart_later(host);
         Ok(())
@@ -251,16 +251,16 @@ mod tests {
     use crate::plan::swarm::Plan;
 
     /// The number of seeds within which the fault must occur.
-    const SEEDS: u64 = 500;
+    const MAX_SEEDS: u64 = 500;
 
     /// Returns whether a node trusts a rolled-back disk, in a run with many rollbacks and many late messages.
-    fn trusts_an_old_copy(seed: u64, restores_despite_old_messages: bool) -> bool {
+    fn trusts_a_rolled_back_disk(seed: u64, restores_despite_old_messages: bool) -> bool {
         let mut plan = Plan::new(seed);
         let timeout = plan.tuning.election_timeout;
         plan.faults.every = [(FaultKind::OldDisk, timeout)].into();
-        plan.faults.lasting = timeout;
-        (plan.weather.repeat, plan.weather.straggle) = (500, 300);
-        plan.weather.straggle_mean = timeout * 16;
+        plan.faults.mean_duration = timeout;
+        (plan.network.repeat, plan.network.straggle) = (500, 300);
+        plan.network.straggle_mean = timeout * 16;
         plan.restores_despite_old_messages = restores_despite_old_messages;
         let mut cluster = Cluster::new(plan, u64::MAX);
         cluster.begin_run(true).expect("the nodes start");
@@ -268,7 +268,7 @@ mod tests {
             if let Err(violation) = cluster.next() {
                 panic!("seed {seed}: {violation}");
             }
-            let mut restored = NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].put_back);
+            let mut restored = NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].rolled_back);
             restored.any(|host| cluster.view(host).is_some_and(|view| view.trusted))
         })
     }
@@ -277,10 +277,10 @@ mod tests {
     /// and vouches for it. A10 does not claim to survive that, so the simulator must not cause it. Any protocol change
     /// alters the run of a seed, so this test searches for a seed that has the fault.
     #[test]
-    fn no_disk_is_put_back_while_a_message_in_flight_vouches_for_it() {
-        let seed = (0..SEEDS).find(|seed| trusts_an_old_copy(*seed, true));
+    fn no_disk_is_rolled_back_while_a_message_in_flight_vouches_for_it() {
+        let seed = (0..MAX_SEEDS).find(|seed| trusts_a_rolled_back_disk(*seed, true));
         let seed = seed.expect("a late message vouches for an old copy, unless the simulator prevents it");
         println!("seed {seed} has the fault");
-        assert!(!trusts_an_old_copy(seed, false), "seed {seed}");
+        assert!(!trusts_a_rolled_back_disk(seed, false), "seed {seed}");
     }
 }

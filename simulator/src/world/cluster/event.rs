@@ -5,14 +5,14 @@ use paxos::{MemberId, RequestId, Slot, SnapshotId};
 
 use crate::node_index::NodeIndex;
 use crate::plan::adversary::FaultKind;
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 use crate::world::workload::OpId;
 
-use super::holders::Wish;
+use super::holders::TaskRequest;
 
 /// An event at one node, for a specific process or for whichever process is running.
 #[derive(Clone, Debug)]
-pub(crate) enum Happening {
+pub(crate) enum NodeEvent {
     /// A message arrives.
     Deliver {
         from: NodeIndex,
@@ -48,27 +48,27 @@ pub(crate) enum Happening {
     /// Only with a mutant: a read that was allowed earlier is served now.
     Serve { request: RequestId, slot: Slot },
     /// The timer that the process requested fires.
-    Wake { at: Moment },
+    Wake { at: TrueTime },
     /// The transport has measured its round trips.
     Measure,
     /// The transport reports that messages to or from a peer may have been lost.
-    Broken { peer: NodeIndex },
+    ConnectionLost { peer: NodeIndex },
     /// A lease client's request arrives.
-    Wish(Wish),
+    Task(TaskRequest),
     /// The process checks for expired client leases.
-    Look,
+    CheckLeases,
     /// The process learns from its state whether local reads are enabled.
-    Reads { everywhere: bool },
+    SetLocalReads { everywhere: bool },
 }
 
 /// The start or end of a fault on some links.
 #[derive(Clone, Debug)]
-pub(crate) enum Change {
+pub(crate) enum LinkChange {
     Cut(Vec<(NodeIndex, NodeIndex)>),
     Heal(Vec<(NodeIndex, NodeIndex)>),
     Degrade(Vec<(NodeIndex, NodeIndex)>),
     Improve(Vec<(NodeIndex, NodeIndex)>),
-    Clog((NodeIndex, NodeIndex), Moment),
+    Clog((NodeIndex, NodeIndex), TrueTime),
 }
 
 /// An entry of the schedule.
@@ -78,14 +78,14 @@ pub(crate) enum Event {
     At {
         host: NodeIndex,
         boot: Option<u64>,
-        what: Happening,
+        what: NodeEvent,
     },
     /// A client starts its next operation.
-    Think { client: usize },
+    NextOperation { client: usize },
     /// A lease client takes its next action.
-    Hold { holder: usize },
+    LeaseAction { holder: usize },
     /// A client stops waiting for a reply. This happens early if it abandons the request.
-    GiveUp { client: usize, op: OpId, abandons: bool },
+    ClientTimeout { client: usize, op: OpId, abandons: bool },
     /// A fault begins.
     Fault(FaultKind),
     /// A process restarts.
@@ -93,13 +93,13 @@ pub(crate) enum Event {
     /// A paused process resumes.
     Resume { host: NodeIndex },
     /// A link fault starts or ends.
-    Weather(Change),
+    Links(LinkChange),
     /// A slow disk recovers.
-    Quicken { host: NodeIndex },
+    RestoreDiskSpeed { host: NodeIndex },
     /// A full disk has free space again.
-    MakeRoom { host: NodeIndex },
+    FreeDiskSpace { host: NodeIndex },
     /// A node that is no longer needed is shut down.
-    SwitchOff { host: NodeIndex },
+    ShutDown { host: NodeIndex },
     /// A node that was added again starts with an empty disk.
     Rejoin { host: NodeIndex },
 }

@@ -14,42 +14,42 @@ use storage::machine::{
     CommandResult, Command, KeyspaceChange, KvError, LeaseExpire, LeaseGrant, LeaseEvent, LeaseRevoke, LeaseTerm, Put, Reply,
 };
 
-use crate::judge::checker::Verdict;
-use crate::judge::commands::{CommandFacts, Fate};
+use crate::judge::checker::CheckResult;
+use crate::judge::commands::{CommandFacts, CommandOutcome};
 use crate::judge::coverage::CoveragePoint;
 use crate::judge::trace::digest;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 use crate::world::users;
 use crate::world::workload::OpId;
 
-use super::event::{Event, Happening};
-use super::{Cluster, Phase};
+use super::event::{Event, NodeEvent};
+use super::{Cluster, RunPhase};
 
 /// The first operation ID of lease commands, far above the IDs of other clients.
-const FIRST: u64 = 1 << 40;
+const FIRST_OP_ID: u64 = 1 << 40;
 
 /// The maximum number of leases that one command expires.
-const BATCH: usize = 3;
+const MAX_EXPIRIES_PER_COMMAND: usize = 3;
 
 /// A client that holds a lease.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Holder {
+pub(crate) struct LeaseClient {
     /// The ID of the client's lease, and its TTL in seconds.
     lease: Option<(i64, i64)>,
     /// When the client last requested a lease that is not granted yet.
-    asked: Option<Moment>,
+    requested_at: Option<TrueTime>,
 }
 
 /// A request outside the normal workload: for leases, authentication or keyspaces.
 #[derive(Clone, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum TaskRequest {
     Grant {
         holder: usize,
         id: i64,
         ttl: i64,
-        sent: Moment,
+        sent: TrueTime,
     },
     /// Attaches a key to the lease.
     Attach {
@@ -58,124 +58,124 @@ pub(crate) enum Wish {
     KeepAlive {
         id: i64,
         ttl: i64,
-        sent: Moment,
+        sent: TrueTime,
     },
     Revoke {
         id: i64,
     },
     /// Adds or removes a user, or enables or disables authentication.
-    Govern(AuthChange),
+    ChangeAuth(AuthChange),
     /// A change from the keyspace supervisor, which looks up the result by `number`.
     Keyspace {
         number: u64,
         change: KeyspaceChange,
     },
     /// Issued by a new leader: it starts tracking lease expiry.
-    Begin,
+    BeginTerm,
     /// Issued by the leader: these leases have expired.
-    End(Vec<(i64, Slot)>),
+    Expire(Vec<(i64, Slot)>),
 }
 
 /// A request that a process is working on, and the last slot that clients had seen when it began.
 #[derive(Clone, Debug)]
-pub(crate) struct Errand {
-    wish: Wish,
+pub(crate) struct PendingTask {
+    request: TaskRequest,
     begun: Slot,
 }
 
 impl Cluster {
-    pub(super) fn begin_holding(&mut self) {
+    pub(super) fn start_lease_clients(&mut self) {
         // The linearizability checker does not model authentication.
         let outside = self.history.is_some();
-        let Some(holding) = self.plan.holding.as_mut() else {
+        let Some(holding) = self.plan.client_leases.as_mut() else {
             return;
         };
         holding.users &= !outside;
         let holding = *holding;
-        self.holders = vec![Holder::default(); holding.holders];
+        self.holders = vec![LeaseClient::default(); holding.holders];
         for holder in 0..holding.holders {
-            self.later(holding.second, Event::Hold { holder });
+            self.schedule_in(holding.second, Event::LeaseAction { holder });
         }
     }
 
     /// Takes the next action of a lease client.
-    pub(super) fn hold(&mut self, holder: usize) {
-        let Some(holding) = self.plan.holding else { return };
-        if self.phase == Phase::Calm {
+    pub(super) fn run_lease_client(&mut self, holder: usize) {
+        let Some(holding) = self.plan.client_leases else { return };
+        if self.phase == RunPhase::Recovery {
             return;
         }
         let now = self.now;
         let random = &mut self.random.holders;
         let host = NodeIndex(random.index(self.nodes.len()) as u8);
         let one = &mut self.holders[holder];
-        let waits = one.asked.is_some_and(|asked| now.since(asked) < holding.second * 4);
-        let wish = match one.lease {
+        let waits = one.requested_at.is_some_and(|asked| now.since(asked) < holding.second * 4);
+        let request = match one.lease {
             None if waits => None,
             None => {
-                one.asked = Some(now);
-                self.names += 1;
-                Some(Wish::Grant {
+                one.requested_at = Some(now);
+                self.last_lease_id += 1;
+                Some(TaskRequest::Grant {
                     holder,
-                    id: self.names,
+                    id: self.last_lease_id,
                     ttl: random.between(2, 6) as i64,
                     sent: now,
                 })
             }
             Some((id, _)) if random.chance(30) => {
                 one.lease = None;
-                Some(Wish::Revoke { id })
+                Some(TaskRequest::Revoke { id })
             }
             Some(_) if random.chance(50) => {
                 one.lease = None;
                 None
             }
-            Some((id, _)) if random.chance(100) => Some(Wish::Attach { id }),
-            Some((id, ttl)) => Some(Wish::KeepAlive { id, ttl, sent: now }),
+            Some((id, _)) if random.chance(100) => Some(TaskRequest::Attach { id }),
+            Some((id, ttl)) => Some(TaskRequest::KeepAlive { id, ttl, sent: now }),
         };
         if holding.users && random.chance(200) {
-            let what = Happening::Wish(Wish::Govern(users::change(random)));
+            let what = NodeEvent::Task(TaskRequest::ChangeAuth(users::change(random)));
             self.schedule.push(now, Event::At { host, boot: None, what });
         }
         let rest = random.exponential(holding.second / 2);
-        if let Some(wish) = wish {
-            let what = Happening::Wish(wish);
+        if let Some(request) = request {
+            let what = NodeEvent::Task(request);
             self.schedule.push(now, Event::At { host, boot: None, what });
         }
-        self.later(rest, Event::Hold { holder });
+        self.schedule_in(rest, Event::LeaseAction { holder });
     }
 
     /// Handles a request that a process receives or issues itself.
-    pub(super) fn on_wish(&mut self, host: NodeIndex, wish: Wish) {
+    pub(super) fn on_task(&mut self, host: NodeIndex, request: TaskRequest) {
         let (now, timeout, begun) = (self.now, self.plan.load.timeout, self.oracle.on_begin());
-        let command = match &wish {
-            Wish::Grant { id, ttl, .. } => Command::LeaseGrant(LeaseGrant { id: *id, ttl: *ttl }),
-            Wish::Attach { id } => Command::Put(Put {
+        let command = match &request {
+            TaskRequest::Grant { id, ttl, .. } => Command::LeaseGrant(LeaseGrant { id: *id, ttl: *ttl }),
+            TaskRequest::Attach { id } => Command::Put(Put {
                 key: format!("lease/{id}").into(),
-                value: FIRST.to_le_bytes().to_vec().into(),
+                value: FIRST_OP_ID.to_le_bytes().to_vec().into(),
                 lease: *id,
                 ..Put::default()
             }),
-            Wish::Revoke { id } => Command::LeaseRevoke(LeaseRevoke { id: *id }),
-            Wish::Govern(change) => Command::Auth(change.clone()),
-            Wish::Keyspace { change, .. } => Command::Keyspace(change.clone()),
-            Wish::KeepAlive { id, .. } => {
+            TaskRequest::Revoke { id } => Command::LeaseRevoke(LeaseRevoke { id: *id }),
+            TaskRequest::ChangeAuth(change) => Command::Auth(change.clone()),
+            TaskRequest::Keyspace { change, .. } => Command::Keyspace(change.clone()),
+            TaskRequest::KeepAlive { id, .. } => {
                 let question = Bytes::copy_from_slice(&id.to_le_bytes());
                 let Some(process) = self.nodes[host.index()].process.as_mut() else {
                     return;
                 };
                 let id = self.oracle.on_request(process.boot, None);
-                process.errands.insert(id.0, Errand { wish, begun });
+                process.tasks.insert(id.0, PendingTask { request, begun });
                 let deadline = process.clock.read(now) + timeout;
                 return self.step(host, Input::Ask { id, question, deadline });
             }
-            Wish::Begin | Wish::End(_) => return self.on_own_wish(host, wish, begun),
+            TaskRequest::BeginTerm | TaskRequest::Expire(_) => return self.on_leader_task(host, request, begun),
         };
         let Some(process) = self.process(host) else { return };
         let payload = process.machine.guarded(command.encode());
-        self.propose_errand(host, payload, Errand { wish, begun });
+        self.propose_task(host, payload, PendingTask { request, begun });
     }
 
-    fn on_own_wish(&mut self, host: NodeIndex, wish: Wish, begun: Slot) {
+    fn on_leader_task(&mut self, host: NodeIndex, request: TaskRequest, begun: Slot) {
         let Some(ballot) = self.nodes[host.index()]
             .process
             .as_ref()
@@ -187,27 +187,27 @@ impl Cluster {
             round: ballot.round,
             leader: ballot.leader.0,
         };
-        let command = match &wish {
-            Wish::End(leases) => Command::LeaseExpire(LeaseExpire {
+        let command = match &request {
+            TaskRequest::Expire(leases) => Command::LeaseExpire(LeaseExpire {
                 term,
                 leases: leases.iter().map(|(id, born)| (*id, born.0)).collect(),
             }),
             _ => Command::LeaseTerm(term),
         };
-        self.propose_errand(host, command.encode(), Errand { wish, begun });
+        self.propose_task(host, command.encode(), PendingTask { request, begun });
     }
 
-    fn propose_errand(&mut self, host: NodeIndex, payload: Bytes, errand: Errand) {
-        self.errands += 1;
+    fn propose_task(&mut self, host: NodeIndex, payload: Bytes, errand: PendingTask) {
+        self.task_count += 1;
         // X3: let some commands pass their deadline before the node processes them.
         let some = matches!(self.plan.mutant, None | Some(Mutant::Core(CoreMutant::LateTaken)));
-        let late = some && matches!(errand.wish, Wish::Attach { .. }) && self.errands.is_multiple_of(3);
+        let late = some && matches!(errand.request, TaskRequest::Attach { .. }) && self.task_count.is_multiple_of(3);
         let (now, timeout) = (self.now, if late { Duration::ZERO } else { self.plan.load.timeout });
         let facts = CommandFacts {
-            op: OpId(FIRST + self.errands),
+            op: OpId(FIRST_OP_ID + self.task_count),
             payload: digest(&payload),
             late,
-            fate: Fate::Open,
+            outcome: CommandOutcome::Open,
             proposed: None,
             returned: Vec::new(),
             chosen: None,
@@ -220,14 +220,14 @@ impl Cluster {
         let id = self.oracle.on_request(process.boot, Some(facts));
         let deadline = process.clock.read(now) + timeout;
         self.trace
-            .line(|| format!("{now:?} {host} takes {:?} as request {}", errand.wish, id.0));
-        process.errands.insert(id.0, errand);
+            .line(|| format!("{now:?} {host} takes {:?} as request {}", errand.request, id.0));
+        process.tasks.insert(id.0, errand);
         self.step(host, Input::Propose { id, payload, deadline });
     }
 
     /// Runs a process's periodic check of client leases.
-    pub(super) fn on_look(&mut self, host: NodeIndex) {
-        let (now, Some(holding)) = (self.now, self.plan.holding) else {
+    pub(super) fn check_leases(&mut self, host: NodeIndex) {
+        let (now, Some(holding)) = (self.now, self.plan.client_leases) else {
             return;
         };
         let Some(process) = self.nodes[host.index()].process.as_mut() else {
@@ -236,19 +236,19 @@ impl Cluster {
         let shown = process.clock.read(now);
         process.lessor.lead(shown, process.leads);
         let begins = process
-            .errands
+            .tasks
             .values()
-            .any(|errand| matches!(errand.wish, Wish::Begin));
+            .any(|errand| matches!(errand.request, TaskRequest::BeginTerm));
         let term = process.lessor.pending_term().filter(|_| !begins);
         let healthy = process.replica.status().healthy;
-        let ends = healthy.then(|| process.lessor.take_expired(shown, BATCH)).flatten();
+        let ends = healthy.then(|| process.lessor.take_expired(shown, MAX_EXPIRIES_PER_COMMAND)).flatten();
         if term.is_some() {
-            self.on_wish(host, Wish::Begin);
+            self.on_task(host, TaskRequest::BeginTerm);
         }
         if let Some((_, leases)) = ends {
-            self.on_wish(host, Wish::End(leases));
+            self.on_task(host, TaskRequest::Expire(leases));
         }
-        self.later_at(holding.second / 8, host, Happening::Look);
+        self.schedule_at_node(holding.second / 8, host, NodeEvent::CheckLeases);
     }
 
     /// K2: answers a keep-alive, after the core has confirmed that this node is the leader.
@@ -267,7 +267,7 @@ impl Cluster {
     }
 
     /// Handles an outcome if it belongs to a pending task. Returns whether it does.
-    pub(super) fn is_for_holder(
+    pub(super) fn deliver_task_outcome(
         &mut self,
         host: NodeIndex,
         id: paxos::RequestId,
@@ -278,10 +278,10 @@ impl Cluster {
             return Ok(false);
         };
         let (boot, shown) = (process.boot, process.clock.read(now));
-        let Some(Errand { wish, .. }) = process.errands.remove(&id.0) else {
+        let Some(PendingTask { request, .. }) = process.tasks.remove(&id.0) else {
             return Ok(false);
         };
-        if let Wish::End(leases) = &wish {
+        if let TaskRequest::Expire(leases) = &request {
             process.lessor.retry_expiry(shown, leases);
         }
         let command = CommandId {
@@ -289,19 +289,19 @@ impl Cluster {
             boot,
             sequence: id.0,
         };
-        if let Wish::Keyspace { number, .. } = wish {
-            self.told.insert(number, false);
+        if let TaskRequest::Keyspace { number, .. } = request {
+            self.change_results.insert(number, false);
         }
-        match (wish, outcome) {
-            (Wish::KeepAlive { id, ttl, sent }, Outcome::Told(answer)) => match &answer[..] {
+        match (request, outcome) {
+            (TaskRequest::KeepAlive { id, ttl, sent }, Outcome::Told(answer)) => match &answer[..] {
                 b"renewed" => {
                     self.tally.coverage.hit(CoveragePoint::LeaseKeptAlive);
-                    self.keep(id, ttl, sent)?;
+                    self.record_renewal(id, ttl, sent)?;
                 }
-                b"unknown" => self.forget(id),
+                b"unknown" => self.forget_lease(id),
                 _ => {}
             },
-            (Wish::KeepAlive { .. }, _) => {}
+            (TaskRequest::KeepAlive { .. }, _) => {}
             (_, Outcome::Unknown(_)) => self.oracle.on_unknown(command, &mut self.tally),
             _ => self.oracle.on_refused(command)?,
         }
@@ -309,7 +309,7 @@ impl Cluster {
     }
 
     /// Handles the reply to an applied command if it belongs to a pending task. Returns whether it does.
-    pub(super) fn is_done_for_holder(
+    pub(super) fn deliver_task_reply(
         &mut self,
         host: NodeIndex,
         id: CommandId,
@@ -317,14 +317,14 @@ impl Cluster {
     ) -> Result<bool, crate::judge::checker::Violation> {
         let errand = self
             .process(host)
-            .and_then(|process| process.errands.remove(&id.sequence));
-        let Some(Errand { wish, begun }) = errand else {
+            .and_then(|process| process.tasks.remove(&id.sequence));
+        let Some(PendingTask { request, begun }) = errand else {
             return Ok(false);
         };
         let slot = self.oracle.effect(id);
         let held = slot.map(|slot| self.holders()(slot)).unwrap_or_default();
-        if let Wish::Keyspace { number, .. } = wish {
-            self.told.insert(number, told.result.is_ok());
+        if let TaskRequest::Keyspace { number, .. } = request {
+            self.change_results.insert(number, told.result.is_ok());
             if told.result == Err(KvError::KeyspaceAhead) {
                 self.tally.coverage.hit(CoveragePoint::FollowRefused);
             }
@@ -338,29 +338,29 @@ impl Cluster {
             return Ok(true);
         }
         self.oracle.on_done(id, told, begun, held)?;
-        if let (Wish::Grant { holder, id, ttl, sent }, Ok(Reply::LeaseGrant { .. })) = (wish, &told.result) {
+        if let (TaskRequest::Grant { holder, id, ttl, sent }, Ok(Reply::LeaseGrant { .. })) = (request, &told.result) {
             let one = &mut self.holders[holder];
-            (one.lease, one.asked) = (Some((id, ttl)), None);
-            self.keep(id, ttl, sent)?;
+            (one.lease, one.requested_at) = (Some((id, ttl)), None);
+            self.record_renewal(id, ttl, sent)?;
         }
         Ok(true)
     }
 
-    fn keep(&mut self, id: i64, ttl: i64, sent: Moment) -> Verdict {
-        let second = self.plan.holding.map_or(Duration::ZERO, |holding| holding.second);
-        let verdict = self.leases.on_kept(id, second * ttl as u32, sent);
-        self.oracle.judge(verdict)
+    fn record_renewal(&mut self, id: i64, ttl: i64, sent: TrueTime) -> CheckResult {
+        let second = self.plan.client_leases.map_or(Duration::ZERO, |holding| holding.second);
+        let verdict = self.leases.on_renewed(id, second * ttl as u32, sent);
+        self.oracle.filter(verdict)
     }
 
-    fn forget(&mut self, id: i64) {
+    fn forget_lease(&mut self, id: i64) {
         for holder in &mut self.holders {
             holder.lease.take_if(|(held, _)| *held == id);
         }
     }
 
     /// Passes the state machine's lease changes to the process's lessor.
-    pub(super) fn tell_lessor(&mut self, host: NodeIndex, news: &[LeaseEvent]) {
-        let (now, Some(holding)) = (self.now, self.plan.holding) else {
+    pub(super) fn notify_lessor(&mut self, host: NodeIndex, news: &[LeaseEvent]) {
+        let (now, Some(holding)) = (self.now, self.plan.client_leases) else {
             return;
         };
         let Some(process) = self.process(host) else { return };
@@ -378,11 +378,11 @@ impl Cluster {
     }
 
     /// K1: checks the lease expiries that the last event chose.
-    pub(super) fn judge_ends(&mut self) -> Verdict {
+    pub(super) fn check_expiries(&mut self) -> CheckResult {
         for id in self.oracle.expired_leases() {
             self.tally.coverage.hit(CoveragePoint::LeaseExpired);
             let verdict = self.leases.on_expired(id, self.now);
-            self.oracle.judge(verdict)?;
+            self.oracle.filter(verdict)?;
         }
         Ok(())
     }

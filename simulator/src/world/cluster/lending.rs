@@ -2,16 +2,16 @@
 
 use paxos::{Input, ReadLeaseOptions, Message, ReadSource, Slot};
 
-use crate::judge::checker::{Verdict, lease};
+use crate::judge::checker::{CheckResult, lease};
 use crate::judge::coverage::CoveragePoint;
 use crate::node_index::NodeIndex;
 
-use super::event::Happening;
-use super::{Cluster, Phase};
+use super::event::NodeEvent;
+use super::{Cluster, RunPhase};
 
 impl Cluster {
-    pub(super) fn lending_options(&self, host: NodeIndex) -> ReadLeaseOptions {
-        let (Some(lending), Some(lease)) = (self.plan.lending, self.plan.tenure.lease) else {
+    pub(super) fn read_lease_options(&self, host: NodeIndex) -> ReadLeaseOptions {
+        let (Some(lending), Some(lease)) = (self.plan.local_reads, self.plan.leader_leases.lease) else {
             return ReadLeaseOptions::default();
         };
         ReadLeaseOptions {
@@ -19,56 +19,56 @@ impl Cluster {
             heartbeat_interval: self.plan.tuning.heartbeat_interval * 3 / 4,
             margin: lending.margin,
             farthest: lending.farthest,
-            has_lent: self.nodes[host.index()].has_lent,
+            has_lent: self.nodes[host.index()].had_local_reads,
         }
     }
 
     /// Schedules the moment at which a new process learns from its state that local reads are enabled.
-    pub(super) fn begin_lending(&mut self, host: NodeIndex) {
-        if self.plan.lending.is_some_and(|lending| !lending.old.contains(host.0)) {
+    pub(super) fn start_local_reads(&mut self, host: NodeIndex) {
+        if self.plan.local_reads.is_some_and(|lending| !lending.old.contains(host.0)) {
             let span = self.random.lending.exponential(self.plan.tuning.heartbeat_interval);
-            self.later_at(span, host, Happening::Reads { everywhere: true });
+            self.schedule_at_node(span, host, NodeEvent::SetLocalReads { everywhere: true });
         }
     }
 
-    pub(super) fn on_reads(&mut self, host: NodeIndex, everywhere: bool) {
-        let Some(lending) = self.plan.lending else { return };
-        self.nodes[host.index()].has_lent = true;
+    pub(super) fn set_local_reads(&mut self, host: NodeIndex, everywhere: bool) {
+        let Some(lending) = self.plan.local_reads else { return };
+        self.nodes[host.index()].had_local_reads = true;
         self.step(host, Input::ReadEverywhere(everywhere.then_some(lending.write_within)));
-        if let Some(mean) = lending.switch.filter(|_| self.phase == Phase::Storm) {
+        if let Some(mean) = lending.switch.filter(|_| self.phase == RunPhase::Faults) {
             let span = self
                 .random
                 .lending
                 .exponential(if everywhere { mean } else { mean / 4 });
             let everywhere = !everywhere;
-            self.later_at(span, host, Happening::Reads { everywhere });
+            self.schedule_at_node(span, host, NodeEvent::SetLocalReads { everywhere });
         }
     }
 
     /// Returns whether a message must be dropped because the receiver's build does not support it.
     pub(super) fn is_too_new(&self, message: &Message, to: NodeIndex) -> bool {
-        matches!(message, Message::ReadLease(_)) && self.plan.lending.is_some_and(|lending| lending.old.contains(to.0))
+        matches!(message, Message::ReadLease(_)) && self.plan.local_reads.is_some_and(|lending| lending.old.contains(to.0))
     }
 
     /// Records that some node may now apply `slot`, and checks all read leases against it.
-    pub(super) fn judge_shown(&mut self, slot: Slot) -> Verdict {
+    pub(super) fn check_visible_slot(&mut self, slot: Slot) -> CheckResult {
         if slot <= self.shown {
             return Ok(());
         }
         self.shown = slot;
-        NodeIndex::all(self.nodes.len()).try_for_each(|host| self.judge_read_lease(host))
+        NodeIndex::all(self.nodes.len()).try_for_each(|host| self.check_read_lease(host))
     }
 
     /// D10: checks a node's read lease as if a client read there now, even if the process is paused.
-    pub(super) fn judge_read_lease(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn check_read_lease(&mut self, host: NodeIndex) -> CheckResult {
         let process = self.nodes[host.index()].process.as_ref();
         match process.and_then(|process| process.replica.read_lease(process.clock.read(self.now))) {
-            Some(prefix) => self.oracle.judge(lease::on_read_lease(host, prefix, self.shown)),
+            Some(prefix) => self.oracle.filter(lease::on_read_lease(host, prefix, self.shown)),
             None => Ok(()),
         }
     }
 
-    pub(super) fn note_served(&mut self, by: ReadSource) {
+    pub(super) fn count_local_read(&mut self, by: ReadSource) {
         self.tally.coverage.hit(match by {
             ReadSource::Itself => CoveragePoint::LocalRead,
             ReadSource::ItselfLater => CoveragePoint::LocalReadWaited,

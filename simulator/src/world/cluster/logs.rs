@@ -8,18 +8,18 @@ use paxos::{Input, MemberId, RequestId, RiskWaivers};
 use quorum::{Configuration, NodeSet};
 use storage::machine::{KeyspaceChange, Keyspaces};
 
-use crate::judge::checker::{Verdict, Violation};
+use crate::judge::checker::{CheckResult, Violation};
 use crate::judge::coverage::Fault;
 use crate::judge::ledger::Ledger;
 use crate::node_index::NodeIndex;
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 use crate::world::node::DiskCopy;
 
-use super::holders::Wish;
-use super::{Cluster, Phase};
+use super::holders::TaskRequest;
+use super::{Cluster, RunPhase};
 
 /// The state of a running process that the rest of its node can see.
-pub(crate) struct View {
+pub(crate) struct ProcessView {
     pub(crate) boot: u64,
     /// Whether the process is the leader and is in contact with a phase-2 quorum.
     pub(crate) leads: bool,
@@ -37,20 +37,20 @@ impl Cluster {
     // ---- time ----
 
     /// Returns the time of this log's next event.
-    pub(crate) fn next_at(&self) -> Moment {
+    pub(crate) fn next_at(&self) -> TrueTime {
         self.schedule.next_at()
     }
 
     /// Advances this log's time to that of an event outside it.
-    pub(crate) fn pass_to(&mut self, now: Moment) {
+    pub(crate) fn advance_to(&mut self, now: TrueTime) {
         self.now = now.max(self.now);
     }
 
     /// Begins the run. With `bootstrap`, all nodes start now; otherwise each is started individually later.
-    pub(crate) fn begin_run(&mut self, founded: bool) -> Verdict {
+    pub(crate) fn begin_run(&mut self, bootstrap: bool) -> CheckResult {
         self.oracle.on_begin_run()?;
         for host in NodeIndex::all(self.nodes.len()) {
-            if founded {
+            if bootstrap {
                 self.start(host)?;
             } else {
                 self.nodes[host.index()].lost = true;
@@ -63,11 +63,11 @@ impl Cluster {
     // ---- queries ----
 
     /// Returns the view of a node's process, unless it is stopped or paused.
-    pub(crate) fn view(&self, host: NodeIndex) -> Option<View> {
+    pub(crate) fn view(&self, host: NodeIndex) -> Option<ProcessView> {
         let node = &self.nodes[host.index()];
         let process = node.process.as_ref().filter(|_| !node.paused)?;
         let status = process.replica.status();
-        Some(View {
+        Some(ProcessView {
             boot: process.boot,
             leads: process.leads.is_some() && status.healthy,
             newest: status.configurations.newest().clone(),
@@ -84,8 +84,8 @@ impl Cluster {
     }
 
     /// Returns whether the node has the directory of this log.
-    pub(crate) fn has_folder(&self, host: NodeIndex) -> bool {
-        !self.nodes[host.index()].disk.store().gone
+    pub(crate) fn has_directory(&self, host: NodeIndex) -> bool {
+        !self.nodes[host.index()].disk.store().missing
     }
 
     /// Returns whether the node is out of this log because it has lost its data.
@@ -108,21 +108,21 @@ impl Cluster {
     }
 
     /// Discards a violation if its property is not checked in this run.
-    pub(crate) fn judge(&self, verdict: Verdict) -> Verdict {
-        self.oracle.judge(verdict)
+    pub(crate) fn filter(&self, verdict: CheckResult) -> CheckResult {
+        self.oracle.filter(verdict)
     }
 
     // ---- requests ----
 
     /// Makes a node propose a keyspace change, whose result is stored under `number`.
-    pub(crate) fn tell(&mut self, host: NodeIndex, number: u64, change: KeyspaceChange) -> Verdict {
-        self.on_wish(host, Wish::Keyspace { number, change });
+    pub(crate) fn propose_keyspace_change(&mut self, host: NodeIndex, number: u64, change: KeyspaceChange) -> CheckResult {
+        self.on_task(host, TaskRequest::Keyspace { number, change });
         self.drain(host)
     }
 
     /// Takes the result of the keyspace change `number`: whether it was applied, or `None` while it is pending.
-    pub(crate) fn told(&mut self, number: u64) -> Option<bool> {
-        self.told.remove(&number)
+    pub(crate) fn take_change_result(&mut self, number: u64) -> Option<bool> {
+        self.change_results.remove(&number)
     }
 
     /// Makes a node request a configuration change. Returns the ID of the request.
@@ -134,7 +134,7 @@ impl Cluster {
     ) -> Result<RequestId, Violation> {
         let (now, timeout) = (self.now, self.plan.load.timeout);
         self.tally.faults.hit(Fault::Change);
-        self.oracle.on_asked(&configuration);
+        self.oracle.on_change_requested(&configuration);
         let boot = self.nodes[host.index()].boot().unwrap_or_default();
         let id = self.oracle.on_request(boot, None);
         self.trace
@@ -160,7 +160,7 @@ impl Cluster {
     }
 
     /// Makes a leader transfer leadership to any other node.
-    pub(crate) fn leave(&mut self, host: NodeIndex) -> Verdict {
+    pub(crate) fn transfer_leadership(&mut self, host: NodeIndex) -> CheckResult {
         let id = RequestId::non_command(0);
         self.step(host, Input::HandOver { id, to: None });
         self.drain(host)
@@ -169,18 +169,18 @@ impl Cluster {
     // ---- faults ----
 
     /// Returns whether the log survives the loss of this node's disk, including the watermarks of other disks on it.
-    pub(crate) fn spares(&self, host: NodeIndex) -> bool {
+    pub(crate) fn can_lose(&self, host: NodeIndex) -> bool {
         self.can_spare(host) && self.may_forget(host)
     }
 
     /// Returns whether no other member has an undetected disk rollback, which a new incarnation could not detect (A10).
     pub(crate) fn may_forget(&self, host: NodeIndex) -> bool {
         let mut others = NodeIndex::all(self.nodes.len()).filter(|other| *other != host);
-        !others.any(|other| self.nodes[other.index()].put_back && self.ledger().is_member(self.member(other)))
+        !others.any(|other| self.nodes[other.index()].rolled_back && self.ledger().is_member(self.member(other)))
     }
 
     /// Crashes this log's process as part of a machine failure, and schedules its restart.
-    pub(crate) fn fail(&mut self, host: NodeIndex) -> Verdict {
+    pub(crate) fn crash_machine(&mut self, host: NodeIndex) -> CheckResult {
         if self.nodes[host.index()].process.is_some() {
             self.tally.faults.hit(Fault::Crash);
             self.crash(host)?;
@@ -190,18 +190,18 @@ impl Cluster {
     }
 
     /// Erases this log's directory on a node, with all its promises and votes.
-    pub(crate) fn lose(&mut self, host: NodeIndex) -> Verdict {
+    pub(crate) fn lose_directory(&mut self, host: NodeIndex) -> CheckResult {
         self.lose_disk(host)?;
         self.tally.faults.hit(Fault::Wiped);
         let node = &mut self.nodes[host.index()];
-        (node.lost, node.put_back) = (true, false);
+        (node.lost, node.rolled_back) = (true, false);
         self.oracle.audit(self.holders())
     }
 
     /// Returns a copy of this log's data on a node's disk, or `None` if the node is out of the log.
     pub(crate) fn copy_disk(&mut self, host: NodeIndex) -> Option<DiskCopy> {
         let node = &mut self.nodes[host.index()];
-        if node.lost || node.put_back {
+        if node.lost || node.rolled_back {
             return None;
         }
         if let Some(process) = &node.process {
@@ -217,12 +217,12 @@ impl Cluster {
     }
 
     /// Returns whether every peer that the node may hear from can detect that the copy is outdated.
-    pub(crate) fn notices(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
-        !self.nodes[host.index()].lost && self.is_noticed(host, copy)
+    pub(crate) fn detects_rollback(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
+        !self.nodes[host.index()].lost && self.is_rollback_detectable(host, copy)
     }
 
     /// Crashes the node, and rolls its disk back to the copy.
-    pub(crate) fn put_copy_back(&mut self, host: NodeIndex, copy: DiskCopy) -> Verdict {
+    pub(crate) fn roll_back_to(&mut self, host: NodeIndex, copy: DiskCopy) -> CheckResult {
         self.crash(host)?;
         self.restore_disk(host, copy);
         self.oracle.audit(self.holders())
@@ -232,12 +232,12 @@ impl Cluster {
 
     /// Stops all faults. Returns the time within which the log must recover.
     pub(crate) fn heal(&mut self) -> Result<Duration, Violation> {
-        self.quiet(Phase::Calm, NodeSet::first(self.nodes.len() as u8))?;
-        Ok(self.patience())
+        self.stop_faults(RunPhase::Recovery, NodeSet::first(self.nodes.len() as u8))?;
+        Ok(self.recovery_timeout())
     }
 
     /// Returns the liveness violation of a log that does not settle.
-    pub(crate) fn complain(&self, what: &str) -> Verdict {
-        self.oracle.judge(self.stuck(what))
+    pub(crate) fn liveness_failure(&self, what: &str) -> CheckResult {
+        self.oracle.filter(self.liveness_violation(what))
     }
 }

@@ -36,9 +36,9 @@ use paxos::{Input, MemberId, Slot};
 use quorum::{Incarnation, NodeSet};
 
 use crate::judge::checker::client_lease::ClientLeases;
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::coverage::Tally;
-use crate::judge::ledger::same;
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::coverage::RunCounters;
+use crate::judge::ledger::same_value;
 use crate::judge::linearizable::History;
 use crate::judge::linearizable::register::Register;
 use crate::judge::oracle::Oracle;
@@ -46,11 +46,11 @@ use crate::judge::spec::SpecTrace;
 use crate::judge::trace::Trace;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::Adversary;
+use crate::plan::adversary::FaultScheduler;
 use crate::plan::swarm::Plan;
-use crate::random::{Concern, Random};
+use crate::random::{RandomStream, Random};
 use crate::world::client::Client;
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 use crate::world::disk::Disk;
 use crate::world::network::Network;
 use crate::world::node::{Node, Process};
@@ -58,11 +58,11 @@ use crate::world::schedule::Schedule;
 use crate::world::tables::DiskTables;
 use crate::world::watcher::Watchers;
 
-use event::{Event, Happening};
-use holders::Holder;
+use event::{Event, NodeEvent};
+use holders::LeaseClient;
 
 /// One random stream for each concern.
-struct Streams {
+struct RandomStreams {
     disk: Random,
     clock: Random,
     workload: Random,
@@ -74,34 +74,34 @@ struct Streams {
 
 /// The phases of a run.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
-enum Phase {
+enum RunPhase {
     /// Any fault may occur.
-    Storm,
+    Faults,
     /// No faults occur, but the running nodes contain no phase-2 quorum.
-    Starved,
+    NoQuorum,
     /// No faults occur, and the random clients stop.
-    Calm,
+    Recovery,
 }
 
 /// The complete state of a run.
 pub(crate) struct Cluster {
     plan: Plan,
-    now: Moment,
+    now: TrueTime,
     schedule: Schedule<Event>,
     network: Network,
     nodes: Vec<Node>,
     clients: Vec<Client>,
-    holders: Vec<Holder>,
+    holders: Vec<LeaseClient>,
     leases: ClientLeases,
     /// The last lease ID that was used. `task_count` counts the commands that tasks have proposed.
-    names: i64,
-    errands: u64,
+    last_lease_id: i64,
+    task_count: u64,
     oracle: Oracle,
-    random: Streams,
-    adversary: Adversary,
-    phase: Phase,
+    random: RandomStreams,
+    fault_scheduler: FaultScheduler,
+    phase: RunPhase,
     /// The nodes that run after the fault phase.
-    core: NodeSet,
+    live_set: NodeSet,
     /// The clients' history, in runs whose operations can be checked key by key.
     history: Option<History<Register>>,
     /// The watchers. Most runs with a mutant have none, so that the recorded kills stay the same.
@@ -109,26 +109,26 @@ pub(crate) struct Cluster {
     /// The number of operations begun.
     ops: u64,
     /// The number of operations that had begun before the no-quorum phase.
-    starved_from: u64,
+    ops_before_no_quorum: u64,
     /// The number of operations that succeeded.
     done: u64,
-    pub(crate) tally: Tally,
+    pub(crate) tally: RunCounters,
     pub(crate) trace: Trace,
     /// The trace for the TLA+ model, if one was requested.
     pub(crate) spec: Option<SpecTrace>,
     /// The times at which clients first saw a newer slot. Recorded only if clock drift is bounded.
-    seen: VecDeque<(Moment, Slot)>,
+    seen: VecDeque<(TrueTime, Slot)>,
     /// The highest slot that any node was told to apply.
     shown: Slot,
     /// Whether each finished keyspace change was applied, by request number.
-    told: BTreeMap<u64, bool>,
+    change_results: BTreeMap<u64, bool>,
     /// Only with a mutant: the time at which a resuming process last read its clock.
-    read_early: Option<Moment>,
+    read_early: Option<TrueTime>,
 }
 
 /// The summary of a successful run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Summary {
+pub struct RunSummary {
     /// The fingerprint of the run. Identical runs have the same fingerprint.
     pub hash: u64,
     /// The number of events.
@@ -142,7 +142,7 @@ pub struct Summary {
     /// The quorum system.
     pub system: String,
     /// The counters of faults, crash points and coverage points.
-    pub tally: Tally,
+    pub tally: RunCounters,
 }
 
 impl Cluster {
@@ -159,64 +159,64 @@ impl Cluster {
             flushed: Slot::ZERO,
             process: None,
             paused: false,
-            frozen: Moment::START,
+            paused_at: TrueTime::START,
             incarnation: Incarnation(1),
             introduced: None,
-            once_kept: Slot::ZERO,
+            former_chosen_prefix: Slot::ZERO,
             lost: false,
-            off: false,
+            shut_down: false,
             incoming: None,
             crash_loop: 0,
             backup: None,
             waiting: VecDeque::new(),
             copy: None,
-            put_back: false,
-            has_lent: false,
+            rolled_back: false,
+            had_local_reads: false,
             old_store: None,
         };
         // Only the state machine's mutants need watchers. The seeds of other mutants were recorded without them.
         let watches = matches!(plan.mutant, None | Some(Mutant::Store(_)));
         Cluster {
-            now: Moment::START,
+            now: TrueTime::START,
             schedule: Schedule::new(),
-            network: Network::new(plan.delays.clone(), plan.weather.clone(), stream(Concern::Network)),
+            network: Network::new(plan.delays.clone(), plan.network.clone(), stream(RandomStream::Network)),
             nodes: (0..plan.nodes()).map(node).collect(),
             clients: Vec::new(),
             holders: Vec::new(),
             leases: ClientLeases::default(),
-            names: 0,
-            errands: 0,
+            last_lease_id: 0,
+            task_count: 0,
             oracle: Oracle::new(&plan),
-            random: Streams {
-                disk: stream(Concern::Disk),
-                clock: stream(Concern::Clock),
-                workload: stream(Concern::Workload),
-                faults: stream(Concern::Faults),
-                process: stream(Concern::Process),
+            random: RandomStreams {
+                disk: stream(RandomStream::Disk),
+                clock: stream(RandomStream::Clock),
+                workload: stream(RandomStream::Workload),
+                faults: stream(RandomStream::Faults),
+                process: stream(RandomStream::Process),
                 holders: crate::plan::holding::stream(plan.seed).fork(),
-                lending: stream(Concern::Lending).fork(),
+                lending: stream(RandomStream::Lending).fork(),
             },
-            adversary: Adversary::new(plan.seed, plan.omitted.clone()),
-            phase: Phase::Storm,
-            core: NodeSet::EMPTY,
-            history: plan.load.mix.by_key().then(History::default),
+            fault_scheduler: FaultScheduler::new(plan.seed, plan.omitted.clone()),
+            phase: RunPhase::Faults,
+            live_set: NodeSet::EMPTY,
+            history: plan.load.mix.is_single_key().then(History::default),
             watchers: watches.then(|| Watchers::new(plan.seed)),
             ops: 0,
-            starved_from: 0,
+            ops_before_no_quorum: 0,
             done: 0,
-            tally: Tally::default(),
+            tally: RunCounters::default(),
             trace: Trace::new(lines_from),
             spec: None,
             seen: VecDeque::new(),
             shown: Slot::ZERO,
-            told: BTreeMap::new(),
+            change_results: BTreeMap::new(),
             read_early: None,
             plan,
         }
     }
 
     /// Executes the whole run: the fault phase, and then the recovery phase in which the live set must make progress.
-    pub(crate) fn run(&mut self) -> Result<Summary, crate::judge::checker::Violation> {
+    pub(crate) fn run(&mut self) -> Result<RunSummary, crate::judge::checker::Violation> {
         self.oracle.on_begin_run()?;
         for host in NodeIndex::all(self.plan.nodes()) {
             self.start(host)?;
@@ -225,12 +225,12 @@ impl Cluster {
         while self.trace.events() < self.plan.events && !self.spec.as_ref().is_some_and(SpecTrace::is_full) {
             self.next()?;
         }
-        self.starve()?;
-        self.calm_down()?;
-        Ok(Summary {
+        self.run_no_quorum_phase()?;
+        self.run_recovery_phase()?;
+        Ok(RunSummary {
             hash: self.trace.hash(),
             events: self.trace.events(),
-            simulated: self.now.since(Moment::START),
+            simulated: self.now.since(TrueTime::START),
             chosen: self.oracle.ledger().chosen_prefix().0,
             ops: (self.ops, self.done),
             system: self.plan.system(),
@@ -242,11 +242,11 @@ impl Cluster {
     fn begin_load(&mut self) {
         for client in 0..self.plan.load.clients {
             let host = self.random_host();
-            self.clients.push(Client::wanderer(host));
-            self.think_later(client);
+            self.clients.push(Client::random(host));
+            self.schedule_operation(client);
         }
-        self.begin_holding();
-        self.begin_strikes();
+        self.start_lease_clients();
+        self.start_faults();
     }
 
     /// Updates the trace for the TLA+ model, if one was requested.
@@ -257,65 +257,65 @@ impl Cluster {
     }
 
     /// Returns the number of scheduled faults so far, including omitted ones.
-    pub(crate) fn strikes(&self) -> u64 {
-        self.adversary.fallen()
+    pub(crate) fn fault_count(&self) -> u64 {
+        self.fault_scheduler.fired()
     }
 
     /// Processes the next event.
-    pub(crate) fn next(&mut self) -> Verdict {
+    pub(crate) fn next(&mut self) -> CheckResult {
         let Some((at, event)) = self.schedule.pop() else {
-            return self.oracle.judge(nothing_left());
+            return self.oracle.filter(empty_schedule_violation());
         };
         assert!(at >= self.now, "the schedule goes back from {:?} to {at:?}", self.now);
         self.now = at;
         self.trace.event();
         self.trace.mix(at.0);
-        self.happen(event)?;
-        if self.plan.holding.is_some() {
-            self.judge_ends()?;
+        self.dispatch(event)?;
+        if self.plan.client_leases.is_some() {
+            self.check_expiries()?;
         }
         Ok(())
     }
 
-    fn happen(&mut self, event: Event) -> Verdict {
+    fn dispatch(&mut self, event: Event) -> CheckResult {
         match event {
-            Event::Hold { holder } => {
-                self.hold(holder);
+            Event::LeaseAction { holder } => {
+                self.run_lease_client(holder);
                 Ok(())
             }
-            Event::At { host, boot, what } => self.on_happening(host, boot, what),
-            Event::Think { client } => {
-                self.think(client);
+            Event::At { host, boot, what } => self.on_node_event(host, boot, what),
+            Event::NextOperation { client } => {
+                self.start_operation(client);
                 Ok(())
             }
-            Event::GiveUp { client, op, abandons } => self.give_up(client, op, abandons),
+            Event::ClientTimeout { client, op, abandons } => self.on_client_timeout(client, op, abandons),
             Event::Fault(kind) => self.inject_fault(kind),
             Event::Restart { host } => self.restart(host),
             Event::Resume { host } => self.resume(host),
-            Event::Weather(change) => {
-                self.change_weather(&change);
+            Event::Links(change) => {
+                self.change_links(&change);
                 Ok(())
             }
-            Event::Quicken { host } => {
+            Event::RestoreDiskSpeed { host } => {
                 self.nodes[host.index()].disk.slowness = 0;
                 Ok(())
             }
-            Event::MakeRoom { host } => self.set_room(host, true),
-            Event::SwitchOff { host } if self.nodes[host.index()].off => self.crash(host),
-            Event::SwitchOff { .. } => Ok(()),
+            Event::FreeDiskSpace { host } => self.set_disk_space(host, true),
+            Event::ShutDown { host } if self.nodes[host.index()].shut_down => self.crash(host),
+            Event::ShutDown { .. } => Ok(()),
             Event::Rejoin { host } => self.rejoin(host),
         }
     }
 
-    fn later(&mut self, span: Duration, event: Event) {
+    fn schedule_in(&mut self, span: Duration, event: Event) {
         self.schedule.push(self.now + span, event);
     }
 
     /// Schedules an event for the process that now runs on `host`. The event is dropped if that process has exited by
     /// then.
-    fn later_at(&mut self, span: Duration, host: NodeIndex, what: Happening) {
+    fn schedule_at_node(&mut self, span: Duration, host: NodeIndex, what: NodeEvent) {
         let boot = self.nodes[host.index()].boot();
-        self.later(span, Event::At { host, boot, what });
+        self.schedule_in(span, Event::At { host, boot, what });
     }
 
     fn random_host(&mut self) -> NodeIndex {
@@ -336,7 +336,7 @@ impl Cluster {
     }
 
     /// Returns the nodes that satisfy a predicate.
-    fn those(&self, which: impl Fn(&Node) -> bool) -> NodeSet {
+    fn nodes_where(&self, which: impl Fn(&Node) -> bool) -> NodeSet {
         NodeIndex::all(self.nodes.len())
             .filter(|host| which(&self.nodes[host.index()]))
             .map(|host| host.0)
@@ -355,14 +355,14 @@ impl Cluster {
         if let (Some(spec), Input::Receive(envelope)) = (&mut self.spec, &input) {
             spec.on_receive(host, NodeIndex::of(envelope.from.node), &envelope.message);
         }
-        let early = self.read_early.filter(|_| self.plan.is(Mutant::ClockReadEarly));
+        let early = self.read_early.filter(|_| self.plan.has_mutant(Mutant::ClockReadEarly));
         if let Some(process) = self.process(host) {
             process.replica.step(process.clock.read(early.unwrap_or(now)), input);
         }
     }
 }
 
-fn nothing_left() -> Verdict {
+fn empty_schedule_violation() -> CheckResult {
     ensure!(false, Liveness, "the event queue is empty");
     Ok(())
 }
@@ -376,10 +376,10 @@ fn holders(nodes: &[Node], oracle: &Oracle, slot: Slot) -> NodeSet {
             let node = &nodes[host.index()];
             let logged = node.disk.store().log.at(slot);
             let spoilt = || {
-                (node.is_spoilt() || node.incarnation > Incarnation(1))
+                (node.is_damaged() || node.incarnation > Incarnation(1))
                     && oracle.ledger().ever_voted(*host, slot, value)
             };
-            node.flushed >= slot || logged.is_some_and(|logged| same(logged.value(), value)) || spoilt()
+            node.flushed >= slot || logged.is_some_and(|logged| same_value(logged.value(), value)) || spoilt()
         })
         .map(|host| host.0)
         .collect()

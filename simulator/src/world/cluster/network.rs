@@ -7,27 +7,27 @@ use crate::node_index::NodeIndex;
 use crate::plan::adversary::FaultKind;
 use crate::random::Random;
 
-use super::event::{Change, Event};
-use super::{Cluster, Phase};
+use super::event::{LinkChange, Event};
+use super::{Cluster, RunPhase};
 
 /// Directed links.
 type Links = Vec<(NodeIndex, NodeIndex)>;
 
 impl Cluster {
-    pub(super) fn strike_network(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) {
-        let lasting = self.lasting(random);
+    pub(super) fn inject_network_fault(&mut self, kind: FaultKind, target: NodeIndex, random: &mut Random) {
+        let lasting = self.fault_duration(random);
         let outward = random.chance(500);
         let towards = |from: NodeIndex, to: NodeIndex| if outward { from == target } else { to == target };
         match kind {
             FaultKind::Isolate => self.cut(Fault::Isolation, lasting, |from, to| from == target || to == target),
             FaultKind::OneWay => self.cut(Fault::OneWay, lasting, towards),
             FaultKind::Split => {
-                let side = random.word();
+                let side = random.next_u64();
                 let on = |host: NodeIndex| side >> host.0 & 1;
                 self.cut(Fault::Split, lasting, |from, to| on(from) != on(to));
             }
             FaultKind::Bridge => {
-                let side = random.word();
+                let side = random.next_u64();
                 let on = |host: NodeIndex| side >> host.0 & 1;
                 let apart = |from: NodeIndex, to: NodeIndex| from != target && to != target && on(from) != on(to);
                 self.cut(Fault::Bridge, lasting, apart);
@@ -44,7 +44,7 @@ impl Cluster {
                 });
             }
             FaultKind::Scramble => {
-                let word = random.word();
+                let word = random.next_u64();
                 let is_cut = |from: NodeIndex, to: NodeIndex| word >> (from.0 * 8 + to.0) & 1 == 1;
                 self.cut(Fault::Scramble, lasting, is_cut);
             }
@@ -56,15 +56,15 @@ impl Cluster {
                     self.network.reset(target, peer);
                     self.network.reset(peer, target);
                     if peer != target {
-                        self.tell_of_loss(target, peer);
+                        self.report_loss(target, peer);
                     }
                 }
             }
             FaultKind::Degrade => {
                 self.tally.faults.hit(Fault::Degraded);
                 let links = self.links(|from, to| from == target || to == target);
-                self.change_weather(&Change::Degrade(links.clone()));
-                self.later(lasting, Event::Weather(Change::Improve(links)));
+                self.change_links(&LinkChange::Degrade(links.clone()));
+                self.schedule_in(lasting, Event::Links(LinkChange::Improve(links)));
             }
             _ => unreachable!("{kind:?} is not a network fault"),
         }
@@ -80,8 +80,8 @@ impl Cluster {
     fn cut(&mut self, fault: Fault, lasting: Duration, which: impl Fn(NodeIndex, NodeIndex) -> bool) {
         self.tally.faults.hit(fault);
         let links = self.links(which);
-        self.change_weather(&Change::Cut(links.clone()));
-        self.later(lasting, Event::Weather(Change::Heal(links)));
+        self.change_links(&LinkChange::Cut(links.clone()));
+        self.schedule_in(lasting, Event::Links(LinkChange::Heal(links)));
     }
 
     /// Arranges the nodes on a ring, where each can reach just enough neighbours to form a majority with them.
@@ -108,41 +108,41 @@ impl Cluster {
         for time in 0..times {
             let down = beat * time + random.exponential(beat / 4);
             let up = down + random.exponential(beat / 2);
-            self.later(down, Event::Weather(Change::Cut(links.clone())));
-            self.later(up, Event::Weather(Change::Heal(links.clone())));
+            self.schedule_in(down, Event::Links(LinkChange::Cut(links.clone())));
+            self.schedule_in(up, Event::Links(LinkChange::Heal(links.clone())));
         }
     }
 
     /// Clogs the links of some nodes one by one in a random order, and unclogs them in another.
     fn swizzle(&mut self, lasting: Duration, random: &mut Random) {
         self.tally.faults.hit(Fault::Swizzle);
-        let side = random.word();
+        let side = random.next_u64();
         let mut links = self.links(|from, to| side >> from.0 & 1 == 1 || side >> to.0 & 1 == 1);
         random.shuffle(&mut links);
         let count = links.len().max(1) as u32;
         for (turn, link) in (0u32..).zip(links) {
             let begins = lasting / 2 * turn / count;
-            let ends = lasting / 2 + random.span(Duration::ZERO, lasting / 2);
+            let ends = lasting / 2 + random.duration_between(Duration::ZERO, lasting / 2);
             let until = self.now + ends;
-            self.later(begins, Event::Weather(Change::Clog(link, until)));
+            self.schedule_in(begins, Event::Links(LinkChange::Clog(link, until)));
         }
     }
 
     /// Starts or ends a fault on some links.
-    pub(super) fn change_weather(&mut self, change: &Change) {
-        if self.phase != Phase::Storm {
+    pub(super) fn change_links(&mut self, change: &LinkChange) {
+        if self.phase != RunPhase::Faults {
             return;
         }
         match change {
-            Change::Cut(links) => links.iter().for_each(|(from, to)| self.network.cut(*from, *to)),
-            Change::Heal(links) => links.iter().for_each(|(from, to)| self.network.heal(*from, *to)),
-            Change::Degrade(links) => links
+            LinkChange::Cut(links) => links.iter().for_each(|(from, to)| self.network.cut(*from, *to)),
+            LinkChange::Heal(links) => links.iter().for_each(|(from, to)| self.network.heal(*from, *to)),
+            LinkChange::Degrade(links) => links
                 .iter()
                 .for_each(|(from, to)| self.network.degrade(*from, *to, true)),
-            Change::Improve(links) => links
+            LinkChange::Improve(links) => links
                 .iter()
                 .for_each(|(from, to)| self.network.degrade(*from, *to, false)),
-            Change::Clog((from, to), until) => self.network.clog(*from, *to, *until),
+            LinkChange::Clog((from, to), until) => self.network.clog(*from, *to, *until),
         }
     }
 }

@@ -9,7 +9,7 @@ use super::Cluster;
 
 impl Cluster {
     /// Counts the coverage points that a message shows.
-    pub(super) fn note_message(&mut self, message: &Message) {
+    pub(super) fn count_message(&mut self, message: &Message) {
         let seen = match message {
             Message::Promise(message::Promise { to: Some(_), .. }) => CoveragePoint::PagedPromise,
             Message::Promise(message::Promise { from, chosen, .. }) if chosen >= from => CoveragePoint::AheadPromise,
@@ -22,10 +22,10 @@ impl Cluster {
     }
 
     /// Tracks a replica's role, and counts the coverage points that its event shows.
-    pub(super) fn on_note(&mut self, host: NodeIndex, note: &ReplicaEvent) {
+    pub(super) fn on_replica_event(&mut self, host: NodeIndex, note: &ReplicaEvent) {
         if self.spec.is_some() {
             let chosen = self.process(host).map(|process| process.replica.status().chosen);
-            self.for_spec(|spec| spec.on_note(host, note, chosen.unwrap_or_default()));
+            self.for_spec(|spec| spec.on_event(host, note, chosen.unwrap_or_default()));
         }
         let duel = matches!(note, ReplicaEvent::Preparing(_))
             && self
@@ -34,10 +34,10 @@ impl Cluster {
                 .any(|node| node.process.as_ref().is_some_and(|process| process.prepares));
         if let ReplicaEvent::ConfigurationRetired { epoch, left } = note {
             self.oracle.on_retired(*epoch);
-            self.switch_off(left);
+            self.shut_down_removed(left);
         }
         if let ReplicaEvent::ChangeChosen { .. } = note {
-            self.switch_on();
+            self.start_added();
         }
         let Some(process) = self.process(host) else { return };
         let seen = match note {
@@ -72,7 +72,7 @@ impl Cluster {
             ReplicaEvent::QuorumRegained => Some(CoveragePoint::QuorumRegained),
             ReplicaEvent::OutOfReach { .. } => Some(CoveragePoint::OutOfReach),
             ReplicaEvent::Misaddressed(_) => Some(CoveragePoint::Misaddressed),
-            note => return self.note_tenure(note),
+            note => return self.count_lease_event(note),
         };
         if let Some(seen) = seen {
             self.tally.coverage.hit(seen);

@@ -8,34 +8,34 @@ use std::time::Duration;
 use paxos::{Event as ReplicaEvent, Input, Outcome, RequestId, Slot, RiskWaivers};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeSet, Proposal, Role};
 
-use crate::judge::checker::{Verdict, configurations};
+use crate::judge::checker::{CheckResult, configurations};
 use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::node_index::NodeIndex;
 use crate::plan::electorate;
 use crate::random::Random;
 
 use super::event::Event;
-use super::{Cluster, Phase};
+use super::{Cluster, RunPhase};
 
 impl Cluster {
     /// Asks a node to change from the newest configuration that it knows to a random one.
-    pub(super) fn ask_for_change(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
+    pub(super) fn request_change(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
         let (now, timeout) = (self.now, self.plan.load.timeout);
         let Some(process) = self.process(host) else {
             return Ok(());
         };
         let (boot, newest) = (process.boot, process.replica.configuration().clone());
         let deadline = process.clock.read(now) + timeout;
-        let Some(configuration) = self.another(&newest, random) else {
+        let Some(configuration) = self.random_configuration(&newest, random) else {
             return Ok(());
         };
-        let whole = self.those(|node| !node.is_spoilt() && !node.off);
-        if !self.oracle.ledger().would_serve(&configuration, whole) {
+        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
+        if !self.oracle.ledger().could_make_progress(&configuration, whole) {
             return Ok(());
         }
         self.tally.faults.hit(Fault::Change);
         let id = self.oracle.on_request(boot, None);
-        self.oracle.on_asked(&configuration);
+        self.oracle.on_change_requested(&configuration);
         self.trace
             .line(|| format!("{now:?} {host} is asked for {:?}", configuration.proposal()));
         if let Some(process) = self.process(host) {
@@ -47,7 +47,7 @@ impl Cluster {
             one_disk: accepts,
             one_zone: accepts,
         };
-        self.doom_over_change(random);
+        self.maybe_crash_leader(random);
         self.step(
             host,
             Input::Reconfigure {
@@ -62,7 +62,7 @@ impl Cluster {
 
     /// Sometimes makes the leader crash during a change. Its successor must then complete the change, and has
     /// incomplete knowledge until it does (D2).
-    fn doom_over_change(&mut self, random: &mut Random) {
+    fn maybe_crash_leader(&mut self, random: &mut Random) {
         let doom = (
             *random.pick(&[CrashPoint::Queued, CrashPoint::Sent, CrashPoint::Synced]),
             random.magnitude(1, 32) as u32,
@@ -71,12 +71,12 @@ impl Cluster {
         if random.chance(300)
             && let Some(process) = leader.and_then(|host| self.process(host))
         {
-            process.doom = Some(doom);
+            process.crash_point = Some(doom);
         }
     }
 
     /// Returns a random configuration that may follow `newest`.
-    fn another(&self, newest: &Configuration, random: &mut Random) -> Option<Configuration> {
+    fn random_configuration(&self, newest: &Configuration, random: &mut Random) -> Option<Configuration> {
         let mut members: Vec<Member> = newest.members().to_vec();
         let at = random.index(members.len());
         match random.below(7) {
@@ -116,7 +116,7 @@ impl Cluster {
     }
 
     /// Handles an outcome if it belongs to a configuration change. Returns whether it does.
-    pub(super) fn is_for_operator(&mut self, host: NodeIndex, id: RequestId, outcome: &Outcome) -> bool {
+    pub(super) fn deliver_change_outcome(&mut self, host: NodeIndex, id: RequestId, outcome: &Outcome) -> bool {
         let asked = self.process(host).is_some_and(|process| process.changes.remove(&id.0));
         if asked {
             self.tally.coverage.hit(match outcome {
@@ -129,10 +129,10 @@ impl Cluster {
     }
 
     /// R6: checks a leader's retirement of the old configuration against what is, or was, on the disks.
-    pub(super) fn may_retire(&self, host: NodeIndex, note: &ReplicaEvent) -> Verdict {
+    pub(super) fn check_retirement(&self, host: NodeIndex, note: &ReplicaEvent) -> CheckResult {
         match note {
             ReplicaEvent::ConfigurationRetired { epoch, .. } if self.nodes[host.index()].leads() => {
-                let keepers = |from: Slot| self.those(|node| node.ever_kept().next() >= from);
+                let keepers = |from: Slot| self.nodes_where(|node| node.max_durable_chosen().next() >= from);
                 configurations::on_retired(self.oracle.ledger(), host, *epoch, keepers)
             }
             _ => Ok(()),
@@ -140,7 +140,7 @@ impl Cluster {
     }
 
     /// R6: shuts down the members that the leader has reported as no longer needed.
-    pub(super) fn switch_off(&mut self, left: &[paxos::MemberId]) {
+    pub(super) fn shut_down_removed(&mut self, left: &[paxos::MemberId]) {
         if self.plan.keyspaces > 0 {
             // Other logs may still need the node.
             return;
@@ -148,64 +148,64 @@ impl Cluster {
         for member in left {
             let host = NodeIndex::of(member.node);
             // Keep a node running if it was added again, or if a requested change may need it.
-            let wanted = self.oracle.ledger().is_wanted(host) || !self.can_spare(host);
-            if !self.nodes[host.index()].off && !wanted {
-                self.nodes[host.index()].off = true;
+            let wanted = self.oracle.ledger().is_in_newest(host) || !self.can_spare(host);
+            if !self.nodes[host.index()].shut_down && !wanted {
+                self.nodes[host.index()].shut_down = true;
                 self.tally.coverage.hit(CoveragePoint::ShutDown);
                 // Shut it down immediately, or some time later.
                 let at_once = self.random.faults.chance(500);
-                let span = self.random.faults.exponential(self.plan.faults.lasting);
+                let span = self.random.faults.exponential(self.plan.faults.mean_duration);
                 let span = if at_once { Duration::ZERO } else { span };
-                self.later(span, Event::SwitchOff { host });
+                self.schedule_in(span, Event::ShutDown { host });
             }
         }
     }
 
     /// Schedules the start of the nodes that were added again.
-    pub(super) fn switch_on(&mut self) {
+    pub(super) fn start_added(&mut self) {
         if self.plan.keyspaces > 0 {
             // With keyspaces, a new disk is installed for all logs together.
             return;
         }
         for host in NodeIndex::all(self.nodes.len()) {
-            if self.awaited_life(host).is_some() {
-                let span = self.random.process.exponential(self.plan.faults.lasting);
-                self.later(span, Event::Rejoin { host });
+            if self.pending_incarnation(host).is_some() {
+                let span = self.random.process.exponential(self.plan.faults.mean_duration);
+                self.schedule_in(span, Event::Rejoin { host });
             }
         }
     }
 
     /// Returns the node's incarnation in the newest configuration, if the node has not yet started as that incarnation.
-    fn awaited_life(&self, host: NodeIndex) -> Option<Incarnation> {
+    fn pending_incarnation(&self, host: NodeIndex) -> Option<Incarnation> {
         let ledger = self.oracle.ledger();
         let life = ledger.newest().member(host.node())?.incarnation;
-        (life != ledger.life(host)).then_some(life)
+        (life != ledger.incarnation(host)).then_some(life)
     }
 
     /// Starts a node that was added again on an empty disk, unless it is outside the live set after the fault phase.
-    pub(super) fn rejoin(&mut self, host: NodeIndex) -> Verdict {
-        let left_out = self.phase != Phase::Storm && !self.core.contains(host.0);
-        let Some(life) = self.awaited_life(host).filter(|_| !left_out) else {
+    pub(super) fn rejoin(&mut self, host: NodeIndex) -> CheckResult {
+        let left_out = self.phase != RunPhase::Faults && !self.live_set.contains(host.0);
+        let Some(life) = self.pending_incarnation(host).filter(|_| !left_out) else {
             return Ok(());
         };
-        if self.phase == Phase::Storm && !self.may_forget(host) {
-            self.later(self.plan.tuning.election_timeout, Event::Rejoin { host });
+        if self.phase == RunPhase::Faults && !self.may_forget(host) {
+            self.schedule_in(self.plan.tuning.election_timeout, Event::Rejoin { host });
             return Ok(());
         }
-        self.nodes[host.index()].off = false;
+        self.nodes[host.index()].shut_down = false;
         self.tally.coverage.hit(CoveragePoint::Rejoined);
-        self.begin_as(host, life, self.oracle.ledger().newest().clone())
+        self.start_as(host, life, self.oracle.ledger().newest().clone())
     }
 
     /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
-    pub(super) fn serve(&self, hosts: NodeSet) -> bool {
-        self.oracle.ledger().serve(hosts)
+    pub(super) fn can_make_progress(&self, hosts: NodeSet) -> bool {
+        self.oracle.ledger().can_make_progress(hosts)
     }
 
     /// Returns whether every live member knows the newest configuration and has no change in progress.
-    pub(super) fn is_unchanging(&self) -> bool {
+    pub(super) fn is_configuration_stable(&self) -> bool {
         let newest = self.oracle.ledger().newest();
-        self.core_members().all(|host| {
+        self.live_members().all(|host| {
             let process = self.nodes[host.index()].process.as_ref();
             process.is_some_and(|process| {
                 let status = process.replica.status();
@@ -215,8 +215,8 @@ impl Cluster {
     }
 
     /// Returns the nodes of the live set that are members of the newest configuration.
-    pub(super) fn core_members(&self) -> impl Iterator<Item = NodeIndex> {
+    pub(super) fn live_members(&self) -> impl Iterator<Item = NodeIndex> {
         NodeIndex::all(self.nodes.len())
-            .filter(|host| self.core.contains(host.0) && self.oracle.ledger().is_wanted(*host))
+            .filter(|host| self.live_set.contains(host.0) && self.oracle.ledger().is_in_newest(*host))
     }
 }

@@ -8,21 +8,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use paxos::{DiskSpace, Envelope, Input, MemberId, Message, Outcome, Output, PeerPath, Slot, WriteId};
 
-use crate::judge::checker::{Verdict, bounds};
+use crate::judge::checker::{CheckResult, bounds};
 use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::world::clock::Moment;
-use crate::world::disk::Job;
+use crate::world::clock::TrueTime;
+use crate::world::disk::DiskJob;
 
 use super::Cluster;
-use super::event::{Event, Happening};
+use super::event::{Event, NodeEvent};
 
 impl Cluster {
     /// Handles an event at a node.
-    pub(super) fn on_happening(&mut self, host: NodeIndex, boot: Option<u64>, what: Happening) -> Verdict {
-        if let Happening::Broken { peer } = what {
-            self.network.word_arrives(host, peer);
+    pub(super) fn on_node_event(&mut self, host: NodeIndex, boot: Option<u64>, what: NodeEvent) -> CheckResult {
+        if let NodeEvent::ConnectionLost { peer } = what {
+            self.network.on_loss_reported(host, peer);
         }
         let node = &mut self.nodes[host.index()];
         if boot.is_some() && node.boot() != boot {
@@ -34,14 +34,14 @@ impl Cluster {
         }
         if node.process.is_none() {
             match what {
-                Happening::Deliver { .. } => self.tally.faults.hit(Fault::ReceiverDown),
-                Happening::Request { client, op } => self.refuse_connection(client, op),
+                NodeEvent::Deliver { .. } => self.tally.faults.hit(Fault::ReceiverDown),
+                NodeEvent::Request { client, op } => self.refuse_connection(client, op),
                 _ => {}
             }
             return Ok(());
         }
         match what {
-            Happening::Deliver {
+            NodeEvent::Deliver {
                 from,
                 connection,
                 frame,
@@ -51,42 +51,42 @@ impl Cluster {
                 }
                 return self.on_deliver(host, from, frame);
             }
-            Happening::Request { client, op } => self.on_request(host, client, op)?,
-            Happening::Synced => return self.on_synced(host),
-            Happening::Apply => self.on_apply(host)?,
-            Happening::Flush => self.on_flush(host)?,
-            Happening::Load {
+            NodeEvent::Request { client, op } => self.on_request(host, client, op)?,
+            NodeEvent::Synced => return self.on_synced(host),
+            NodeEvent::Apply => self.on_apply(host)?,
+            NodeEvent::Flush => self.on_flush(host)?,
+            NodeEvent::Load {
                 peer,
                 from,
                 to,
                 max_bytes,
             } => self.on_load(host, peer, from, to, max_bytes),
-            Happening::ReadSnapshot {
+            NodeEvent::ReadSnapshot {
                 peer,
                 snapshot,
                 from,
                 count,
             } => self.on_read_snapshot(host, peer, snapshot, (from, count))?,
-            Happening::DiskSpace { enough } => {
+            NodeEvent::DiskSpace { enough } => {
                 if let Some(process) = self.process(host) {
                     process.may_write = enough;
                 }
                 let room = if enough { DiskSpace::Ample } else { DiskSpace::Exhausted };
                 self.step(host, Input::Space(room));
             }
-            Happening::Stage => self.on_stage(host)?,
-            Happening::Serve { request, slot } => self.answer(host, request, Outcome::Read(slot))?,
-            Happening::Wake { at } => return self.on_wake(host, at),
-            Happening::Measure => self.on_measure(host),
-            Happening::Broken { peer } => self.step(host, Input::Broken { node: peer.node() }),
-            Happening::Wish(wish) => self.on_wish(host, wish),
-            Happening::Look => self.on_look(host),
-            Happening::Reads { everywhere } => self.on_reads(host, everywhere),
+            NodeEvent::Stage => self.on_stage(host)?,
+            NodeEvent::Serve { request, slot } => self.answer(host, request, Outcome::Read(slot))?,
+            NodeEvent::Wake { at } => return self.on_wake(host, at),
+            NodeEvent::Measure => self.on_measure(host),
+            NodeEvent::ConnectionLost { peer } => self.step(host, Input::Broken { node: peer.node() }),
+            NodeEvent::Task(wish) => self.on_task(host, wish),
+            NodeEvent::CheckLeases => self.check_leases(host),
+            NodeEvent::SetLocalReads { everywhere } => self.set_local_reads(host, everywhere),
         }
         self.drain(host)
     }
 
-    fn on_deliver(&mut self, host: NodeIndex, from: NodeIndex, frame: Bytes) -> Verdict {
+    fn on_deliver(&mut self, host: NodeIndex, from: NodeIndex, frame: Bytes) -> CheckResult {
         self.trace.mix(u64::from(from.0) << 8 | u64::from(host.0));
         let envelope = match Envelope::decode(frame) {
             Ok(envelope) => envelope,
@@ -96,12 +96,12 @@ impl Cluster {
         self.trace
             .line(|| format!("{now:?} {host} <- {from} {:?}", envelope.message));
         self.step(host, Input::Receive(envelope));
-        self.judge_read_lease(host)?;
+        self.check_read_lease(host)?;
         self.drain(host)
     }
 
     /// A4: completes a sync of the oldest writes. Their messages are sent, and then the replica is notified.
-    fn on_synced(&mut self, host: NodeIndex) -> Verdict {
+    fn on_synced(&mut self, host: NodeIndex) -> CheckResult {
         if self.nodes[host.index()].disk.sync_fails() {
             let now = self.now;
             self.trace
@@ -113,31 +113,31 @@ impl Cluster {
         }
         let jobs = self.nodes[host.index()].disk.finish_sync();
         for job in &jobs {
-            self.harden(host, job)?;
+            self.make_durable(host, job)?;
         }
         self.trace.mix(jobs.len() as u64);
         let now = self.now;
         self.trace
             .line(|| format!("{now:?} {host} synced {} writes", jobs.len()));
-        if self.plan.is(Mutant::LoseSynced) && self.random.disk.chance(100) {
+        if self.plan.has_mutant(Mutant::LoseSynced) && self.random.disk.chance(100) {
             let node = &mut self.nodes[host.index()];
             node.old_store = Some(node.disk.store().clone());
         }
-        if self.dies_at(host, CrashPoint::Synced)? {
+        if self.crashes_at(host, CrashPoint::Synced)? {
             return Ok(());
         }
         let mut last = None;
         for job in jobs {
-            let Job::Write(write) = job else { continue };
+            let DiskJob::Write(write) = job else { continue };
             last = Some(write.id);
             for envelope in write.then {
                 self.release(host, envelope)?;
-                if self.dies_at(host, CrashPoint::Released)? {
+                if self.crashes_at(host, CrashPoint::Released)? {
                     return Ok(());
                 }
             }
         }
-        if self.plan.is(Mutant::SyncOffByOne)
+        if self.plan.has_mutant(Mutant::SyncOffByOne)
             && let Some(next) = self.nodes[host.index()].disk.take_next_messages()
         {
             for envelope in next {
@@ -151,11 +151,11 @@ impl Cluster {
     }
 
     /// Makes a job durable, and runs the checkers on its records.
-    pub(super) fn harden(&mut self, host: NodeIndex, job: &Job) -> Verdict {
+    pub(super) fn make_durable(&mut self, host: NodeIndex, job: &DiskJob) -> CheckResult {
         let disk = &mut self.nodes[host.index()].disk;
         let chosen = disk.store().chosen;
-        disk.settle(job);
-        if let Job::Write(write) = job {
+        disk.make_durable(job);
+        if let DiskJob::Write(write) = job {
             if let Some(spec) = &mut self.spec {
                 spec.on_durable(host, write.id);
             }
@@ -199,10 +199,10 @@ impl Cluster {
             }
         }
         let span = self.plan.tuning.election_timeout * 8;
-        self.later_at(span, host, Happening::Measure);
+        self.schedule_at_node(span, host, NodeEvent::Measure);
     }
 
-    fn on_wake(&mut self, host: NodeIndex, at: Moment) -> Verdict {
+    fn on_wake(&mut self, host: NodeIndex, at: TrueTime) -> CheckResult {
         let now = self.now;
         let Some(process) = self.process(host) else {
             return Ok(());
@@ -210,7 +210,7 @@ impl Cluster {
         if process.wake != at {
             return Ok(());
         }
-        process.wake = Moment(u64::MAX);
+        process.wake = TrueTime(u64::MAX);
         let (deadline, why) = process.deadline;
         if process.clock.read(now) >= deadline {
             self.trace.line(|| format!("{now:?} {host} wakes for {why:?}"));
@@ -220,7 +220,7 @@ impl Cluster {
     }
 
     /// Performs all outputs of the replica, then schedules its next sync and its timer.
-    pub(super) fn drain(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn drain(&mut self, host: NodeIndex) -> CheckResult {
         let mut outputs = 0;
         while let Some(output) = self.process(host).and_then(|process| process.replica.next_output()) {
             outputs += 1;
@@ -233,46 +233,46 @@ impl Cluster {
             };
             self.perform(host, output)?;
             if let Some(step) = step
-                && self.dies_at(host, step)?
+                && self.crashes_at(host, step)?
             {
                 return Ok(());
             }
-            self.oracle.judge(bounds::on_outputs(host, outputs))?;
+            self.oracle.filter(bounds::on_outputs(host, outputs))?;
         }
         self.sync_later(host)?;
         self.wake_later(host)
     }
 
-    fn sync_later(&mut self, host: NodeIndex) -> Verdict {
+    fn sync_later(&mut self, host: NodeIndex) -> CheckResult {
         let disk = &mut self.nodes[host.index()].disk;
-        self.oracle.judge(bounds::on_backlog(host, disk.backlog()))?;
+        self.oracle.filter(bounds::on_backlog(host, disk.backlog()))?;
         if let Some(span) = disk.start_sync(&mut self.random.disk) {
-            self.later_at(span, host, Happening::Synced);
+            self.schedule_at_node(span, host, NodeEvent::Synced);
         }
         Ok(())
     }
 
-    pub(super) fn wake_later(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn wake_later(&mut self, host: NodeIndex) -> CheckResult {
         let now = self.now;
         let Some(process) = self.process(host) else {
             return Ok(());
         };
         let deadline = process.replica.deadline();
-        if deadline == process.deadline && process.wake != Moment(u64::MAX) {
+        if deadline == process.deadline && process.wake != TrueTime(u64::MAX) {
             return Ok(());
         }
         process.deadline = deadline;
         let mut at = process.clock.when(deadline.0);
         if at <= now {
             process.idle_wakes += 1;
-            at = Moment(now.0 + 1000);
+            at = TrueTime(now.0 + 1000);
         } else {
             process.idle_wakes = 0;
         }
         let (boot, wakes) = (process.boot, process.idle_wakes);
         if at < process.wake {
             process.wake = at;
-            let what = Happening::Wake { at };
+            let what = NodeEvent::Wake { at };
             self.schedule.push(
                 at,
                 Event::At {
@@ -282,10 +282,10 @@ impl Cluster {
                 },
             );
         }
-        self.oracle.judge(bounds::on_wakes(host, wakes, &deadline.1))
+        self.oracle.filter(bounds::on_wakes(host, wakes, &deadline.1))
     }
 
-    fn perform(&mut self, host: NodeIndex, output: Output) -> Verdict {
+    fn perform(&mut self, host: NodeIndex, output: Output) -> CheckResult {
         match output {
             Output::Write(mut write) => {
                 self.trace.mix(write.id.0);
@@ -301,16 +301,16 @@ impl Cluster {
                     self.plan.tuning.max_backlog_bytes,
                     self.nodes[host.index()].disk.unwritten(),
                 );
-                self.oracle.judge(bounds::on_write(host, &write, room))?;
-                self.oracle.judge(bounds::on_value(host, &write, unwritten, most))?;
+                self.oracle.filter(bounds::on_write(host, &write, room))?;
+                self.oracle.filter(bounds::on_value(host, &write, unwritten, most))?;
                 self.for_spec(|spec| spec.on_write(host, &write));
                 self.oracle.on_write(self.member(host), &write, &mut self.tally)?;
-                let early = if self.plan.is(Mutant::AcknowledgeBeforeSync) {
+                let early = if self.plan.has_mutant(Mutant::AcknowledgeBeforeSync) {
                     std::mem::take(&mut write.then)
                 } else {
                     Vec::new()
                 };
-                self.nodes[host.index()].disk.submit(Job::Write(write));
+                self.nodes[host.index()].disk.submit(DiskJob::Write(write));
                 early.into_iter().try_for_each(|envelope| self.transmit(host, envelope))
             }
             Output::Send(envelope) => self.transmit(host, envelope),
@@ -318,7 +318,7 @@ impl Cluster {
                 self.trace
                     .line(|| format!("               {host} is to apply {} {:?}", entry.slot, entry.value));
                 self.oracle.on_apply(host, &entry)?;
-                self.judge_shown(entry.slot)?;
+                self.check_visible_slot(entry.slot)?;
                 let Some(process) = self.process(host) else {
                     return Ok(());
                 };
@@ -345,10 +345,10 @@ impl Cluster {
                 max_bytes,
             } => {
                 let span = self.random.disk.exponential(self.plan.disk.mean);
-                self.later_at(
+                self.schedule_at_node(
                     span,
                     host,
-                    Happening::Load {
+                    NodeEvent::Load {
                         peer,
                         from,
                         to,
@@ -365,14 +365,14 @@ impl Cluster {
                     self.tally.coverage.hit(CoveragePoint::TrimmedPastMember);
                 }
                 self.oracle.on_trim(host, slot, self.nodes[host.index()].flushed)?;
-                self.nodes[host.index()].disk.submit(Job::Trim(slot));
+                self.nodes[host.index()].disk.submit(DiskJob::Trim(slot));
                 Ok(())
             }
             Output::Condemn { by, remembered, held } => {
                 self.trace
                     .line(|| format!("               {host} held {held:?}; {by:?} remembers {remembered:?}"));
-                let verdict = self.condemn(host);
-                self.oracle.judge(verdict)
+                let verdict = self.on_rollback_detected(host);
+                self.oracle.filter(verdict)
             }
             snapshot
             @ (Output::ReadSnapshot { .. } | Output::StageSnapshot { .. } | Output::InstallSnapshot { .. }) => {
@@ -380,27 +380,27 @@ impl Cluster {
             }
             Output::Event(note) => {
                 self.trace.line(|| format!("               {host} reports {note:?}"));
-                let verdict = self.may_retire(host, &note);
-                self.oracle.judge(verdict)?;
-                self.on_note(host, &note);
-                self.judge_lease(host, &note)
+                let verdict = self.check_retirement(host, &note);
+                self.oracle.filter(verdict)?;
+                self.on_replica_event(host, &note);
+                self.check_lease(host, &note)
             }
         }
     }
 
-    fn on_answer(&mut self, host: NodeIndex, id: paxos::RequestId, outcome: Outcome) -> Verdict {
+    fn on_answer(&mut self, host: NodeIndex, id: paxos::RequestId, outcome: Outcome) -> CheckResult {
         self.trace
             .mix(id.0 << 2 | u64::from(matches!(outcome, Outcome::Read(_))));
         let told = matches!(outcome, Outcome::HandedOver(_) | Outcome::Stays(_));
-        if told || self.is_for_operator(host, id, &outcome) || self.is_for_holder(host, id, &outcome)? {
+        if told || self.deliver_change_outcome(host, id, &outcome) || self.deliver_task_outcome(host, id, &outcome)? {
             return Ok(());
         }
         if let Outcome::Read(slot) = outcome
-            && self.plan.is(Mutant::ReadServedLate)
+            && self.plan.has_mutant(Mutant::ReadServedLate)
         {
             let most = self.plan.load.timeout / 2;
-            let span = self.random.process.span(Duration::ZERO, most);
-            self.later_at(span, host, Happening::Serve { request: id, slot });
+            let span = self.random.process.duration_between(Duration::ZERO, most);
+            self.schedule_at_node(span, host, NodeEvent::Serve { request: id, slot });
             return Ok(());
         }
         self.answer(host, id, outcome)

@@ -3,28 +3,28 @@
 use bytes::Bytes;
 use paxos::{Envelope, Input, Message};
 
-use crate::judge::checker::Verdict;
+use crate::judge::checker::CheckResult;
 use crate::judge::coverage::{CoveragePoint, Fault};
 use crate::judge::trace::digest;
 use crate::node_index::NodeIndex;
 
 use super::Cluster;
-use super::event::{Event, Happening};
+use super::event::{Event, NodeEvent};
 
 impl Cluster {
     /// Sends a message that waited for a sync. A message to the node itself is delivered immediately.
-    pub(super) fn release(&mut self, host: NodeIndex, envelope: Envelope) -> Verdict {
+    pub(super) fn release(&mut self, host: NodeIndex, envelope: Envelope) -> CheckResult {
         if envelope.to != self.member(host) {
             return self.transmit(host, envelope);
         }
-        self.see_sent(host, &envelope)?;
+        self.check_sent(host, &envelope)?;
         self.trace
             .line(|| format!("               {host} <- itself {:?}", envelope.message));
         self.step(host, Input::Receive(envelope));
         Ok(())
     }
 
-    fn see_sent(&mut self, host: NodeIndex, envelope: &Envelope) -> Verdict {
+    fn check_sent(&mut self, host: NodeIndex, envelope: &Envelope) -> CheckResult {
         if let Message::Relay(relay) = &envelope.message {
             if relay.from != envelope.from {
                 // The relayed message was checked when the leader sent it.
@@ -32,7 +32,7 @@ impl Cluster {
                 return Ok(());
             }
             let message = relay.clone().into_message();
-            return self.see_sent(
+            return self.check_sent(
                 host,
                 &Envelope {
                     message,
@@ -40,7 +40,7 @@ impl Cluster {
                 },
             );
         }
-        self.note_message(&envelope.message);
+        self.count_message(&envelope.message);
         self.for_spec(|spec| spec.on_send(host, &envelope.message));
         let node = &self.nodes[host.index()];
         let boot = node.boot().unwrap_or_default();
@@ -49,15 +49,15 @@ impl Cluster {
     }
 
     /// Sends a message over the network.
-    pub(super) fn transmit(&mut self, host: NodeIndex, envelope: Envelope) -> Verdict {
-        self.see_sent(host, &envelope)?;
+    pub(super) fn transmit(&mut self, host: NodeIndex, envelope: Envelope) -> CheckResult {
+        self.check_sent(host, &envelope)?;
         let to = NodeIndex::of(envelope.to.node);
         if self.is_too_new(&envelope.message, to) {
             return Ok(());
         }
         let frame = envelope.encode();
         self.trace.mix(digest(&frame));
-        let [first, second] = self.network.carry(self.now, host, to, &mut self.tally);
+        let [first, second] = self.network.arrival_times(self.now, host, to, &mut self.tally);
         self.trace.line(|| {
             let fate = match (first, second) {
                 (None, _) => " (lost)",
@@ -67,7 +67,7 @@ impl Cluster {
             format!("               {host} -> {to} {:?}{fate}", envelope.message)
         });
         if first.is_none() {
-            self.tell_of_loss(host, to);
+            self.report_loss(host, to);
         }
         if let Some(bit) = self.network.damages(frame.len()) {
             self.damage(host, to, &frame, bit);
@@ -75,7 +75,7 @@ impl Cluster {
         }
         let connection = self.network.connection(host, to);
         for at in [second, first].into_iter().flatten() {
-            let what = Happening::Deliver {
+            let what = NodeEvent::Deliver {
                 from: host,
                 connection,
                 frame: frame.clone(),
@@ -100,14 +100,14 @@ impl Cluster {
         let _ = Envelope::decode(damaged.into());
         self.tally.faults.hit(Fault::Damaged);
         self.network.reset(from, to);
-        self.tell_of_loss(from, to);
+        self.report_loss(from, to);
     }
 
     /// N1: schedules the notification of both nodes that a message between them was lost.
-    pub(super) fn tell_of_loss(&mut self, one: NodeIndex, other: NodeIndex) {
+    pub(super) fn report_loss(&mut self, one: NodeIndex, other: NodeIndex) {
         for (host, peer) in [(one, other), (other, one)] {
-            if let Some(at) = self.network.word_of_loss(self.now, host, peer) {
-                let what = Happening::Broken { peer };
+            if let Some(at) = self.network.schedule_loss_report(self.now, host, peer) {
+                let what = NodeEvent::ConnectionLost { peer };
                 self.schedule.push(at, Event::At { host, boot: None, what });
             }
         }

@@ -5,44 +5,44 @@ use std::collections::VecDeque;
 use paxos::{CommandId, Input, Outcome, RequestId};
 use storage::machine::CommandResult;
 
-use crate::judge::checker::{Verdict, ensure};
-use crate::judge::commands::{CommandFacts, Fate};
+use crate::judge::checker::{CheckResult, ensure};
+use crate::judge::commands::{CommandFacts, CommandOutcome};
 use crate::judge::coverage::{CoveragePoint, Fault};
 use crate::judge::history;
 use crate::judge::linearizable::register::Reply;
 use crate::judge::trace::digest;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::world::client::{End, Kind, Op};
-use crate::world::node::{Pending, Process};
+use crate::world::client::{OpOutcome, OpKind, OpenOp};
+use crate::world::node::{PendingRequest, Process};
 use crate::world::workload::{OpId, Request};
 
-use super::event::{Event, Happening};
-use super::{Cluster, Phase};
+use super::event::{Event, NodeEvent};
+use super::{Cluster, RunPhase};
 
 impl Cluster {
-    pub(super) fn think_later(&mut self, client: usize) {
+    pub(super) fn schedule_operation(&mut self, client: usize) {
         let span = self.random.workload.exponential(self.plan.load.think);
-        self.later(span, Event::Think { client });
+        self.schedule_in(span, Event::NextOperation { client });
     }
 
     /// Starts a client's next operation, if it has one.
-    pub(super) fn think(&mut self, client: usize) {
+    pub(super) fn start_operation(&mut self, client: usize) {
         if self.clients[client].open.is_some() {
             return;
         }
         let random = &mut self.random.workload;
         let load = &self.plan.load;
-        let kind = match &self.clients[client].programme {
+        let kind = match &self.clients[client].script {
             Some(programme) => match programme.last() {
                 Some(kind) => *kind,
                 None => return,
             },
-            None if self.phase == Phase::Calm => return,
-            None if random.chance(load.reads) => Kind::Read,
-            None => Kind::Write,
+            None if self.phase == RunPhase::Recovery => return,
+            None if random.chance(load.reads) => OpKind::Read,
+            None => OpKind::Write,
         };
-        let wanders = self.clients[client].programme.is_none();
+        let wanders = self.clients[client].script.is_none();
         if wanders && random.chance(load.wander) {
             self.clients[client].host = NodeIndex(random.index(self.nodes.len()) as u8);
         }
@@ -54,32 +54,32 @@ impl Cluster {
                 self.tally.coverage.hit(CoveragePoint::Retried);
                 again
             }
-            (None, Kind::Write) => load.mix.write(random, id, too_large),
-            (None, Kind::Read) => load.mix.read(random),
+            (None, OpKind::Write) => load.mix.write(random, id, too_large),
+            (None, OpKind::Read) => load.mix.read(random),
         };
         let call = self.history.as_mut().and_then(|history| {
-            let (key, op) = history::operation(&request)?;
+            let (key, op) = history::to_operation(&request)?;
             Some(history.call(client as u64, key, op, self.trace.events()))
         });
         let host = self.clients[client].host;
         let abandons = wanders && random.chance(load.abandons);
-        let patience = if abandons {
-            random.span(std::time::Duration::ZERO, load.timeout)
+        let timeout = if abandons {
+            random.duration_between(std::time::Duration::ZERO, load.timeout)
         } else {
-            load.patience()
+            load.client_timeout()
         };
-        self.clients[client].open = Some(Op {
+        self.clients[client].open = Some(OpenOp {
             id,
             request,
             host,
             begun: self.oracle.on_begin(),
             call,
         });
-        let what = Happening::Request { client, op: id };
+        let what = NodeEvent::Request { client, op: id };
         self.schedule.push(self.now, Event::At { host, boot: None, what });
-        self.later(
-            patience,
-            Event::GiveUp {
+        self.schedule_in(
+            timeout,
+            Event::ClientTimeout {
                 client,
                 op: id,
                 abandons,
@@ -88,8 +88,8 @@ impl Cluster {
     }
 
     /// Handles a request that reaches a process.
-    pub(super) fn on_request(&mut self, host: NodeIndex, client: usize, id: OpId) -> Verdict {
-        let Some(op) = self.open(client, id) else {
+    pub(super) fn on_request(&mut self, host: NodeIndex, client: usize, id: OpId) -> CheckResult {
+        let Some(op) = self.open_operation(client, id) else {
             return Ok(());
         };
         let (now, timeout) = (self.now, self.plan.load.timeout);
@@ -110,7 +110,7 @@ impl Cluster {
                 request.0
             )
         });
-        process.pending.insert(request.0, Pending { client, op });
+        process.pending.insert(request.0, PendingRequest { client, op });
         match asked {
             Request::Command(payload) => self.step(
                 host,
@@ -120,7 +120,7 @@ impl Cluster {
                     deadline,
                 },
             ),
-            Request::Query(_) if self.plan.is(Mutant::ReadLocally) => {
+            Request::Query(_) if self.plan.has_mutant(Mutant::ReadLocally) => {
                 let applied = process.machine.applied();
                 return self.answer(host, request, Outcome::Read(applied));
             }
@@ -130,13 +130,13 @@ impl Cluster {
     }
 
     /// Returns the client's open operation, if it has this ID.
-    fn open(&self, client: usize, id: OpId) -> Option<Op> {
-        self.clients[client].open.clone().filter(|open| open.id == id)
+    fn open_operation(&self, client: usize, id: OpId) -> Option<OpenOp> {
+        self.clients[client].open.clone().filter(|open_operation| open_operation.id == id)
     }
 
     /// Handles the replica's outcome for a request.
-    pub(super) fn answer(&mut self, host: NodeIndex, request: RequestId, outcome: Outcome) -> Verdict {
-        let mutant = self.plan.is(Mutant::UnknownIsRefused);
+    pub(super) fn answer(&mut self, host: NodeIndex, request: RequestId, outcome: Outcome) -> CheckResult {
+        let mutant = self.plan.has_mutant(Mutant::UnknownIsRefused);
         let Some(process) = self.nodes[host.index()].process.as_mut() else {
             return Ok(());
         };
@@ -145,13 +145,13 @@ impl Cluster {
             boot: process.boot,
             sequence: request.0,
         };
-        let Some(Pending { client, op }) = process.pending.remove(&request.0) else {
+        let Some(PendingRequest { client, op }) = process.pending.remove(&request.0) else {
             // The applier has already replied that the command succeeded.
-            return self.oracle.judge(answered_before(host, request, &outcome));
+            return self.oracle.filter(check_second_answer(host, request, &outcome));
         };
-        let end = match outcome {
+        let finish_operation = match outcome {
             Outcome::Read(slot) => {
-                self.oracle.judge(may_serve(host, &op, slot, process))?;
+                self.oracle.filter(check_may_serve(host, &op, slot, process))?;
                 let Request::Query(query) = &op.request else {
                     return Ok(());
                 };
@@ -162,40 +162,40 @@ impl Cluster {
                 } else {
                     CoveragePoint::FollowerRead
                 });
-                self.oracle.judge(self.may_get_done(&op))?;
+                self.oracle.filter(self.check_may_complete(&op))?;
                 if by_leader {
-                    self.note_read(host);
+                    self.count_leader_read(host);
                 }
                 self.oracle.on_read(op.id, query, applied, &found, op.begun)?;
-                self.note_seen();
+                self.record_seen_slot();
                 self.record(client, &op, history::found(&found));
-                End::Done
+                OpOutcome::Done
             }
-            Outcome::Reconfigured { .. } | Outcome::HandedOver(_) | Outcome::Told(_) => End::Done,
+            Outcome::Reconfigured { .. } | Outcome::HandedOver(_) | Outcome::Told(_) => OpOutcome::Done,
             Outcome::Unknown(_) if !mutant => {
                 self.oracle.on_unknown(id, &mut self.tally);
-                End::Unknown
+                OpOutcome::Unknown
             }
             Outcome::Refused(_) | Outcome::Stays(_) | Outcome::Unknown(_) => {
                 self.tally.coverage.hit(CoveragePoint::RefusedRequest);
                 self.oracle.on_refused(id)?;
-                End::Refused
+                OpOutcome::Refused
             }
         };
-        self.end(client, op.id, end);
+        self.finish_operation(client, op.id, finish_operation);
         Ok(())
     }
 
     /// Replies to the client of a write that this process has applied.
-    pub(super) fn answer_done(&mut self, host: NodeIndex, id: CommandId, told: &CommandResult) -> Verdict {
+    pub(super) fn answer_done(&mut self, host: NodeIndex, id: CommandId, told: &CommandResult) -> CheckResult {
         let Some(process) = self.process(host) else {
             return Ok(());
         };
-        let Some(Pending { client, op }) = process.pending.remove(&id.sequence) else {
+        let Some(PendingRequest { client, op }) = process.pending.remove(&id.sequence) else {
             return Ok(());
         };
         let leads = process.leads.is_some();
-        self.oracle.judge(self.may_get_done(&op))?;
+        self.oracle.filter(self.check_may_complete(&op))?;
         if !leads {
             self.tally.coverage.hit(CoveragePoint::WriteForwarded);
         }
@@ -205,62 +205,62 @@ impl Cluster {
         let slot = self.oracle.effect(id);
         let held = slot.map(|slot| self.holders()(slot)).unwrap_or_default();
         self.oracle.on_done(id, told, op.begun, held)?;
-        self.note_seen();
-        self.record(client, &op, history::applied(&op.request, told));
-        self.end(client, op.id, End::Done);
+        self.record_seen_slot();
+        self.record(client, &op, history::write_reply(&op.request, told));
+        self.finish_operation(client, op.id, OpOutcome::Done);
         Ok(())
     }
 
     /// Records a reply in the linearizability history, if the client is still waiting for it.
-    fn record(&mut self, client: usize, op: &Op, reply: Option<Reply>) {
-        let listens = self.clients[client].open.as_ref().is_some_and(|open| open.id == op.id);
+    fn record(&mut self, client: usize, op: &OpenOp, reply: Option<Reply>) {
+        let listens = self.clients[client].open.as_ref().is_some_and(|open_operation| open_operation.id == op.id);
         if let (Some(history), Some(call), Some(reply), true) = (&mut self.history, op.call, reply, listens) {
             history.answer(call, reply, self.trace.events());
         }
     }
 
     /// Ends an operation from its client's point of view.
-    pub(super) fn end(&mut self, client: usize, op: OpId, end: End) {
-        self.trace.mix(op.0 << 2 | end as u64);
+    pub(super) fn finish_operation(&mut self, client: usize, op: OpId, finish_operation: OpOutcome) {
+        self.trace.mix(op.0 << 2 | finish_operation as u64);
         let one = &mut self.clients[client];
-        let Some(ended) = one.open.take_if(|open| open.id == op) else {
+        let Some(ended) = one.open.take_if(|open_operation| open_operation.id == op) else {
             return;
         };
-        if let (End::Refused, Some(history), Some(call)) = (end, &mut self.history, ended.call) {
+        if let (OpOutcome::Refused, Some(history), Some(call)) = (finish_operation, &mut self.history, ended.call) {
             history.refuse(call);
         }
-        match end {
-            End::Done => {
+        match finish_operation {
+            OpOutcome::Done => {
                 self.done += 1;
-                one.programme.as_mut().map(Vec::pop);
+                one.script.as_mut().map(Vec::pop);
             }
-            End::Refused | End::Unknown => {
-                if one.programme.is_none() && self.random.workload.chance(self.plan.load.retries) {
+            OpOutcome::Refused | OpOutcome::Unknown => {
+                if one.script.is_none() && self.random.workload.chance(self.plan.load.retries) {
                     one.retry = Some(ended.request);
                 }
                 // Back off before the next attempt.
                 let span = self.random.workload.exponential(self.plan.tuning.heartbeat_interval);
-                self.later(span, Event::Think { client });
+                self.schedule_in(span, Event::NextOperation { client });
                 return;
             }
         }
-        self.think_later(client);
+        self.schedule_operation(client);
     }
 
     /// Fails a request to a node that is down. It definitely had no effect, and the client tries another node.
     pub(super) fn refuse_connection(&mut self, client: usize, op: OpId) {
-        if self.clients[client].programme.is_none() {
+        if self.clients[client].script.is_none() {
             self.clients[client].host = self.random_host();
         }
-        self.end(client, op, End::Refused);
+        self.finish_operation(client, op, OpOutcome::Refused);
     }
 
     /// Fails the requests of a crashed process, whose clients lose their connections.
-    pub(super) fn lose_requests(
+    pub(super) fn fail_requests(
         &mut self,
         host: NodeIndex,
         process: &Process,
-        waiting: &VecDeque<(Option<u64>, Happening)>,
+        waiting: &VecDeque<(Option<u64>, NodeEvent)>,
     ) {
         for (sequence, pending) in &process.pending {
             let id = CommandId {
@@ -269,10 +269,10 @@ impl Cluster {
                 sequence: *sequence,
             };
             self.oracle.on_unknown(id, &mut self.tally);
-            self.end(pending.client, pending.op.id, End::Unknown);
+            self.finish_operation(pending.client, pending.op.id, OpOutcome::Unknown);
         }
         for (_, happening) in waiting {
-            if let Happening::Request { client, op } = happening {
+            if let NodeEvent::Request { client, op } = happening {
                 self.refuse_connection(*client, *op);
             }
         }
@@ -280,22 +280,22 @@ impl Cluster {
 
     /// Handles a client's timeout. Unless the client abandons the request early, this is later than any request's
     /// deadline.
-    pub(super) fn give_up(&mut self, client: usize, id: OpId, abandons: bool) -> Verdict {
-        let Some(op) = self.open(client, id) else {
+    pub(super) fn on_client_timeout(&mut self, client: usize, id: OpId, abandons: bool) -> CheckResult {
+        let Some(op) = self.open_operation(client, id) else {
             return Ok(());
         };
-        let patience = self.plan.load.patience();
+        let timeout = self.plan.load.client_timeout();
         let node = &self.nodes[op.host.index()];
         if abandons {
             self.tally.faults.hit(Fault::Abandoned);
         } else if let Some(process) = node.process.as_ref().filter(|_| !node.paused) {
             let pending = process.pending.iter().find(|(_, pending)| pending.op.id == id);
-            let paused_since = self.now.since(process.resumed) <= patience;
+            let paused_since = self.now.since(process.resumed) <= timeout;
             if let Some((request, _)) = pending.filter(|_| !paused_since) {
-                self.oracle.judge(unanswered(&op, *request))?;
+                self.oracle.filter(unanswered_violation(&op, *request))?;
             }
         }
-        self.end(client, id, End::Unknown);
+        self.finish_operation(client, id, OpOutcome::Unknown);
         Ok(())
     }
 }
@@ -309,7 +309,7 @@ fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
         op,
         payload: digest(payload),
         late: false,
-        fate: Fate::Open,
+        outcome: CommandOutcome::Open,
         proposed: None,
         returned: Vec::new(),
         chosen: None,
@@ -320,7 +320,7 @@ fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
 
 /// X2: a request has only one outcome. The exception is an "unknown" from the replica after the applier has reported
 /// success.
-fn answered_before(host: NodeIndex, request: RequestId, outcome: &Outcome) -> Verdict {
+fn check_second_answer(host: NodeIndex, request: RequestId, outcome: &Outcome) -> CheckResult {
     ensure!(
         matches!(outcome, Outcome::Unknown(_)),
         ExactlyOnce,
@@ -331,10 +331,10 @@ fn answered_before(host: NodeIndex, request: RequestId, outcome: &Outcome) -> Ve
 }
 
 /// D6: only a read may be served, and only from a state that has applied the slot that the replica names.
-fn may_serve(host: NodeIndex, op: &Op, slot: paxos::Slot, process: &Process) -> Verdict {
+fn check_may_serve(host: NodeIndex, op: &OpenOp, slot: paxos::Slot, process: &Process) -> CheckResult {
     let applied = process.machine.applied();
     ensure!(
-        op.kind() == Kind::Read && slot <= applied,
+        op.kind() == OpKind::Read && slot <= applied,
         RealTime,
         "{host} lets {:?} {} be served after slot {slot}, but has applied only {applied}",
         op.kind(),
@@ -344,7 +344,7 @@ fn may_serve(host: NodeIndex, op: &Op, slot: paxos::Slot, process: &Process) -> 
 }
 
 /// Returns the violation of a request that was not answered by its deadline.
-fn unanswered(op: &Op, request: u64) -> Verdict {
+fn unanswered_violation(op: &OpenOp, request: u64) -> CheckResult {
     ensure!(
         false,
         Liveness,

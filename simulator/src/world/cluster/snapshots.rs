@@ -8,41 +8,41 @@ use paxos::{Input, MemberId, Output, Slot, SnapshotId};
 use storage::snapshot::{MemorySink, SnapshotOrigin, SnapshotError, SnapshotSource, SnapshotStager, installed};
 use storage::tables::{MemorySnapshot, Tables};
 
-use crate::judge::checker::Verdict;
+use crate::judge::checker::CheckResult;
 use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::judge::trace::digest;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
 use crate::plan::adversary::FaultKind;
 use crate::plan::swarm::CLUSTER;
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 use crate::world::machine::Machine;
 use crate::world::tables::DiskTables;
 
-use super::event::{Event, Happening};
-use super::{Cluster, Phase};
+use super::event::{Event, NodeEvent};
+use super::{Cluster, RunPhase};
 
 /// The maximum number of snapshots that a process serves concurrently. A further request is rejected, as on a real
 /// node. If it replaced an earlier snapshot instead, three receivers could keep each other from ever finishing.
-const SERVED: usize = 2;
+const MAX_SERVED_SNAPSHOTS: usize = 2;
 
 /// The number of election timeouts after which an unused snapshot is dropped.
-const IDLE: u32 = 16;
+const IDLE_ELECTION_TIMEOUTS: u32 = 16;
 
 /// A snapshot that a process reads for a peer.
-pub(crate) struct Served {
+pub(crate) struct ServedSnapshot {
     peer: MemberId,
     id: SnapshotId,
     source: SnapshotSource<MemorySnapshot>,
     /// One more than the highest piece read so far.
     reached: u64,
     /// The time of the last request for the snapshot.
-    used: Moment,
+    used: TrueTime,
 }
 
 /// A piece that waits to be staged.
 #[derive(Clone, Debug)]
-pub(crate) struct Piece {
+pub(crate) struct QueuedPiece {
     snapshot: SnapshotId,
     number: u64,
     last: bool,
@@ -51,10 +51,10 @@ pub(crate) struct Piece {
 
 /// A process's snapshot transfers, which a crash loses.
 #[derive(Default)]
-pub(crate) struct Transfers {
-    served: Vec<Served>,
+pub(crate) struct SnapshotTransfers {
+    served: Vec<ServedSnapshot>,
     made: u64,
-    to_stage: VecDeque<Piece>,
+    to_stage: VecDeque<QueuedPiece>,
     staging: Option<(SnapshotId, SnapshotStager<MemorySink>)>,
     /// Only with a mutant: whether a corrupt piece was accepted.
     tainted: bool,
@@ -70,7 +70,7 @@ enum StagingError {
 }
 
 impl Cluster {
-    pub(super) fn perform_snapshot(&mut self, host: NodeIndex, output: Output) -> Verdict {
+    pub(super) fn perform_snapshot(&mut self, host: NodeIndex, output: Output) -> CheckResult {
         let now = self.now;
         match output {
             Output::ReadSnapshot {
@@ -80,13 +80,13 @@ impl Cluster {
                 count,
             } => {
                 let span = self.random.disk.exponential(self.plan.disk.mean);
-                let what = Happening::ReadSnapshot {
+                let what = NodeEvent::ReadSnapshot {
                     peer,
                     snapshot,
                     from,
                     count,
                 };
-                self.later_at(span, host, what);
+                self.schedule_at_node(span, host, what);
                 Ok(())
             }
             Output::StageSnapshot {
@@ -99,7 +99,7 @@ impl Cluster {
                     return Ok(());
                 };
                 let idle = process.transfers.to_stage.is_empty();
-                process.transfers.to_stage.push_back(Piece {
+                process.transfers.to_stage.push_back(QueuedPiece {
                     snapshot,
                     number,
                     last,
@@ -118,7 +118,7 @@ impl Cluster {
                 }
                 self.crash(host)?;
                 let span = self.random.disk.exponential(self.plan.disk.mean * 4);
-                self.later(span, Event::Restart { host });
+                self.schedule_in(span, Event::Restart { host });
                 Ok(())
             }
             other => unreachable!("{other:?} is not about snapshots"),
@@ -132,12 +132,12 @@ impl Cluster {
         peer: MemberId,
         wanted: Option<SnapshotId>,
         (from, count): (u64, u64),
-    ) -> Verdict {
-        let (now, idle) = (self.now, self.plan.tuning.election_timeout * IDLE);
+    ) -> CheckResult {
+        let (now, idle) = (self.now, self.plan.tuning.election_timeout * IDLE_ELECTION_TIMEOUTS);
         let piece_bytes = self.plan.tuning.piece_bytes;
         let epoch = self.plan.configuration.epoch();
         let (behind, late) = (
-            self.plan.is(Mutant::SnapshotBehind),
+            self.plan.has_mutant(Mutant::SnapshotBehind),
             self.nodes[host.index()].backup.is_some(),
         );
         let frozen_late = if behind && late {
@@ -156,7 +156,7 @@ impl Cluster {
             transfers
                 .served
                 .retain(|served| served.peer != peer && now.since(served.used) < idle);
-            if transfers.served.len() == SERVED {
+            if transfers.served.len() == MAX_SERVED_SNAPSHOTS {
                 self.step(host, Input::SnapshotGone { peer, snapshot: None });
                 return Ok(());
             }
@@ -175,7 +175,7 @@ impl Cluster {
                 slot: source.header().progress.applied,
                 serial: boot << 16 | transfers.made,
             };
-            transfers.served.push(Served {
+            transfers.served.push(ServedSnapshot {
                 peer,
                 id,
                 source,
@@ -220,22 +220,22 @@ impl Cluster {
 
     fn stage_later(&mut self, host: NodeIndex) {
         let span = self.random.disk.exponential(self.plan.disk.mean);
-        self.later_at(span, host, Happening::Stage);
+        self.schedule_at_node(span, host, NodeEvent::Stage);
     }
 
     /// Stages the next queued piece.
-    pub(super) fn on_stage(&mut self, host: NodeIndex) -> Verdict {
-        let damaged = self.phase == Phase::Storm && self.plan.weather.damage > 0 && self.random.disk.chance(100);
-        let unverified = self.plan.is(Mutant::PieceUnverified);
+    pub(super) fn on_stage(&mut self, host: NodeIndex) -> CheckResult {
+        let damaged = self.phase == RunPhase::Faults && self.plan.network.damage > 0 && self.random.disk.chance(100);
+        let unverified = self.plan.has_mutant(Mutant::PieceUnverified);
         let next = |process: &mut crate::world::node::Process| process.transfers.to_stage.pop_front();
         let Some(piece) = self.process(host).and_then(next) else {
             return Ok(());
         };
-        let doomed = (piece.number == 0).then(|| self.draw_snapshot_doom()).flatten();
+        let doomed = (piece.number == 0).then(|| self.draw_snapshot_crash()).flatten();
         let Some(process) = self.process(host) else {
             return Ok(());
         };
-        process.doom = doomed.or(process.doom);
+        process.crash_point = doomed.or(process.crash_point);
         let transfers = &mut process.transfers;
         let more = !transfers.to_stage.is_empty();
         let mut payload = piece.payload.to_vec();
@@ -264,14 +264,14 @@ impl Cluster {
                 return Ok(());
             }
             Ok(None) => {
-                if self.dies_at(host, CrashPoint::Staged)? {
+                if self.crashes_at(host, CrashPoint::Staged)? {
                     return Ok(());
                 }
             }
             Ok(Some(tables)) => {
                 let node = &mut self.nodes[host.index()];
-                node.incoming = Some(node.tables.beside(tables));
-                if self.dies_at(host, CrashPoint::SnapshotComplete)? {
+                node.incoming = Some(node.tables.with_contents(tables));
+                if self.crashes_at(host, CrashPoint::SnapshotComplete)? {
                     return Ok(());
                 }
             }
@@ -283,8 +283,8 @@ impl Cluster {
 
     /// Sometimes draws a crash point inside a snapshot transfer. Transfers are rare, so randomly timed crashes would
     /// almost never hit one.
-    fn draw_snapshot_doom(&mut self) -> Option<(CrashPoint, u32)> {
-        let may = self.phase == Phase::Storm && self.plan.faults.every.contains_key(&FaultKind::CrashAtStep);
+    fn draw_snapshot_crash(&mut self) -> Option<(CrashPoint, u32)> {
+        let may = self.phase == RunPhase::Faults && self.plan.faults.every.contains_key(&FaultKind::CrashAtStep);
         if !may || !self.random.process.chance(300) {
             return None;
         }
@@ -312,10 +312,10 @@ impl Cluster {
         }
         self.tally.coverage.hit(CoveragePoint::SnapshotInstalled);
         (node.tables, node.flushed) = (incoming, new);
-        if self.plan.is(Mutant::InstallResetsPromise) {
+        if self.plan.has_mutant(Mutant::InstallResetsPromise) {
             node.disk.forget_promise();
         }
-        if self.plan.is(Mutant::InstallDropsVotes) {
+        if self.plan.has_mutant(Mutant::InstallDropsVotes) {
             node.disk.forget_votes();
         }
         let now = self.now;
@@ -332,9 +332,9 @@ impl Cluster {
     }
 }
 
-impl Transfers {
+impl SnapshotTransfers {
     /// Stages a piece. Returns the new tables if it was the last one.
-    fn stage(&mut self, piece: &Piece, payload: &[u8]) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
+    fn stage(&mut self, piece: &QueuedPiece, payload: &[u8]) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
         if piece.number == 0 {
             let staging = SnapshotStager::new(CLUSTER, piece.snapshot.slot, MemorySink::new());
             self.staging = Some((piece.snapshot, staging));
@@ -353,7 +353,7 @@ impl Transfers {
         match whole {
             Some(Ok((tables, _))) => {
                 if std::mem::take(&mut self.tainted) {
-                    DiskTables::taint(&tables);
+                    DiskTables::flip_bit(&tables);
                 }
                 Ok(Some(tables))
             }

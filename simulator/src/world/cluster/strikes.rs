@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::judge::checker::Verdict;
+use crate::judge::checker::CheckResult;
 use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
@@ -11,25 +11,25 @@ use crate::plan::adversary::FaultKind;
 use crate::random::Random;
 
 use super::event::Event;
-use super::{Cluster, Phase};
+use super::{Cluster, RunPhase};
 
 impl Cluster {
-    pub(super) fn begin_strikes(&mut self) {
+    pub(super) fn start_faults(&mut self) {
         for kind in FaultKind::ALL {
-            self.strike_later(*kind);
+            self.schedule_fault(*kind);
         }
     }
 
-    fn strike_later(&mut self, kind: FaultKind) {
+    fn schedule_fault(&mut self, kind: FaultKind) {
         if let Some(mean) = self.plan.faults.every.get(&kind) {
-            let span = self.adversary.next(kind, *mean);
-            self.later(span, Event::Fault(kind));
+            let span = self.fault_scheduler.next_delay(kind, *mean);
+            self.schedule_in(span, Event::Fault(kind));
         }
     }
 
     /// Draws the duration of a fault.
-    pub(super) fn lasting(&self, random: &mut Random) -> Duration {
-        random.exponential(self.plan.faults.lasting)
+    pub(super) fn fault_duration(&self, random: &mut Random) -> Duration {
+        random.exponential(self.plan.faults.mean_duration)
     }
 
     /// Draws the target of a fault, with a bias towards the leader.
@@ -43,12 +43,12 @@ impl Cluster {
     }
 
     /// Injects a fault of this kind, and schedules the next one.
-    pub(super) fn inject_fault(&mut self, kind: FaultKind) -> Verdict {
-        if self.phase != Phase::Storm {
+    pub(super) fn inject_fault(&mut self, kind: FaultKind) -> CheckResult {
+        if self.phase != RunPhase::Faults {
             return Ok(());
         }
-        self.strike_later(kind);
-        let Some((number, mut random)) = self.adversary.fall(kind) else {
+        self.schedule_fault(kind);
+        let Some((number, mut random)) = self.fault_scheduler.fire(kind) else {
             return Ok(());
         };
         let random = &mut random;
@@ -69,7 +69,7 @@ impl Cluster {
             FaultKind::CrashAtStep => {
                 let doom = (*random.pick(CrashPoint::ALL), random.magnitude(1, 16) as u32 - 1);
                 if let Some(process) = self.process(target) {
-                    process.doom = Some(doom);
+                    process.crash_point = Some(doom);
                 }
                 Ok(())
             }
@@ -80,28 +80,28 @@ impl Cluster {
                 self.restart_later(target);
                 Ok(())
             }
-            FaultKind::Pause if self.plan.is(Mutant::WallClock) => self.set_clock_back(target, random),
+            FaultKind::Pause if self.plan.has_mutant(Mutant::WallClock) => self.set_clock_back(target, random),
             FaultKind::Pause => {
                 self.pause(target, random);
                 Ok(())
             }
             // A clock jump would exceed any drift bound.
-            FaultKind::ClockJump if self.plan.holding.is_some() => Ok(()),
+            FaultKind::ClockJump if self.plan.client_leases.is_some() => Ok(()),
             FaultKind::ClockJump => {
                 let by = Duration::from_millis(random.magnitude(100, 60_000));
-                self.turn_clock(target, Fault::ClockJump, by, None)
+                self.change_clock(target, Fault::ClockJump, by, None)
             }
             FaultKind::ClockRate => {
                 // A clock that is 20 % off is broken, but safety must not depend on it.
                 let most = *random.pick(&[100, 10_000, 200_000]);
-                let most = self.plan.bound().map_or(most, |bound| bound.min(most));
-                if self.plan.is(Mutant::WallClock) {
+                let most = self.plan.drift_bound().map_or(most, |bound| bound.min(most));
+                if self.plan.has_mutant(Mutant::WallClock) {
                     return self.set_clock_back(target, random);
                 }
                 let rate = random.below(2 * most + 1) as i64 - most as i64;
-                self.turn_clock(target, Fault::ClockRate, Duration::ZERO, Some(rate))
+                self.change_clock(target, Fault::ClockRate, Duration::ZERO, Some(rate))
             }
-            FaultKind::LeadershipTransfer => self.wish(target, random),
+            FaultKind::LeadershipTransfer => self.request_transfer(target, random),
             FaultKind::Isolate
             | FaultKind::OneWay
             | FaultKind::Split
@@ -113,7 +113,7 @@ impl Cluster {
             | FaultKind::Swizzle
             | FaultKind::Reset
             | FaultKind::Degrade => {
-                self.strike_network(kind, target, random);
+                self.inject_network_fault(kind, target, random);
                 Ok(())
             }
             FaultKind::SlowDisk
@@ -123,10 +123,10 @@ impl Cluster {
             | FaultKind::Wipe
             | FaultKind::OldState
             | FaultKind::LostState
-            | FaultKind::OldDisk => self.strike_disk(kind, target, random),
+            | FaultKind::OldDisk => self.inject_disk_fault(kind, target, random),
             FaultKind::Change => {
                 let any = NodeIndex(random.index(self.nodes.len()) as u8);
-                self.ask_for_change(any, random)
+                self.request_change(any, random)
             }
         }
     }
@@ -137,23 +137,23 @@ impl Cluster {
             return;
         }
         node.paused = true;
-        node.frozen = self.now;
+        node.paused_at = self.now;
         if node.leads() {
             self.tally.coverage.hit(CoveragePoint::LeaderPaused);
         }
         self.tally.faults.hit(Fault::Pause);
         let span = random.exponential(self.plan.faults.pause);
-        self.later(span, Event::Resume { host });
+        self.schedule_in(span, Event::Resume { host });
     }
 
     /// Resumes a paused process, which then handles all its queued events.
-    pub(super) fn resume(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn resume(&mut self, host: NodeIndex) -> CheckResult {
         let node = &mut self.nodes[host.index()];
         if !node.paused {
             return Ok(());
         }
         node.paused = false;
-        let (now, frozen) = (self.now, node.frozen);
+        let (now, frozen) = (self.now, node.paused_at);
         if self.holds_lease(host, frozen) && !self.holds_lease(host, now) {
             self.tally.coverage.hit(CoveragePoint::LeaseExpiredInPause);
         }
@@ -162,31 +162,31 @@ impl Cluster {
         }
         self.read_early = Some(frozen);
         while let Some((boot, what)) = self.nodes[host.index()].waiting.pop_front() {
-            self.on_happening(host, boot, what)?;
+            self.on_node_event(host, boot, what)?;
         }
         self.read_early = None;
         Ok(())
     }
 
     /// Only with a mutant: sets back the wall clock that a process uses.
-    fn set_clock_back(&mut self, host: NodeIndex, random: &mut Random) -> Verdict {
-        let Some(lease) = self.plan.tenure.lease else {
+    fn set_clock_back(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
+        let Some(lease) = self.plan.leader_leases.lease else {
             return Ok(());
         };
-        let by = random.span(lease.duration / 2, lease.duration * 2);
+        let by = random.duration_between(lease.duration / 2, lease.duration * 2);
         if let Some(process) = self.process(host)
             && !process.set_back
         {
             // Only once per process: repeated steps back would merely make the node slow.
             process.set_back = true;
             process.clock.origin = process.clock.origin.before(by);
-            process.wake = crate::world::clock::Moment(u64::MAX);
+            process.wake = crate::world::clock::TrueTime(u64::MAX);
         }
         self.wake_later(host)
     }
 
     /// Moves a process's clock forward, or changes its rate.
-    fn turn_clock(&mut self, host: NodeIndex, fault: Fault, by: Duration, rate: Option<i64>) -> Verdict {
+    fn change_clock(&mut self, host: NodeIndex, fault: Fault, by: Duration, rate: Option<i64>) -> CheckResult {
         let now = self.now;
         let Some(process) = self.process(host) else {
             return Ok(());
@@ -194,7 +194,7 @@ impl Cluster {
         let drift = rate.unwrap_or(process.clock.drift);
         process.clock.jump(now, by, drift);
         // Reschedule the timer by the changed clock.
-        process.wake = crate::world::clock::Moment(u64::MAX);
+        process.wake = crate::world::clock::TrueTime(u64::MAX);
         self.tally.faults.hit(fault);
         self.wake_later(host)
     }

@@ -3,21 +3,21 @@
 use paxos::{Event as ReplicaEvent, Input, Replica, RequestId, Slot, TransferRejection};
 use quorum::Epoch;
 
-use crate::judge::checker::lease::Holder;
-use crate::judge::checker::{Verdict, lease};
+use crate::judge::checker::lease::LeaseHolder;
+use crate::judge::checker::{CheckResult, lease};
 use crate::judge::coverage::CoveragePoint;
 use crate::node_index::NodeIndex;
 use crate::random::{Random, nanos};
-use crate::world::clock::Moment;
+use crate::world::clock::TrueTime;
 
 use super::Cluster;
 
 /// The maximum number of entries in the record of when clients saw which slot.
-const SEEN: usize = 4096;
+const MAX_SEEN_ENTRIES: usize = 4096;
 
 impl Cluster {
     /// Requests a leadership transfer, to a random node or to one that the leader picks.
-    pub(super) fn wish(&mut self, target: NodeIndex, random: &mut Random) -> Verdict {
+    pub(super) fn request_transfer(&mut self, target: NodeIndex, random: &mut Random) -> CheckResult {
         let mut hosts = NodeIndex::all(self.nodes.len());
         let leader = hosts.find(|host| self.nodes[host.index()].leads()).unwrap_or(target);
         let to = random
@@ -33,12 +33,12 @@ impl Cluster {
     }
 
     /// Returns the nodes that would serve a read under a lease at `now`.
-    fn holders_of_leases(&self, now: Moment) -> Vec<Holder> {
+    fn lease_holders(&self, now: TrueTime) -> Vec<LeaseHolder> {
         let held = NodeIndex::all(self.nodes.len()).filter_map(|host| {
             let process = self.nodes[host.index()].process.as_ref()?;
             let ballot = process.leads?;
             let holds = process.replica.holds_lease(process.clock.read(now));
-            holds.then(|| Holder {
+            holds.then(|| LeaseHolder {
                 host,
                 ballot,
                 open: first_open(&process.replica),
@@ -48,7 +48,7 @@ impl Cluster {
     }
 
     /// I15: checks a node that becomes the leader, or opens the slots of another configuration (R3).
-    pub(super) fn judge_lease(&mut self, host: NodeIndex, note: &ReplicaEvent) -> Verdict {
+    pub(super) fn check_lease(&mut self, host: NodeIndex, note: &ReplicaEvent) -> CheckResult {
         let Some(process) = &self.nodes[host.index()].process else {
             return Ok(());
         };
@@ -57,22 +57,22 @@ impl Cluster {
             (ReplicaEvent::ConfigurationOpened { epoch }, Some(ballot)) => (ballot, *epoch),
             _ => return Ok(()),
         };
-        if self.plan.tenure.lease.is_none() {
+        if self.plan.leader_leases.lease.is_none() {
             return Ok(());
         }
-        let holders = self.holders_of_leases(self.now);
-        self.oracle.judge(lease::on_leading(host, ballot, opened, &holders))
+        let holders = self.lease_holders(self.now);
+        self.oracle.filter(lease::on_leading(host, ballot, opened, &holders))
     }
 
     /// Returns whether a node would serve a read under a lease at the given time.
-    pub(super) fn holds_lease(&self, host: NodeIndex, at: Moment) -> bool {
+    pub(super) fn holds_lease(&self, host: NodeIndex, at: TrueTime) -> bool {
         let process = self.nodes[host.index()].process.as_ref();
         process.is_some_and(|process| process.replica.holds_lease(process.clock.read(at)))
     }
 
     /// Counts a read that the leader serves, with or without a lease.
-    pub(super) fn note_read(&mut self, host: NodeIndex) {
-        if self.plan.tenure.lease.is_some() {
+    pub(super) fn count_leader_read(&mut self, host: NodeIndex) {
+        if self.plan.leader_leases.lease.is_some() {
             let leased = self.holds_lease(host, self.now);
             let seen = if leased {
                 CoveragePoint::LeaseRead
@@ -84,20 +84,20 @@ impl Cluster {
     }
 
     /// Records the newest slot that clients have seen, after a reply.
-    pub(super) fn note_seen(&mut self) {
+    pub(super) fn record_seen_slot(&mut self) {
         let seen = self.oracle.on_begin();
         let news = self.seen.back().is_none_or(|(_, slot)| *slot < seen);
-        if news && self.plan.tenure.bound().is_some() {
+        if news && self.plan.leader_leases.drift_bound().is_some() {
             self.seen.push_back((self.now, seen));
-            if self.seen.len() > SEEN {
+            if self.seen.len() > MAX_SEEN_ENTRIES {
                 self.seen.pop_front();
             }
         }
     }
 
     /// D6: checks the staleness that a node reports for its state.
-    pub(super) fn judge_staleness(&mut self, host: NodeIndex) -> Verdict {
-        let (Some(bound), Some(process)) = (self.plan.tenure.bound(), self.nodes[host.index()].process.as_ref()) else {
+    pub(super) fn check_staleness(&mut self, host: NodeIndex) -> CheckResult {
+        let (Some(bound), Some(process)) = (self.plan.leader_leases.drift_bound(), self.nodes[host.index()].process.as_ref()) else {
             return Ok(());
         };
         let Some(stale) = process.replica.staleness(process.clock.read(self.now)) else {
@@ -105,19 +105,19 @@ impl Cluster {
         };
         // On the slowest clock, slightly more true time has passed than the node reports.
         let slack = nanos(stale) / 1_000_000 * (2 * bound + 1) + 1_000;
-        let then = Moment(self.now.0.saturating_sub(nanos(stale).saturating_add(slack)));
+        let then = TrueTime(self.now.0.saturating_sub(nanos(stale).saturating_add(slack)));
         let seen = self.seen.iter().rev().find(|(at, _)| *at <= then);
         let seen = seen.map_or(Slot::ZERO, |(_, slot)| *slot);
         self.tally.coverage.hit(CoveragePoint::StalenessChecked);
         let applied = process.machine.applied();
-        self.oracle.judge(lease::on_stale(host, applied, stale, seen))
+        self.oracle.filter(lease::on_stale(host, applied, stale, seen))
     }
 
     /// Counts the coverage points of a replica's events about leases and leadership transfers.
-    pub(super) fn note_tenure(&mut self, note: &ReplicaEvent) {
+    pub(super) fn count_lease_event(&mut self, note: &ReplicaEvent) {
         let seen = match note {
             ReplicaEvent::PrepareWithheld { .. } => CoveragePoint::PrepareWithheld,
-            ReplicaEvent::ReadsTaken { by, .. } => return self.note_served(*by),
+            ReplicaEvent::ReadsTaken { by, .. } => return self.count_local_read(*by),
             ReplicaEvent::HandedOver { .. } => CoveragePoint::LeadershipTransferred,
             ReplicaEvent::HandOverFailed { reason, .. } => match reason {
                 TransferRejection::TimedOut | TransferRejection::Overtaken => CoveragePoint::TransferFailed,

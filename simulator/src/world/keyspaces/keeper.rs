@@ -5,23 +5,23 @@ use paxos::{RequestId, RiskWaivers};
 use quorum::Configuration;
 use storage::machine::{KeyspaceDiskState, Keyspace, KeyspaceChange, Participation};
 
-use crate::judge::checker::Verdict;
+use crate::judge::checker::CheckResult;
 use crate::judge::coverage::CoveragePoint;
 use crate::node_index::NodeIndex;
-use crate::world::cluster::logs::View;
+use crate::world::cluster::logs::ProcessView;
 
-use super::{DEFAULT, World};
+use super::{DEFAULT, MultiLogCluster};
 
 /// The mean number of rounds between two publications of a node's status.
-const PUBLISHED: u64 = 16;
+const PUBLISH_INTERVAL_ROUNDS: u64 = 16;
 
 /// The step of a membership change that a keyspace's leader is waiting for.
-pub(super) struct Step {
+pub(super) struct PendingStep {
     boot: u64,
-    awaited: Awaited,
+    awaited: AwaitedResult,
 }
 
-enum Awaited {
+enum AwaitedResult {
     /// The catalogue records the keyspace's new members.
     Introduced(u64),
     /// S4: the keyspace's log records the configuration of `default` that it is about to follow.
@@ -33,33 +33,33 @@ enum Awaited {
     Changed(RequestId),
 }
 
-impl World {
+impl MultiLogCluster {
     /// Runs one round: machine faults, the administrator, and each node's supervisor.
-    pub(super) fn keep(&mut self) -> Verdict {
-        if !self.calm {
-            self.strike_machines()?;
+    pub(super) fn supervise(&mut self) -> CheckResult {
+        if !self.is_recovering {
+            self.inject_machine_faults()?;
         }
-        self.look_after_members()?;
+        self.manage_members()?;
         self.create()?;
         for log in DEFAULT + 1..self.logs.len() {
             for host in self.hosts() {
-                self.settle(log, host)?;
+                self.join_if_allowed(log, host)?;
                 self.follow(log, host)?;
             }
             let ledger = self.logs[log].ledger();
-            let followed = self.followed[log].judge(ledger);
-            self.logs[log].judge(followed)?;
+            let followed = self.followed[log].check(ledger);
+            self.logs[log].filter(followed)?;
         }
         Ok(())
     }
 
     /// Returns a keyspace's row in the catalogue, as a node knows it.
-    pub(super) fn row(&self, log: usize, default: &View) -> Option<Keyspace> {
+    pub(super) fn catalogue_row(&self, log: usize, default: &ProcessView) -> Option<Keyspace> {
         default.keyspaces.catalogue.get(&self.name(log)).cloned()
     }
 
     /// Proposes the keyspaces that the catalogue lacks. Repeating a proposal is harmless.
-    fn create(&mut self) -> Verdict {
+    fn create(&mut self) -> CheckResult {
         let views = self
             .hosts()
             .filter_map(|host| Some((host, self.logs[DEFAULT].view(host)?)));
@@ -67,39 +67,39 @@ impl World {
             return Ok(());
         };
         for log in DEFAULT + 1..self.logs.len() {
-            if self.row(log, &view).is_none() {
+            if self.catalogue_row(log, &view).is_none() {
                 let genesis = self.logs[log].genesis();
-                let row = Keyspace::new(self.name(log), log as u64, String::new(), genesis);
-                self.numbers += 1;
-                let (number, change) = (self.numbers, KeyspaceChange::Create(row));
-                self.at(DEFAULT, |default| default.tell(host, number, change))?;
+                let catalogue_row = Keyspace::new(self.name(log), log as u64, String::new(), genesis);
+                self.last_request_number += 1;
+                let (number, change) = (self.last_request_number, KeyspaceChange::Create(catalogue_row));
+                self.in_log(DEFAULT, |default| default.propose_keyspace_change(host, number, change))?;
             }
         }
         Ok(())
     }
 
     /// S1 to S3: decides whether a node joins a keyspace, continues in it, or stays out.
-    fn settle(&mut self, log: usize, host: NodeIndex) -> Verdict {
+    fn join_if_allowed(&mut self, log: usize, host: NodeIndex) -> CheckResult {
         let Some(default) = self.logs[DEFAULT].view(host) else {
             return Ok(());
         };
-        let Some(row) = self.row(log, &default) else {
+        let Some(catalogue_row) = self.catalogue_row(log, &default) else {
             return Ok(());
         };
-        let begun = self.records[log][host.index()];
+        let begun = self.rosters[log][host.index()];
         let found = KeyspaceDiskState {
             begun,
-            folder: begun.is_some() && self.logs[log].has_folder(host),
+            folder: begun.is_some() && self.logs[log].has_directory(host),
         };
-        let seen = match row.participation(self.logs[DEFAULT].id(host), default.trusted, found) {
+        let seen = match catalogue_row.participation(self.logs[DEFAULT].id(host), default.trusted, found) {
             Participation::Begins(member) => {
                 // A new incarnation could not detect another node's disk rollback (A10).
                 if !self.logs[log].may_forget(host) {
                     return Ok(());
                 }
-                self.records[log][host.index()] = Some(member);
-                let introduced = row.newest().expect("the row names this member");
-                self.at(log, |cluster| cluster.begin_as(host, member.incarnation, introduced))?;
+                self.rosters[log][host.index()] = Some(member);
+                let introduced = catalogue_row.newest().expect("the row names this member");
+                self.in_log(log, |cluster| cluster.start_as(host, member.incarnation, introduced))?;
                 if begun.is_some() {
                     CoveragePoint::KeyspaceRejoined
                 } else {
@@ -116,7 +116,7 @@ impl World {
     }
 
     /// S4: makes a keyspace's leader change its members to follow those of `default`, one step at a time.
-    fn follow(&mut self, log: usize, host: NodeIndex) -> Verdict {
+    fn follow(&mut self, log: usize, host: NodeIndex) -> CheckResult {
         let own = self.logs[log].view(host).filter(|view| view.leads);
         let (Some(own), Some(default)) = (own, self.logs[DEFAULT].view(host)) else {
             self.steps.remove(&(log, host));
@@ -125,27 +125,27 @@ impl World {
         if let Some(step) = self.steps.remove(&(log, host))
             && step.boot == own.boot
         {
-            return self.go_on(log, host, step);
+            return self.continue_step(log, host, step);
         }
-        let row = self.row(log, &default);
+        let catalogue_row = self.catalogue_row(log, &default);
         let (disk, dismissed) = (self.logs[DEFAULT].id(host), default.dismissed);
         let cluster = self.published(host, default);
         if dismissed || cluster.index_of(disk.node, disk.incarnation).is_none() {
-            return self.at(log, |cluster| cluster.leave(host));
+            return self.in_log(log, |cluster| cluster.transfer_leadership(host));
         }
-        let Some(row) = row else {
+        let Some(catalogue_row) = catalogue_row else {
             return Ok(());
         };
         let boot = own.boot;
-        if row.newest().is_none_or(|known| known.epoch() < own.newest.epoch()) {
-            self.numbers += 1;
-            let number = self.numbers;
-            let change = KeyspaceChange::introduce(row.number, own.newest);
-            let awaited = Awaited::Introduced(number);
-            self.steps.insert((log, host), Step { boot, awaited });
-            return self.at(DEFAULT, |default| default.tell(host, number, change));
+        if catalogue_row.newest().is_none_or(|known| known.epoch() < own.newest.epoch()) {
+            self.last_request_number += 1;
+            let number = self.last_request_number;
+            let change = KeyspaceChange::introduce(catalogue_row.number, own.newest);
+            let awaited = AwaitedResult::Introduced(number);
+            self.steps.insert((log, host), PendingStep { boot, awaited });
+            return self.in_log(DEFAULT, |default| default.propose_keyspace_change(host, number, change));
         }
-        let wanted = row.target_configuration(&own.newest, &cluster);
+        let wanted = catalogue_row.target_configuration(&own.newest, &cluster);
         let Some(wanted) = wanted
             .ok()
             .filter(|wanted| !own.changing && !wanted.is_same(&own.newest))
@@ -155,20 +155,20 @@ impl World {
         let Ok(next) = own.newest.next_step_towards(&wanted) else {
             return Ok(());
         };
-        self.numbers += 1;
-        let (number, epoch) = (self.numbers, cluster.epoch());
-        let awaited = Awaited::Noted { number, next, cluster };
-        self.steps.insert((log, host), Step { boot, awaited });
-        self.at(log, |log| {
-            log.tell(host, number, KeyspaceChange::Follow { cluster: epoch })
+        self.last_request_number += 1;
+        let (number, epoch) = (self.last_request_number, cluster.epoch());
+        let awaited = AwaitedResult::Noted { number, next, cluster };
+        self.steps.insert((log, host), PendingStep { boot, awaited });
+        self.in_log(log, |log| {
+            log.propose_keyspace_change(host, number, KeyspaceChange::Follow { cluster: epoch })
         })
     }
 
     /// Returns the newest configuration of `default` in the node's last published status. The status is published only
     /// occasionally, so the catalogue may be newer.
-    fn published(&mut self, host: NodeIndex, default: View) -> Configuration {
+    fn published(&mut self, host: NodeIndex, default: ProcessView) -> Configuration {
         match self.published.get(&host) {
-            Some((boot, known)) if *boot == default.boot && self.random.below(PUBLISHED) > 0 => known.clone(),
+            Some((boot, known)) if *boot == default.boot && self.random.below(PUBLISH_INTERVAL_ROUNDS) > 0 => known.clone(),
             _ => {
                 let newest = default.newest;
                 self.published.insert(host, (default.boot, newest.clone()));
@@ -178,28 +178,28 @@ impl World {
     }
 
     /// Continues a step if its awaited result has arrived.
-    fn go_on(&mut self, log: usize, host: NodeIndex, step: Step) -> Verdict {
+    fn continue_step(&mut self, log: usize, host: NodeIndex, step: PendingStep) -> CheckResult {
         let boot = step.boot;
         let awaited = match step.awaited {
-            Awaited::Introduced(number) => match self.logs[DEFAULT].told(number) {
+            AwaitedResult::Introduced(number) => match self.logs[DEFAULT].take_change_result(number) {
                 // The result is lost if the process of `default` crashes, so eventually give up.
-                None if self.random.below(32) > 0 => Awaited::Introduced(number),
+                None if self.random.below(32) > 0 => AwaitedResult::Introduced(number),
                 _ => return Ok(()),
             },
-            Awaited::Noted { number, next, cluster } => match self.logs[log].told(number) {
-                None => Awaited::Noted { number, next, cluster },
+            AwaitedResult::Noted { number, next, cluster } => match self.logs[log].take_change_result(number) {
+                None => AwaitedResult::Noted { number, next, cluster },
                 Some(false) => return Ok(()),
                 Some(true) => {
-                    self.followed[log].ask(&next, cluster.epoch());
+                    self.followed[log].on_requested(&next, cluster.epoch());
                     self.tally.coverage.hit(CoveragePoint::MembersFollowed);
                     let waivers = RiskWaivers::required_by(&cluster);
-                    Awaited::Changed(self.at(log, |log| log.reconfigure(host, next, waivers))?)
+                    AwaitedResult::Changed(self.in_log(log, |log| log.reconfigure(host, next, waivers))?)
                 }
             },
-            Awaited::Changed(id) if self.logs[log].awaits(host, boot, id) => Awaited::Changed(id),
-            Awaited::Changed(_) => return Ok(()),
+            AwaitedResult::Changed(id) if self.logs[log].awaits(host, boot, id) => AwaitedResult::Changed(id),
+            AwaitedResult::Changed(_) => return Ok(()),
         };
-        self.steps.insert((log, host), Step { boot, awaited });
+        self.steps.insert((log, host), PendingStep { boot, awaited });
         Ok(())
     }
 }

@@ -20,121 +20,121 @@ use std::time::Duration;
 use paxos::MemberId;
 use quorum::{Configuration, NodeSet};
 
-use crate::judge::checker::keyspaces::Followed;
-use crate::judge::checker::{Verdict, Violation};
-use crate::judge::coverage::Tally;
+use crate::judge::checker::keyspaces::MembershipFollowChecker;
+use crate::judge::checker::{CheckResult, Violation};
+use crate::judge::coverage::RunCounters;
 use crate::judge::trace::Trace;
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
-use crate::random::{Concern, Random};
-use crate::world::clock::Moment;
-use crate::world::cluster::{Cluster, Summary};
+use crate::random::{RandomStream, Random};
+use crate::world::clock::TrueTime;
+use crate::world::cluster::{Cluster, RunSummary};
 
-use keeper::Step;
+use keeper::PendingStep;
 use machines::MachineCopy;
-use operator::Asked;
+use operator::PendingChange;
 
 /// The index of the log of `default`.
 const DEFAULT: usize = 0;
 
 /// The maximum number of events for each stage of the recovery phase.
-const EVENTS: u64 = 600_000;
+const MAX_RECOVERY_EVENTS: u64 = 600_000;
 
 /// A simulated cluster with several logs.
-pub(crate) struct World {
+pub(crate) struct MultiLogCluster {
     plan: Plan,
     logs: Vec<Cluster>,
     /// S2: the member ID with which each node joined each log, according to its roster. `default` has no entries.
-    records: Vec<Vec<Option<MemberId>>>,
+    rosters: Vec<Vec<Option<MemberId>>>,
     /// The step that each keyspace's leader is waiting for.
-    steps: BTreeMap<(usize, NodeIndex), Step>,
+    steps: BTreeMap<(usize, NodeIndex), PendingStep>,
     /// Each node's process in the log of `default`, and the configuration that it last published.
     published: BTreeMap<NodeIndex, (u64, Configuration)>,
-    followed: Vec<Followed>,
+    followed: Vec<MembershipFollowChecker>,
     /// The nodes that should be members.
     wanted: NodeSet,
     /// The administrator's pending change in each log.
-    asked: BTreeMap<usize, Asked>,
+    pending_changes: BTreeMap<usize, PendingChange>,
     copies: BTreeMap<NodeIndex, MachineCopy>,
     /// The last number given to a request to a log.
-    numbers: u64,
+    last_request_number: u64,
     random: Random,
-    now: Moment,
+    now: TrueTime,
     /// The time of the next round of the supervisors and the administrator.
-    round: Moment,
-    calm: bool,
+    next_round: TrueTime,
+    is_recovering: bool,
     /// The log that the last trace line was about.
-    told: usize,
+    traced_log: usize,
     trace: Trace,
-    tally: Tally,
+    tally: RunCounters,
 }
 
-impl World {
+impl MultiLogCluster {
     /// Creates the cluster of a plan. Its trace keeps lines starting at event `lines_from`.
-    pub(crate) fn new(plan: &Plan, lines_from: u64) -> World {
+    pub(crate) fn new(plan: &Plan, lines_from: u64) -> MultiLogCluster {
         let logs = 0..=plan.keyspaces;
-        let cluster = |log| Cluster::new(plan.of_log(log), u64::MAX);
-        World {
+        let cluster = |log| Cluster::new(plan.for_log(log), u64::MAX);
+        MultiLogCluster {
             logs: logs.clone().map(cluster).collect(),
-            records: vec![vec![None; plan.nodes()]; logs.clone().count()],
+            rosters: vec![vec![None; plan.nodes()]; logs.clone().count()],
             steps: BTreeMap::new(),
             published: BTreeMap::new(),
-            followed: logs.map(|_| Followed::default()).collect(),
+            followed: logs.map(|_| MembershipFollowChecker::default()).collect(),
             wanted: NodeSet::first(plan.nodes() as u8),
-            asked: BTreeMap::new(),
+            pending_changes: BTreeMap::new(),
             copies: BTreeMap::new(),
-            numbers: 0,
-            random: Random::new(!plan.seed, Concern::Faults),
-            now: Moment::START,
-            round: Moment::START,
-            calm: false,
-            told: usize::MAX,
+            last_request_number: 0,
+            random: Random::new(!plan.seed, RandomStream::Faults),
+            now: TrueTime::START,
+            next_round: TrueTime::START,
+            is_recovering: false,
+            traced_log: usize::MAX,
             trace: Trace::new(lines_from),
-            tally: Tally::default(),
+            tally: RunCounters::default(),
             plan: plan.clone(),
         }
     }
 
     /// Executes the whole run: the fault phase, and then the recovery phase in which every log must make progress with
     /// the same members.
-    pub(crate) fn run(&mut self) -> Result<Summary, Violation> {
+    pub(crate) fn run(&mut self) -> Result<RunSummary, Violation> {
         for log in 0..self.logs.len() {
-            self.at(log, |cluster| cluster.begin_run(log == DEFAULT))?;
+            self.in_log(log, |cluster| cluster.begin_run(log == DEFAULT))?;
         }
         // The first disk copies predate all keyspaces.
         self.hosts().for_each(|host| self.copy(host));
         while self.trace.events() < self.plan.events {
             self.next()?;
         }
-        self.calm_down()?;
+        self.run_recovery_phase()?;
         Ok(self.summary())
     }
 
-    fn calm_down(&mut self) -> Verdict {
-        (self.calm, self.wanted) = (true, NodeSet::first(self.plan.nodes() as u8));
-        let mut patience = Duration::ZERO;
+    fn run_recovery_phase(&mut self) -> CheckResult {
+        (self.is_recovering, self.wanted) = (true, NodeSet::first(self.plan.nodes() as u8));
+        let mut timeout = Duration::ZERO;
         for log in 0..self.logs.len() {
-            patience += self.at(log, Cluster::heal)?;
+            timeout += self.in_log(log, Cluster::heal)?;
         }
-        self.until("every keyspace has the members of its cluster, and is idle", patience)?;
+        self.run_until("every keyspace has the members of its cluster, and is idle", timeout)?;
         for log in 0..self.logs.len() {
-            self.at(log, Cluster::probe);
+            self.in_log(log, Cluster::probe);
         }
-        self.until("every node has served a fresh write and a fresh read", patience)?;
+        self.run_until("every node has served a fresh write and a fresh read", timeout)?;
         for log in 0..self.logs.len() {
-            self.at(log, Cluster::conclude)?;
+            self.in_log(log, Cluster::run_final_checks)?;
         }
         Ok(())
     }
 
-    fn until(&mut self, what: &str, patience: Duration) -> Verdict {
-        let limit = (self.now + patience, self.trace.events() + EVENTS);
+    fn run_until(&mut self, what: &str, timeout: Duration) -> CheckResult {
+        let limit = (self.now + timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
         loop {
-            let restless = (0..self.logs.len()).find(|log| !self.is_at_rest(*log));
+            let restless = (0..self.logs.len()).find(|log| !self.is_settled(*log));
             let Some(log) = restless else { return Ok(()) };
             if self.now > limit.0 || self.trace.events() > limit.1 {
                 let name = self.name(log);
-                return self.logs[log].complain(&format!("{what} (keyspace {name})"));
+                return self.logs[log].liveness_failure(&format!("{what} (keyspace {name})"));
             }
             for _ in 0..16 {
                 self.next()?;
@@ -143,38 +143,38 @@ impl World {
     }
 
     /// Returns whether a log has the wanted members and no open work.
-    fn is_at_rest(&self, log: usize) -> bool {
+    fn is_settled(&self, log: usize) -> bool {
         let members = self.logs[log].ledger().newest().members();
         let nodes = members.iter().map(|member| NodeIndex::of(member.node).0);
-        nodes.collect::<NodeSet>() == self.wanted && !self.has_strangers(log) && self.logs[log].is_settled()
+        nodes.collect::<NodeSet>() == self.wanted && !self.has_member_without_data(log) && self.logs[log].is_settled()
     }
 
     /// Processes the next event of any log.
-    fn next(&mut self) -> Verdict {
+    fn next(&mut self) -> CheckResult {
         let next = |log: usize| (self.logs[log].next_at(), log);
-        let (at, log) = (0..self.logs.len()).map(next).min().expect("there is a log");
-        if self.round <= at {
-            self.now = self.round;
-            self.round = self.now + self.plan.tuning.heartbeat_interval * 2;
+        let (in_log, log) = (0..self.logs.len()).map(next).min().expect("there is a log");
+        if self.next_round <= in_log {
+            self.now = self.next_round;
+            self.next_round = self.now + self.plan.tuning.heartbeat_interval * 2;
             self.trace.event();
             self.trace.mix(self.now.0);
-            return self.keep();
+            return self.supervise();
         }
-        self.now = at;
-        self.at(log, Cluster::next)
+        self.now = in_log;
+        self.in_log(log, Cluster::next)
     }
 
     /// Runs `act` on a log at the current time, with the shared trace.
-    fn at<T>(&mut self, log: usize, act: impl FnOnce(&mut Cluster) -> T) -> T {
-        if self.told != log {
-            self.told = log;
+    fn in_log<T>(&mut self, log: usize, act: impl FnOnce(&mut Cluster) -> T) -> T {
+        if self.traced_log != log {
+            self.traced_log = log;
             let name = self.name(log);
             self.trace.line(|| format!("in {name}:"));
         }
         let now = self.now;
         let cluster = &mut self.logs[log];
         std::mem::swap(&mut self.trace, &mut cluster.trace);
-        cluster.pass_to(now);
+        cluster.advance_to(now);
         let done = act(cluster);
         std::mem::swap(&mut self.trace, &mut cluster.trace);
         done
@@ -192,7 +192,7 @@ impl World {
         NodeIndex::all(self.plan.nodes())
     }
 
-    fn summary(&self) -> Summary {
+    fn summary(&self) -> RunSummary {
         let mut tally = self.tally.clone();
         let (mut chosen, mut ops) = (0, (0, 0));
         for cluster in &self.logs {
@@ -201,10 +201,10 @@ impl World {
             let (begun, done) = cluster.ops();
             ops = (ops.0 + begun, ops.1 + done);
         }
-        Summary {
+        RunSummary {
             hash: self.trace.hash(),
             events: self.trace.events(),
-            simulated: self.now.since(Moment::START),
+            simulated: self.now.since(TrueTime::START),
             chosen,
             ops,
             system: self.plan.system(),
@@ -213,8 +213,8 @@ impl World {
     }
 
     /// Returns the highest number of scheduled faults in any log.
-    pub(crate) fn strikes(&self) -> u64 {
-        self.logs.iter().map(Cluster::strikes).max().unwrap_or_default()
+    pub(crate) fn fault_count(&self) -> u64 {
+        self.logs.iter().map(Cluster::fault_count).max().unwrap_or_default()
     }
 
     /// Returns the shared trace. After a panic, it is still inside the log that panicked.

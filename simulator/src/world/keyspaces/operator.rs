@@ -4,26 +4,26 @@
 use paxos::{RequestId, RiskWaivers};
 use quorum::{Configuration, Incarnation, Member, Role};
 
-use crate::judge::checker::Verdict;
+use crate::judge::checker::CheckResult;
 use crate::node_index::NodeIndex;
 
-use super::{DEFAULT, World};
+use super::{DEFAULT, MultiLogCluster};
 
 /// A configuration change that a node is working on.
-pub(super) struct Asked {
+pub(super) struct PendingChange {
     host: NodeIndex,
     boot: u64,
     id: RequestId,
 }
 
-impl World {
-    pub(super) fn look_after_members(&mut self) -> Verdict {
+impl MultiLogCluster {
+    pub(super) fn manage_members(&mut self) -> CheckResult {
         for host in self.hosts() {
             if self.logs[DEFAULT].is_lost(host) {
                 // All logs of a node share one process and one disk.
                 self.lose_keyspaces(host)?;
             }
-            self.bring_back(host)?;
+            self.replace_disk(host)?;
         }
         for log in 0..self.logs.len() {
             self.change_members(log)?;
@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Gives a node an empty disk for all logs if `default` has it as a member with a different incarnation.
-    fn bring_back(&mut self, host: NodeIndex) -> Verdict {
+    fn replace_disk(&mut self, host: NodeIndex) -> CheckResult {
         let default = &self.logs[DEFAULT];
         let newest = default.ledger().newest().clone();
         let Some(member) = newest.member(host.node()) else {
@@ -45,27 +45,27 @@ impl World {
         self.lose_keyspaces(host)?;
         self.copies.remove(&host);
         let life = member.incarnation;
-        self.at(DEFAULT, |default| default.begin_as(host, life, newest))
+        self.in_log(DEFAULT, |default| default.start_as(host, life, newest))
     }
 
     /// Returns whether every keyspace that the node is in survives its loss.
     fn may_lose_keyspaces(&self, host: NodeIndex) -> bool {
         let mut others = self.logs[DEFAULT + 1..].iter();
-        others.all(|log| log.is_lost(host) || log.spares(host))
+        others.all(|log| log.is_lost(host) || log.can_lose(host))
     }
 
-    pub(super) fn lose_keyspaces(&mut self, host: NodeIndex) -> Verdict {
+    pub(super) fn lose_keyspaces(&mut self, host: NodeIndex) -> CheckResult {
         for log in DEFAULT + 1..self.logs.len() {
-            self.records[log][host.index()] = None;
+            self.rosters[log][host.index()] = None;
             if !self.logs[log].is_lost(host) {
-                self.at(log, |cluster| cluster.lose(host))?;
+                self.in_log(log, |cluster| cluster.lose_directory(host))?;
             }
         }
         Ok(())
     }
 
     /// Returns whether some member of a log has lost the data with its promises.
-    pub(super) fn has_strangers(&self, log: usize) -> bool {
+    pub(super) fn has_member_without_data(&self, log: usize) -> bool {
         let cluster = &self.logs[log];
         let mut members = cluster.ledger().newest().members().iter();
         members.any(|member| {
@@ -75,21 +75,21 @@ impl World {
     }
 
     /// Requests the next change towards the target members of a log.
-    fn change_members(&mut self, log: usize) -> Verdict {
-        if let Some(asked) = self.asked.get(&log) {
+    fn change_members(&mut self, log: usize) -> CheckResult {
+        if let Some(asked) = self.pending_changes.get(&log) {
             if self.logs[log].awaits(asked.host, asked.boot, asked.id) {
                 return Ok(());
             }
-            self.asked.remove(&log);
+            self.pending_changes.remove(&log);
         }
         let views = self.hosts().filter_map(|host| Some((host, self.logs[log].view(host)?)));
         let Some((host, view)) = views.into_iter().find(|(_, view)| view.leads && !view.changing) else {
             return Ok(());
         };
-        let Some(goal) = self.goal(log, &view.newest) else {
+        let Some(target_configuration) = self.target_configuration(log, &view.newest) else {
             return Ok(());
         };
-        let Ok(next) = view.newest.next_step_towards(&goal) else {
+        let Ok(next) = view.newest.next_step_towards(&target_configuration) else {
             return Ok(());
         };
         if next.is_same(&view.newest) {
@@ -103,15 +103,15 @@ impl World {
         };
         let (boot, id) = (
             view.boot,
-            self.at(log, |cluster| cluster.reconfigure(host, next, waivers))?,
+            self.in_log(log, |cluster| cluster.reconfigure(host, next, waivers))?,
         );
-        self.asked.insert(log, Asked { host, boot, id });
+        self.pending_changes.insert(log, PendingChange { host, boot, id });
         Ok(())
     }
 
     /// Returns the configuration that a log should reach. Keyspaces follow `default` automatically, and need the
     /// administrator only after a lost directory.
-    fn goal(&self, log: usize, newest: &Configuration) -> Option<Configuration> {
+    fn target_configuration(&self, log: usize, newest: &Configuration) -> Option<Configuration> {
         let later = Incarnation(newest.epoch().0 + 1);
         let present = |member: &Member| {
             let host = NodeIndex::of(member.node);
@@ -119,7 +119,7 @@ impl World {
             let cluster = &self.logs[log];
             let is_same = member.incarnation == cluster.id(host).incarnation;
             // A keyspace automatically replaces a member that lost its whole disk.
-            let begun = log == DEFAULT || self.records[log][host.index()].is_some();
+            let begun = log == DEFAULT || self.rosters[log][host.index()].is_some();
             let replaced = cluster.is_lost(host) && is_same && begun;
             stays.then(|| Member {
                 incarnation: if replaced { later } else { member.incarnation },

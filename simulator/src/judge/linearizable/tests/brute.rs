@@ -8,16 +8,16 @@ use crate::judge::linearizable::History;
 use crate::judge::linearizable::history::Operation;
 use crate::judge::linearizable::list::{self, List};
 use crate::judge::linearizable::model::Model;
-use crate::judge::linearizable::register::{self, Compare, Content, Held, Register};
+use crate::judge::linearizable::register::{self, Compare, RegisterState, VersionedValue, Register};
 
 /// An independent implementation of a model: a store that is mutated in place and produces its own replies.
-pub(super) trait Store: Model {
+pub(super) trait ReferenceStore: Model {
     type Data: Clone + Default;
     fn perform(data: &mut Self::Data, key: &Bytes, op: &Self::Op) -> Self::Reply;
     fn same(one: &Self::Reply, other: &Self::Reply) -> bool;
 }
 
-impl Store for Register {
+impl ReferenceStore for Register {
     type Data = BTreeMap<Bytes, (u64, u64)>;
 
     fn perform(data: &mut Self::Data, key: &Bytes, op: &register::Op) -> register::Reply {
@@ -27,7 +27,7 @@ impl Store for Register {
         };
         let now = data.get(key).copied();
         match op {
-            register::Op::Get => register::Reply::Got(Content(now.map(|(value, version)| Held { value, version }))),
+            register::Op::Get => register::Reply::Got(RegisterState(now.map(|(value, version)| VersionedValue { value, version }))),
             register::Op::Put(value) => {
                 put(data, *value);
                 register::Reply::Done
@@ -53,7 +53,7 @@ impl Store for Register {
     }
 }
 
-impl Store for List {
+impl ReferenceStore for List {
     type Data = BTreeMap<Bytes, Vec<u64>>;
 
     fn perform(data: &mut Self::Data, key: &Bytes, op: &list::Op) -> list::Reply {
@@ -73,13 +73,13 @@ impl Store for List {
 }
 
 /// Returns whether the history has a valid order.
-pub(super) fn linearizable<M: Store>(history: &History<M>) -> bool {
+pub(super) fn linearizable<M: ReferenceStore>(history: &History<M>) -> bool {
     let operations: Vec<_> = history.operations().collect();
     extend(&operations, &mut Vec::new(), &M::Data::default())
 }
 
 /// Returns whether `order` can be extended with the remaining operations.
-fn extend<M: Store>(operations: &[&Operation<M>], order: &mut Vec<usize>, data: &M::Data) -> bool {
+fn extend<M: ReferenceStore>(operations: &[&Operation<M>], order: &mut Vec<usize>, data: &M::Data) -> bool {
     let missing: Vec<_> = (0..operations.len()).filter(|at| !order.contains(at)).collect();
     if missing.iter().all(|at| operations[*at].answered.is_none()) {
         return true;

@@ -2,28 +2,28 @@
 
 use super::{history, op};
 use crate::judge::linearizable::list::{self, Elements, List};
-use crate::judge::linearizable::register::{Compare, Content, Held, Op, Register, Reply};
-use crate::judge::linearizable::{History, Verdict, check};
+use crate::judge::linearizable::register::{Compare, RegisterState, VersionedValue, Op, Register, Reply};
+use crate::judge::linearizable::{History, Linearizability, check};
 
 fn held(value: u64, version: u64) -> Reply {
-    Reply::Got(Content(Some(Held { value, version })))
+    Reply::Got(RegisterState(Some(VersionedValue { value, version })))
 }
 
-const NOTHING: Reply = Reply::Got(Content(None));
+const NOTHING: Reply = Reply::Got(RegisterState(None));
 
 #[test]
-fn a_read_may_see_a_write_that_is_under_way_and_then_later_reads_must() {
+fn once_a_read_sees_a_concurrent_write_later_reads_must_see_it() {
     let put = op::<Register>(0, 1, Op::Put(7), 10, Some((50, Reply::Done)));
     let sees = op(0, 2, Op::Get, 20, Some((25, held(7, 1))));
     let misses = op(0, 3, Op::Get, 30, Some((35, NOTHING)));
     let overlaps = op(0, 3, Op::Get, 25, Some((35, NOTHING)));
     assert_eq!(
         check(&history(&[put.clone(), sees.clone()]), 100).verdict,
-        Verdict::Linearizable
+        Linearizability::Linearizable
     );
     assert_eq!(
         check(&history(&[put.clone(), sees.clone(), overlaps]), 100).verdict,
-        Verdict::Linearizable
+        Linearizability::Linearizable
     );
     let report = check(&history(&[put, sees, misses]), 100);
     let expected = "\
@@ -43,20 +43,20 @@ fn an_unknown_write_may_happen_late_or_never_but_not_twice() {
     let lost = op(0, 2, Op::Get, 40, Some((41, NOTHING)));
     let twice = op(0, 2, Op::Get, 40, Some((41, held(7, 2))));
     let verdict = |operations: &[_]| check(&history(operations), 100).verdict;
-    assert_eq!(verdict(&[put.clone(), before.clone()]), Verdict::Linearizable);
+    assert_eq!(verdict(&[put.clone(), before.clone()]), Linearizability::Linearizable);
     assert_eq!(
         verdict(&[put.clone(), before.clone(), after.clone()]),
-        Verdict::Linearizable
+        Linearizability::Linearizable
     );
     assert!(matches!(
         verdict(&[put.clone(), after.clone(), lost]),
-        Verdict::NotLinearizable(..)
+        Linearizability::NotLinearizable(..)
     ));
-    assert!(matches!(verdict(&[put, after, twice]), Verdict::NotLinearizable(..)));
+    assert!(matches!(verdict(&[put, after, twice]), Linearizability::NotLinearizable(..)));
 }
 
 #[test]
-fn the_window_begins_where_things_were_quiet() {
+fn the_window_begins_at_a_quiescent_point() {
     let mut operations = vec![op::<Register>(0, 9, Op::Put(500), 1, None)];
     for put in 0..100 {
         let at = 10 * (put + 1);
@@ -79,7 +79,7 @@ fn the_window_begins_where_things_were_quiet() {
         op(0, 5, Op::Get, 2000, Some((2002, held(99, 100)))),
     ]);
     operations.push(op(0, 1, Op::Put(999), 3000, Some((3001, Reply::Done))));
-    let Verdict::NotLinearizable(_, window) = check(&history(&operations), 1_000_000).verdict else {
+    let Linearizability::NotLinearizable(_, window) = check(&history(&operations), 1_000_000).verdict else {
         panic!("two transactions cannot both have won")
     };
     let expected = "\
@@ -91,7 +91,7 @@ before: 99 (version 100)
 }
 
 #[test]
-fn a_list_shows_what_was_done_twice() {
+fn a_list_reveals_duplicated_appends() {
     let append = |element, at| op::<List>(0, 1, list::Op::Append(element), at, Some((at + 5, list::Reply::Done)));
     let read = |found: &[u64]| {
         op(
@@ -103,30 +103,30 @@ fn a_list_shows_what_was_done_twice() {
         )
     };
     let verdict = |found: &[u64]| check(&history(&[append(1, 10), append(2, 20), read(found)]), 100).verdict;
-    assert_eq!(verdict(&[1, 2]), Verdict::Linearizable);
+    assert_eq!(verdict(&[1, 2]), Linearizability::Linearizable);
     for wrong in [&[1, 2, 1][..], &[2, 1], &[1], &[2], &[]] {
-        assert!(matches!(verdict(wrong), Verdict::NotLinearizable(..)), "{wrong:?}");
+        assert!(matches!(verdict(wrong), Linearizability::NotLinearizable(..)), "{wrong:?}");
     }
 }
 
 #[test]
-fn a_limit_that_is_too_low_is_no_pass() {
+fn exceeding_the_step_limit_is_undecided() {
     let puts: Vec<_> = (0..12)
         .map(|put| op::<Register>(0, put, Op::Put(put), 1, Some((100, Reply::Done))))
         .collect();
     let wrong = op(0, 90, Op::Get, 200, Some((201, held(77, 12))));
     let operations: Vec<_> = puts.into_iter().chain([wrong]).collect();
     let report = check(&history(&operations), 1000);
-    assert_eq!(report.verdict, Verdict::Undecided(vec!["a".into()]));
+    assert_eq!(report.verdict, Linearizability::Undecided(vec!["a".into()]));
     assert_eq!(report.steps, 1000);
     assert!(matches!(
         check(&history(&operations), 10_000_000).verdict,
-        Verdict::NotLinearizable(..)
+        Linearizability::NotLinearizable(..)
     ));
 }
 
 #[test]
-fn what_is_refused_was_not_done_and_unknown_reads_say_nothing() {
+fn refused_operations_and_unanswered_reads_are_omitted() {
     let mut history = History::<Register>::default();
     let refused = history.call(1, "a".into(), Op::Put(1), 0);
     history.refuse(refused);
@@ -135,5 +135,5 @@ fn what_is_refused_was_not_done_and_unknown_reads_say_nothing() {
     history.answer(read, held(1, 1), 6);
     let report = check(&history, 100);
     assert_eq!((report.operations, report.unknown), (1, 0));
-    assert!(matches!(report.verdict, Verdict::NotLinearizable(..)));
+    assert!(matches!(report.verdict, Linearizability::NotLinearizable(..)));
 }

@@ -2,21 +2,21 @@
 
 use bytes::Bytes;
 
-use super::brute::Store;
+use super::brute::ReferenceStore;
 use crate::judge::linearizable::History;
 use crate::judge::linearizable::history::Operation;
 use crate::judge::linearizable::list::{self, List};
-use crate::judge::linearizable::register::{self, Compare, Content, Held, Register};
+use crate::judge::linearizable::register::{self, Compare, RegisterState, VersionedValue, Register};
 use crate::random::Random;
 
 /// A model for which random histories can be generated.
-pub(super) trait MadeUp: Store {
+pub(super) trait RandomModel: ReferenceStore {
     fn any_op(random: &mut Random, fresh: u64) -> Self::Op;
     /// Returns a different reply that a client might have received.
     fn any_reply(random: &mut Random, reply: &Self::Reply, fresh: u64) -> Self::Reply;
 }
 
-impl MadeUp for Register {
+impl RandomModel for Register {
     fn any_op(random: &mut Random, fresh: u64) -> register::Op {
         match random.below(8) {
             0..3 => register::Op::Get,
@@ -29,8 +29,8 @@ impl MadeUp for Register {
 
     fn any_reply(random: &mut Random, reply: &register::Reply, fresh: u64) -> register::Reply {
         match reply {
-            register::Reply::Got(_) if random.chance(250) => register::Reply::Got(Content(None)),
-            register::Reply::Got(_) => register::Reply::Got(Content(Some(Held {
+            register::Reply::Got(_) if random.chance(250) => register::Reply::Got(RegisterState(None)),
+            register::Reply::Got(_) => register::Reply::Got(RegisterState(Some(VersionedValue {
                 value: 1 + random.below(fresh),
                 version: 1 + random.below(3),
             }))),
@@ -41,7 +41,7 @@ impl MadeUp for Register {
     }
 }
 
-impl MadeUp for List {
+impl RandomModel for List {
     fn any_op(random: &mut Random, fresh: u64) -> list::Op {
         if random.chance(500) {
             list::Op::Append(fresh)
@@ -66,7 +66,7 @@ impl MadeUp for List {
 
 /// The parameters of a generated history.
 #[derive(Copy, Clone)]
-pub(super) struct Shape {
+pub(super) struct HistoryShape {
     pub(super) operations: usize,
     pub(super) clients: usize,
     pub(super) keys: u64,
@@ -74,7 +74,7 @@ pub(super) struct Shape {
     pub(super) unknown: u32,
 }
 
-struct Pending<M: Store> {
+struct PendingOperation<M: ReferenceStore> {
     operation: Operation<M>,
     reply: Option<M::Reply>,
     /// Whether the client has given up. The operation stays pending, because it may still take effect.
@@ -82,9 +82,9 @@ struct Pending<M: Store> {
 }
 
 /// Generates a linearizable history by running operations on a sequential store.
-pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operation<M>> {
+pub(super) fn linearizable_history<M: RandomModel>(random: &mut Random, shape: HistoryShape) -> Vec<Operation<M>> {
     let mut data = M::Data::default();
-    let mut pending: Vec<Pending<M>> = Vec::new();
+    let mut pending: Vec<PendingOperation<M>> = Vec::new();
     let mut ended = Vec::new();
     let mut busy = vec![false; shape.clients];
     let (mut called, mut now, mut names) = (0, 0, shape.clients as u64);
@@ -104,7 +104,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
                 answered: None,
             };
             let (reply, given_up) = (None, false);
-            pending.push(Pending {
+            pending.push(PendingOperation {
                 operation,
                 reply,
                 given_up,
@@ -113,7 +113,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
         // A pending operation takes effect.
         if !pending.is_empty() && random.chance(600) {
             let at = random.index(pending.len());
-            let Pending { operation, reply, .. } = &mut pending[at];
+            let PendingOperation { operation, reply, .. } = &mut pending[at];
             if reply.is_none() {
                 *reply = Some(M::perform(&mut data, &operation.key, &operation.op));
             }
@@ -132,7 +132,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
                 (name[index], busy[index]) = (names, false);
                 names += 1;
             } else if !pending[at].given_up && pending[at].reply.is_some() {
-                let Pending {
+                let PendingOperation {
                     mut operation, reply, ..
                 } = pending.swap_remove(at);
                 operation.answered = reply.map(|reply| (now, reply));
@@ -150,7 +150,7 @@ pub(super) fn right<M: MadeUp>(random: &mut Random, shape: Shape) -> Vec<Operati
 }
 
 /// Corrupts a reply or a timestamp. The history may still be linearizable.
-pub(super) fn corrupt<M: MadeUp>(random: &mut Random, operations: &mut [Operation<M>]) {
+pub(super) fn corrupt<M: RandomModel>(random: &mut Random, operations: &mut [Operation<M>]) {
     let fresh = operations.len() as u64;
     let at = random.index(operations.len());
     let operation = &mut operations[at];
@@ -169,6 +169,6 @@ pub(super) fn corrupt<M: MadeUp>(random: &mut Random, operations: &mut [Operatio
     }
 }
 
-pub(super) fn history<M: MadeUp>(operations: Vec<Operation<M>>) -> History<M> {
+pub(super) fn history<M: RandomModel>(operations: Vec<Operation<M>>) -> History<M> {
     operations.into_iter().collect()
 }

@@ -1,27 +1,27 @@
 //! Runs both checkers on thousands of small valid and invalid histories.
 
 use super::brute;
-use super::generate::{MadeUp, Shape, corrupt, history, right};
+use super::generate::{RandomModel, HistoryShape, corrupt, history, linearizable_history};
 use crate::judge::linearizable::check::by_key;
-use crate::judge::linearizable::flaw::{self, Flaw};
+use crate::judge::linearizable::flaw::{self, SearchMutant};
 use crate::judge::linearizable::list::List;
-use crate::judge::linearizable::register::{Content, Register};
-use crate::judge::linearizable::search::{Outcome, Search};
-use crate::judge::linearizable::{History, Verdict, check};
-use crate::random::{Concern, Random};
+use crate::judge::linearizable::register::{RegisterState, Register};
+use crate::judge::linearizable::search::{SearchOutcome, Search};
+use crate::judge::linearizable::{History, Linearizability, check};
+use crate::random::{RandomStream, Random};
 
-const LIMIT: u64 = 1_000_000;
+const STEP_LIMIT: u64 = 1_000_000;
 
 /// Generates the history of a seed. Histories of odd seeds are corrupted.
-fn made_up<M: MadeUp>(seed: u64) -> History<M> {
-    let mut random = Random::new(seed, Concern::Workload);
-    let shape = Shape {
+fn random_history<M: RandomModel>(seed: u64) -> History<M> {
+    let mut random = Random::new(seed, RandomStream::Workload);
+    let shape = HistoryShape {
         operations: 3 + random.index(6),
         clients: 2 + random.index(3),
         keys: 1 + random.below(2),
         unknown: [0, 100, 300][random.index(3)],
     };
-    let mut operations = right::<M>(&mut random, shape);
+    let mut operations = linearizable_history::<M>(&mut random, shape);
     for _ in 0..seed % 2 * (1 + random.below(2)) {
         corrupt(&mut random, &mut operations);
     }
@@ -29,14 +29,14 @@ fn made_up<M: MadeUp>(seed: u64) -> History<M> {
 }
 
 /// Returns whether both checkers agree on the history of a seed, and whether it is linearizable.
-fn agree<M: MadeUp>(seed: u64) -> (bool, bool) {
-    let history = made_up::<M>(seed);
+fn agree<M: RandomModel>(seed: u64) -> (bool, bool) {
+    let history = random_history::<M>(seed);
     let right = brute::linearizable(&history);
-    let said = check(&history, LIMIT).verdict == Verdict::Linearizable;
+    let said = check(&history, STEP_LIMIT).verdict == Linearizability::Linearizable;
     (right == said, right)
 }
 
-fn compare<M: MadeUp>(seeds: u64) {
+fn compare<M: RandomModel>(seeds: u64) {
     let mut wrong = 0;
     for seed in 0..seeds {
         let (agreed, right) = agree::<M>(seed);
@@ -69,7 +69,7 @@ fn both_checkers_agree_on_lists() {
 fn every_wrong_history_has_a_window() {
     let mut windows = 0;
     for seed in 0..4000 {
-        if let Verdict::NotLinearizable(_, window) = check(&made_up::<Register>(seed), LIMIT).verdict {
+        if let Linearizability::NotLinearizable(_, window) = check(&random_history::<Register>(seed), STEP_LIMIT).verdict {
             assert!(
                 !window.lines.is_empty() && !window.before.is_empty(),
                 "seed {seed}: {window}"
@@ -81,26 +81,26 @@ fn every_wrong_history_has_a_window() {
 }
 
 #[test]
-fn a_search_made_wrong_is_found_out() {
+fn every_search_mutant_is_detected() {
     let flaws = [
-        Flaw::IgnoreRealTime,
-        Flaw::IgnoreReplies,
-        Flaw::ForgetState,
-        Flaw::ForgetPlaced,
-        Flaw::NeverBacktrack,
-        Flaw::KeepState,
-        Flaw::PlaceWritesAtOnce,
-        Flaw::DropUnknown,
-        Flaw::DemandUnknown,
-        Flaw::PlaceUnknownAtOnce,
+        SearchMutant::IgnoreRealTime,
+        SearchMutant::IgnoreReplies,
+        SearchMutant::ForgetState,
+        SearchMutant::ForgetPlaced,
+        SearchMutant::NeverBacktrack,
+        SearchMutant::KeepState,
+        SearchMutant::PlaceWritesAtOnce,
+        SearchMutant::DropUnknown,
+        SearchMutant::DemandUnknown,
+        SearchMutant::PlaceUnknownAtOnce,
     ];
     for flaw in flaws {
         let found_out = (0..20_000).find(|seed| {
-            let history = made_up::<Register>(*seed);
+            let history = random_history::<Register>(*seed);
             flaw::set(Some(flaw));
             let said = by_key(&history).values().all(|operations| {
-                let outcome = Search::new(Content::default(), operations).find(&mut 10_000);
-                outcome == Outcome::Ordered
+                let outcome = Search::new(RegisterState::default(), operations).find(&mut 10_000);
+                outcome == SearchOutcome::Ordered
             });
             flaw::set(None);
             said != brute::linearizable(&history)
