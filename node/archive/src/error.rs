@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base::space::{NoSpace, Size};
+use base::space::{NoSpaceError, ByteSize};
 use client::reach::ChannelError;
 use paxos::Slot;
 use quorum::{Incarnation, NodeId};
@@ -152,7 +152,7 @@ pub enum ArchiveError {
     )]
     SameClusterName(String),
     /// The restored store would exceed `storage.quota_bytes`.
-    #[error("the store takes at least {}, and storage.quota_bytes is {}: the new cluster would reject every put. Raise the quota", Size(*stored), Size(*quota))]
+    #[error("the store takes at least {}, and storage.quota_bytes is {}: the new cluster would reject every put. Raise the quota", ByteSize(*stored), ByteSize(*quota))]
     QuotaTooSmall {
         /// The estimated size of the store in bytes.
         stored: u64,
@@ -161,7 +161,7 @@ pub enum ArchiveError {
     },
     /// The disk of the data directory has too little free space for a restore.
     #[error("{0}. Nothing is restored: free space or enlarge the disk, or lower storage.reserve_bytes")]
-    RestoreDiskFull(NoSpace),
+    RestoreDiskFull(NoSpaceError),
     /// The data directory of a restored node cannot be created.
     #[error("{}: {cause}", dir.display())]
     CreateStore {

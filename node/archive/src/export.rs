@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base::space::Reserve;
+use base::space::DiskReserve;
 use etcd_backup::{BackupExporter, PreparedBackup, messages};
 use serde::Serialize;
 use storage::machine::auth::{Access, KeyRange, Role, User};
@@ -63,7 +63,7 @@ impl Exporter {
 
     /// Makes the sort fail before it uses up the disk reserve.
     #[must_use]
-    pub fn keeping(self, reserve: &Reserve) -> Exporter {
+    pub fn keeping(self, reserve: &DiskReserve) -> Exporter {
         let export = self.export.with_space_check(space_check(reserve));
         Exporter { export, ..self }
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use base::space::Reserve;
+use base::space::DiskReserve;
 use engine::leases::shortest;
 use etcd_backup::{Backup, Change, EtcdBackupError, SortedRuns, ExternalSorter, messages};
 use paxos::{ClusterId, Slot};
@@ -41,7 +41,7 @@ pub(super) struct Import {
 
 impl Import {
     /// Reads the whole backup, and sorts it in the directory of `reserve`.
-    pub(super) fn gather(backup: &Backup, reserve: &Reserve, bump: u64, tell: &mut Tell<'_>) -> Result<Import, EtcdBackupError> {
+    pub(super) fn gather(backup: &Backup, reserve: &DiskReserve, bump: u64, tell: &mut Tell<'_>) -> Result<Import, EtcdBackupError> {
         let mut rows = Rows(sorter(reserve));
         let plain = rows.users(backup)?;
         let leases = rows.leases(backup)?;
@@ -120,7 +120,7 @@ impl Import {
     }
 }
 
-fn sorter(reserve: &Reserve) -> ExternalSorter {
+fn sorter(reserve: &DiskReserve) -> ExternalSorter {
     ExternalSorter::new(reserve.dir(), MEMORY).with_space_check(space_check(reserve))
 }
 
@@ -130,7 +130,7 @@ fn newest() -> CompactionFilter {
 }
 
 /// Returns the rows that attach keys to leases, the number of keys whose lease does not exist, and the number of rows.
-fn attach(rows: &SortedRuns, leases: &BTreeSet<i64>, reserve: &Reserve) -> Result<(SortedRuns, u64, u64), EtcdBackupError> {
+fn attach(rows: &SortedRuns, leases: &BTreeSet<i64>, reserve: &DiskReserve) -> Result<(SortedRuns, u64, u64), EtcdBackupError> {
     let mut attached = sorter(reserve);
     let (mut newest, mut released, mut count) = (newest(), 0, 0);
     let mut rows = rows.rows()?;

@@ -5,7 +5,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use base::space::Reserve;
+use base::space::DiskReserve;
 use etcd_backup::SpaceCheck;
 use settings::{private, reserve};
 
@@ -16,14 +16,14 @@ use super::ArchiveError;
 pub(super) struct Part {
     place: PathBuf,
     part: PathBuf,
-    reserve: Reserve,
+    reserve: DiskReserve,
     kept: bool,
 }
 
 /// Writes a [`PartialFile`], and fails before it uses up the disk reserve.
 pub(super) struct PartWriter {
     file: File,
-    reserve: Reserve,
+    reserve: DiskReserve,
 }
 
 impl Write for PartWriter {
@@ -76,7 +76,7 @@ impl Part {
     }
 
     /// Returns the reserve of the file's disk, which also applies to temporary files next to it.
-    pub(super) fn reserve(&self) -> &Reserve {
+    pub(super) fn reserve(&self) -> &DiskReserve {
         &self.reserve
     }
 
@@ -118,7 +118,7 @@ impl Drop for Part {
 }
 
 /// Returns a check that stops a sort before it uses up the disk reserve.
-pub(super) fn space_check(reserve: &Reserve) -> SpaceCheck {
+pub(super) fn space_check(reserve: &DiskReserve) -> SpaceCheck {
     let reserve = reserve.clone();
     Arc::new(move |bytes| Ok(reserve.check(bytes)?))
 }

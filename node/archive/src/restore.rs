@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use base::space::{Reserve, SizeEstimate};
+use base::space::{DiskReserve, SizeEstimate};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use settings::{Settings, restored};
@@ -41,7 +41,7 @@ pub fn restore(
         return Err(ArchiveError::DirectoryNotEmpty(dir.clone()));
     }
     // The whole file is checked before anything is written.
-    let reserve = Reserve::new(dir, settings.reserve_bytes);
+    let reserve = DiskReserve::new(dir, settings.reserve_bytes);
     let saved = Saved::open_with(file, &reserve)?;
     let mut size = SizeEstimate::default();
     let facts = saved.read(&mut |piece| {
@@ -98,7 +98,7 @@ fn stage(
     identity: &Identity,
     facts: &Facts,
     bump: i64,
-    reserve: &Reserve,
+    reserve: &DiskReserve,
 ) -> Result<(), ArchiveError> {
     let options = RocksSinkOptions::new(StateSettings::default());
     let sink = RocksSink::begin(making, identity, &options)?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use base::space::Reserve;
+use base::space::DiskReserve;
 use etcd_backup::{Backup, EtcdBackupError, ChecksumMode};
 use storage::machine::LiveKeyCount;
 use storage::snapshot::{SnapshotError, SnapshotVerifier};
@@ -30,7 +30,7 @@ pub(super) enum Saved {
 impl Saved {
     /// Opens a file and detects its format. The rows of an etcd backup are sorted in the directory of `reserve`, which
     /// is created if it is missing.
-    pub(super) fn open_with(path: &Path, reserve: &Reserve) -> Result<Saved, ArchiveError> {
+    pub(super) fn open_with(path: &Path, reserve: &DiskReserve) -> Result<Saved, ArchiveError> {
         if is_snapshot(path)? {
             return Ok(Saved::Snapshot(path.to_owned()));
         }

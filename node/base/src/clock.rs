@@ -17,7 +17,7 @@ pub struct Clock {
 }
 
 /// Returns the wall-clock time since the Unix epoch, which may be wrong.
-pub fn since_1970() -> Duration {
+pub fn unix_time() -> Duration {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default()
 }
@@ -31,7 +31,7 @@ impl Clock {
     /// Returns a clock that starts now.
     #[must_use]
     pub fn start() -> Clock {
-        Clock::wrong(0)
+        Clock::with_drift(0)
     }
 
     /// Returns a clock that starts now and runs fast by `rate_ppm` parts per million, or slow if that is negative. This
@@ -40,7 +40,7 @@ impl Clock {
     /// # Panics
     /// If the error is larger than [`MAX_RATE_PPM`].
     #[must_use]
-    pub fn wrong(rate_ppm: i32) -> Clock {
+    pub fn with_drift(rate_ppm: i32) -> Clock {
         assert!(
             rate_ppm.unsigned_abs() <= MAX_RATE_PPM,
             "a clock drift of {rate_ppm} ppm is out of range"
@@ -54,19 +54,19 @@ impl Clock {
     /// Returns the current time.
     #[must_use]
     pub fn now(self) -> Time {
-        Time::ZERO + self.shown(since_boot().saturating_sub(self.origin))
+        Time::ZERO + self.to_clock_time(since_boot().saturating_sub(self.origin))
     }
 
     /// Converts real elapsed time to this clock's elapsed time.
-    fn shown(self, passed: Duration) -> Duration {
-        scaled(passed, MILLION + i128::from(self.rate_ppm), MILLION)
+    fn to_clock_time(self, to_real_time: Duration) -> Duration {
+        scaled(to_real_time, MILLION + i128::from(self.rate_ppm), MILLION)
     }
 
     /// Returns the real time that must elapse until this clock has advanced by at least `shown`.
-    fn passed(self, shown: Duration) -> Duration {
+    fn to_real_time(self, to_clock_time: Duration) -> Duration {
         match self.rate_ppm {
-            0 => shown,
-            rate => scaled(shown, MILLION, MILLION + i128::from(rate)).saturating_add(Duration::from_nanos(1)),
+            0 => to_clock_time,
+            rate => scaled(to_clock_time, MILLION, MILLION + i128::from(rate)).saturating_add(Duration::from_nanos(1)),
         }
     }
 
@@ -74,7 +74,7 @@ impl Clock {
     /// `None` if that instant cannot be represented.
     #[must_use]
     pub fn instant(self, time: Time) -> Option<Instant> {
-        Instant::now().checked_add(self.passed(time.since(self.now())))
+        Instant::now().checked_add(self.to_real_time(time.since(self.now())))
     }
 }
 
@@ -109,8 +109,8 @@ mod tests {
             (500_000, 1500),
             (-500_000, 500),
         ] {
-            let clock = Clock::wrong(rate);
-            assert_eq!(clock.shown(second), millis(shown), "{rate}");
+            let clock = Clock::with_drift(rate);
+            assert_eq!(clock.to_clock_time(second), millis(shown), "{rate}");
             for span in [
                 Duration::ZERO,
                 millis(1),
@@ -118,7 +118,7 @@ mod tests {
                 Duration::from_nanos(3),
                 second * 86_400 * 365,
             ] {
-                let woken = clock.shown(clock.passed(span));
+                let woken = clock.to_clock_time(clock.to_real_time(span));
                 assert!(woken >= span, "{rate}: wakes at {woken:?} for {span:?}");
                 assert!(
                     woken <= span + Duration::from_nanos(3),

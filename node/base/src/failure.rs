@@ -49,9 +49,9 @@ const REMEDIES: [(&[&str], &str); 9] = [
 
 /// Why a node failed to start or had to stop. If the cause is an OS error, the message includes a suggested fix.
 #[derive(Debug)]
-pub struct Failure(pub String);
+pub struct FatalError(pub String);
 
-impl fmt::Display for Failure {
+impl fmt::Display for FatalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)?;
         let mut remedies = REMEDIES.into_iter();
@@ -60,11 +60,11 @@ impl fmt::Display for Failure {
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for FatalError {}
 
 /// Returns a function that converts an error to a [`FatalError`], prefixed with the operation `what`.
-pub fn during<E: fmt::Display>(what: impl fmt::Display) -> impl FnOnce(E) -> Failure {
-    move |error| Failure(format!("{what}: {error}"))
+pub fn during<E: fmt::Display>(what: impl fmt::Display) -> impl FnOnce(E) -> FatalError {
+    move |error| FatalError(format!("{what}: {error}"))
 }
 
 #[cfg(test)]

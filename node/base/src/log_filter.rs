@@ -3,25 +3,25 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A callback that installs validated filter directives.
-type Reload = Box<dyn Fn(&str) + Send>;
+type ReloadFn = Box<dyn Fn(&str) + Send>;
 
-struct Filter {
+struct LogFilter {
     configured: String,
     current: String,
-    reload: Reload,
+    reload: ReloadFn,
 }
 
 /// The filter is global, because a process has only one log.
-static FILTER: Mutex<Option<Filter>> = Mutex::new(None);
+static FILTER: Mutex<Option<LogFilter>> = Mutex::new(None);
 
-fn filter() -> MutexGuard<'static, Option<Filter>> {
+fn filter() -> MutexGuard<'static, Option<LogFilter>> {
     // The strings stay valid after a panic.
     FILTER.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Registers the directives that logging started with, and the callback that replaces them.
-pub fn register(configured: &str, reload: Reload) {
-    *filter() = Some(Filter {
+pub fn register(configured: &str, reload: ReloadFn) {
+    *filter() = Some(LogFilter {
         configured: configured.to_owned(),
         current: configured.to_owned(),
         reload,

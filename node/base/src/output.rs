@@ -6,7 +6,7 @@
 //! - A failed write to standard error is ignored.
 //! - If standard output is a closed pipe (`synod status | head -1`), further output is discarded silently, and the
 //!   command keeps its exit code. Commands that print until they are interrupted should check [`is_stdout_closed`].
-//! - Any other failed write to standard output makes the command fail in [`end`].
+//! - Any other failed write to standard output makes the command fail in [`finish`].
 
 use std::fmt::Arguments;
 use std::io::{self, Write};
@@ -38,13 +38,13 @@ macro_rules! eprintln {
 }
 
 /// The first error from writing to standard output.
-static UNWRITTEN: OnceLock<io::Error> = OnceLock::new();
+static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 /// Writes to standard output.
 pub fn write_stdout(text: Arguments<'_>) {
     // Write nothing after an error, so that the output is at least a correct prefix.
-    if UNWRITTEN.get().is_none() {
-        note(io::stdout().write_fmt(text));
+    if STDOUT_ERROR.get().is_none() {
+        record_write(io::stdout().write_fmt(text));
     }
 }
 
@@ -55,15 +55,15 @@ pub fn write_stderr(text: Arguments<'_>) {
 }
 
 /// Records the error, if a write to standard output has failed.
-pub fn note(written: io::Result<()>) {
+pub fn record_write(written: io::Result<()>) {
     if let Err(error) = written {
-        UNWRITTEN.get_or_init(|| error);
+        STDOUT_ERROR.get_or_init(|| error);
     }
 }
 
 /// Returns whether a write has found that standard output is a pipe without a reader.
 pub fn is_stdout_closed() -> bool {
-    UNWRITTEN
+    STDOUT_ERROR
         .get()
         .is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
@@ -71,9 +71,9 @@ pub fn is_stdout_closed() -> bool {
 /// Flushes standard output and returns the exit code of a command that finished with `code`.
 ///
 /// Success becomes failure if output was lost for any reason other than a closed pipe.
-pub fn end(code: ExitCode) -> ExitCode {
-    note(io::stdout().flush());
-    let Some(error) = UNWRITTEN.get().filter(|_| !is_stdout_closed()) else {
+pub fn finish(code: ExitCode) -> ExitCode {
+    record_write(io::stdout().flush());
+    let Some(error) = STDOUT_ERROR.get().filter(|_| !is_stdout_closed()) else {
         return code;
     };
     eprintln!("synod: the command has run, but its result could not be written to standard output: {error}");

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How often a waiting thread checks whether it must stop.
-const NAP: Duration = Duration::from_millis(50);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A limit on bytes per second. Clones share the limit.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ impl RateLimit {
             if left.is_zero() {
                 return true;
             }
-            std::thread::sleep(left.min(NAP));
+            std::thread::sleep(left.min(STOP_POLL_INTERVAL));
         }
     }
 

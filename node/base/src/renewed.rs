@@ -9,17 +9,17 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 /// How often the files are read.
-const EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Calls `renewed` whenever the result of `read` changes, until `stop` becomes true. `seen` is the content that is
 /// already in use. A read error also counts as a result, so it is reported only once.
-pub async fn follow<C: PartialEq + Clone, R: Future<Output = C>>(
+pub async fn poll_for_changes<C: PartialEq + Clone, R: Future<Output = C>>(
     mut seen: C,
     read: impl Fn() -> R,
     renewed: impl Fn(C),
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut rounds = interval(EVERY);
+    let mut rounds = interval(POLL_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {

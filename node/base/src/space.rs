@@ -45,9 +45,9 @@ pub fn headroom(free: u64, reserve: u64) -> u64 {
 
 /// A number of bytes, displayed in binary units as in the settings.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Size(pub u64);
+pub struct ByteSize(pub u64);
 
-impl fmt::Display for Size {
+impl fmt::Display for ByteSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
         match units.into_iter().find(|(shift, _)| self.0 >> shift > 0) {
@@ -64,32 +64,32 @@ impl fmt::Display for Size {
     dir.display(),
     if reserve.0 == 0 { String::new() } else { format!(" above the reserve of {reserve} (storage.reserve_bytes)") }
 )]
-pub struct NoSpace {
+pub struct NoSpaceError {
     dir: PathBuf,
-    needed: Size,
-    available: Size,
-    reserve: Size,
+    needed: ByteSize,
+    available: ByteSize,
+    reserve: ByteSize,
 }
 
-impl From<NoSpace> for io::Error {
-    fn from(error: NoSpace) -> io::Error {
+impl From<NoSpaceError> for io::Error {
+    fn from(error: NoSpaceError) -> io::Error {
         io::Error::new(ErrorKind::StorageFull, error)
     }
 }
 
 /// The space that must stay free on the file system of a directory.
 #[derive(Clone, Debug)]
-pub struct Reserve {
+pub struct DiskReserve {
     dir: PathBuf,
     bytes: u64,
 }
 
-impl Reserve {
+impl DiskReserve {
     /// Creates a reserve of `bytes` on the file system of `dir`, which need not exist yet.
     #[must_use]
-    pub fn new(dir: &Path, bytes: u64) -> Reserve {
+    pub fn new(dir: &Path, bytes: u64) -> DiskReserve {
         let dir = dir.to_owned();
-        Reserve { dir, bytes }
+        DiskReserve { dir, bytes }
     }
 
     /// Returns the directory.
@@ -102,7 +102,7 @@ impl Reserve {
     ///
     /// # Errors
     /// Returns [`NoSpaceError`] if the write would use the reserve.
-    pub fn check(&self, needed: u64) -> Result<(), NoSpace> {
+    pub fn check(&self, needed: u64) -> Result<(), NoSpaceError> {
         let Ok((free, 1..)) = free_and_total(nearest_existing(&self.dir)) else {
             return Ok(());
         };
@@ -110,11 +110,11 @@ impl Reserve {
         if needed <= available {
             return Ok(());
         }
-        Err(NoSpace {
+        Err(NoSpaceError {
             dir: self.dir.clone(),
-            needed: Size(needed),
-            available: Size(available),
-            reserve: Size(self.bytes),
+            needed: ByteSize(needed),
+            available: ByteSize(available),
+            reserve: ByteSize(self.bytes),
         })
     }
 }
@@ -177,8 +177,8 @@ mod tests {
         assert_eq!(headroom(850, 800), 0);
         assert_eq!(headroom(1 << 30, 512 << 20), 496 << 20);
         let missing = std::env::temp_dir().join("not/created/yet");
-        assert_eq!(Reserve::new(&missing, 0).check(1), Ok(()));
-        assert!(Reserve::new(&missing, 1 << 60).check(1).is_err());
+        assert_eq!(DiskReserve::new(&missing, 0).check(1), Ok(()));
+        assert!(DiskReserve::new(&missing, 1 << 60).check(1).is_err());
     }
 
     #[test]

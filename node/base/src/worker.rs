@@ -43,13 +43,13 @@ impl Worker {
 /// The nice value of low-priority threads. Competing with a normal thread, such a thread gets 1/28 of a CPU. There may
 /// be two dozen of them, and together they must not outweigh the normal threads.
 #[cfg(target_os = "linux")]
-const NICE: i32 = 15;
+const LOW_PRIORITY_NICE: i32 = 15;
 
 /// Lowers the priority of this thread permanently, so that votes and writes do not wait for it.
-pub fn yield_to_others() {
+pub fn lower_thread_priority() {
     // On other systems the priority applies to the whole process.
     #[cfg(target_os = "linux")]
-    if *MAY_YIELD && let Err(error) = rustix::process::setpriority_process(None, NICE) {
+    if *CAN_SET_PRIORITY && let Err(error) = rustix::process::setpriority_process(None, LOW_PRIORITY_NICE) {
         warn!(%error, "failed to lower thread priority");
     }
 }
@@ -57,7 +57,7 @@ pub fn yield_to_others() {
 /// Whether the process may change thread priorities. The system call filter in the systemd unit of 0.1.0 kills any
 /// process that tries, so a child process tries first.
 #[cfg(target_os = "linux")]
-static MAY_YIELD: LazyLock<bool> = LazyLock::new(|| {
+static CAN_SET_PRIORITY: LazyLock<bool> = LazyLock::new(|| {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let has_filter = status
         .lines()

@@ -17,7 +17,7 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
         if error.use_stderr() {
             return ExitCode::from(2);
         }
-        base::output::note(printed);
+        base::output::record_write(printed);
         ExitCode::SUCCESS
     })
 }

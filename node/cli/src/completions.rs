@@ -23,7 +23,7 @@ pub(super) struct Arguments {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    base::output::note(std::io::stdout().write_all(&script(arguments.shell)));
+    base::output::record_write(std::io::stdout().write_all(&script(arguments.shell)));
     ExitCode::SUCCESS
 }
 

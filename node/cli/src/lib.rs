@@ -99,7 +99,7 @@ enum Command {
 /// Parses the arguments of this process, runs the command, and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    base::output::end(complaint::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
+    base::output::finish(complaint::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
 }
 
 fn execute(command: Command) -> ExitCode {

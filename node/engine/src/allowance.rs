@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use base::failure::Failure;
+use base::failure::FatalError;
 use rustix::process::{Resource, getrlimit, getuid};
 
 /// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
@@ -108,10 +108,10 @@ pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), ResourceLi
 /// Checks that the node can start the threads of its first log.
 ///
 /// # Errors
-/// Returns [`Failure`] if the thread limit is too low.
-pub fn admits_start() -> Result<(), Failure> {
+/// Returns [`FatalError`] if the thread limit is too low.
+pub fn admits_start() -> Result<(), FatalError> {
     match free_threads() {
-        Some(free) if free < START_THREADS => Err(Failure(format!(
+        Some(free) if free < START_THREADS => Err(FatalError(format!(
             "the node may start {free} more threads, and needs about {}. Raise the limit (TasksMax of systemd, podPidsLimit of \
              Kubernetes, ulimit -u)",
             KEYSPACE_THREADS + SPARE_THREADS

@@ -7,7 +7,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use base::space::Size;
+use base::space::ByteSize;
 use quorum::{Configuration, Member, Phase, QuorumSystem};
 use serde::{Deserialize, Serialize};
 use status::{Abstention, NodeStatus, members_that, short_of_votes};
@@ -48,17 +48,17 @@ pub enum CapacityError {
         /// The name of the member.
         member: String,
         /// The member's free space above its reserve.
-        available: Size,
+        available: ByteSize,
         /// The space that the write needs.
-        needed: Size,
+        needed: ByteSize,
     },
     /// The store would exceed its quota.
     #[error("the store would have {needed}, and storage.quota_bytes is {quota}: raise it on every node")]
     Quota {
         /// The size of the store after the write.
-        needed: Size,
+        needed: ByteSize,
         /// The quota of the store.
-        quota: Size,
+        quota: ByteSize,
     },
     /// Space is low, and the announced headroom may not reflect recent writes yet.
     #[error("disk space is low: waiting until the members have measured it again")]
@@ -88,12 +88,12 @@ impl Capacity {
         if let Some((member, available)) = self.tightest.as_ref().filter(|(_, headroom)| *headroom < disk_bytes) {
             return Err(CapacityError::Space {
                 member: member.clone(),
-                available: Size(*available),
-                needed: Size(disk_bytes),
+                available: ByteSize(*available),
+                needed: ByteSize(disk_bytes),
             });
         }
         if (1..store_bytes).contains(&self.quota_bytes) {
-            let (needed, quota) = (Size(store_bytes), Size(self.quota_bytes));
+            let (needed, quota) = (ByteSize(store_bytes), ByteSize(self.quota_bytes));
             return Err(CapacityError::Quota { needed, quota });
         }
         Ok(())
@@ -150,8 +150,8 @@ pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Res
         let headroom = status.member(member.node.0)?.headroom_bytes?;
         (headroom < KEYSPACE_BYTES).then(|| CapacityError::Space {
             member: member.name.clone(),
-            available: Size(headroom),
-            needed: Size(KEYSPACE_BYTES),
+            available: ByteSize(headroom),
+            needed: ByteSize(KEYSPACE_BYTES),
         })
     };
     let able = members_that(configuration, |member| lack(member).is_none());

@@ -17,7 +17,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use base::worker::Worker;
 use paxos::Slot;
 use settings::ScrubSettings;
@@ -211,7 +211,7 @@ impl ScrubThread<'_> {
     }
 
     fn completed(&self) {
-        let now = since_1970().as_secs();
+        let now = unix_time().as_secs();
         self.parts.metrics.last_pass.set(i64::try_from(now).unwrap_or(i64::MAX));
         self.parts.progress.change(|status| {
             status.passes += 1;

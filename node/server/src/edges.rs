@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::listen::{self, ByteCounts, Doors, Port, Tls};
 use api::{Api, Names, Served};
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use engine::drain::{Drain, Signs};
 use engine::metrics::{ApiMetrics, NodeGauges, QuorumGauges, Quorums, Recent, RenewalMetrics};
 use prometheus::Registry;
@@ -31,7 +31,7 @@ pub(super) struct Ports {
     http_tls: Option<Tls>,
 }
 
-pub(super) fn bind(settings: &Settings) -> Result<Ports, Failure> {
+pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
     let clients = settings.listen.clients;
     let http = settings.listen.http;
     let mut keyspaces = Vec::new();

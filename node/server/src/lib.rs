@@ -44,7 +44,7 @@ use crate::http::Directory;
 use crate::keyspaces::{Keeper, Roster};
 use edges::Edges;
 
-pub use base::failure::Failure;
+pub use base::failure::FatalError;
 
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
 const GOODBYE: Duration = Duration::from_secs(2);
@@ -66,8 +66,8 @@ pub struct Start {
 /// Runs a node until it gets a signal to stop.
 ///
 /// # Errors
-/// [`Failure`] if it cannot start, or if its disk fails.
-pub fn run(mut settings: Settings, start: Start) -> Result<(), Failure> {
+/// [`FatalError`] if it cannot start, or if its disk fails.
+pub fn run(mut settings: Settings, start: Start) -> Result<(), FatalError> {
     let wish = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
     let bootstrap = self_join::applicant::enter(&mut settings, start.bootstrap)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -89,11 +89,11 @@ fn workers() -> usize {
 }
 
 /// Serves until a signal to stop, or until a part fails.
-async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) -> Result<(), Failure> {
+async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) -> Result<(), FatalError> {
     for aid in options::test_aids(&settings) {
         warn!("test-only setting is enabled, do not use it in production: {aid}");
     }
-    let clock = Clock::wrong(settings.clock_rate_ppm);
+    let clock = Clock::with_drift(settings.clock_rate_ppm);
     let me = options::me(&settings)?;
     let registry = options::registry();
     let ports = edges::bind(&settings)?;

@@ -1,6 +1,6 @@
 //! Creates the parts that exist once for each node from its settings.
 
-use base::failure::Failure;
+use base::failure::FatalError;
 use paxos::MemberId;
 use settings::Settings;
 
@@ -15,9 +15,9 @@ pub(super) fn registry() -> prometheus::Registry {
 }
 
 /// Returns this node's number and the incarnation of its disk.
-pub(super) fn me(settings: &Settings) -> Result<MemberId, Failure> {
+pub(super) fn me(settings: &Settings) -> Result<MemberId, FatalError> {
     let member = settings.member().ok_or_else(|| {
-        Failure(format!(
+        FatalError(format!(
             "node {} is not among the members of the configuration: correct `node`, or add it with `synod member add` and start it with --join",
             settings.node
         ))

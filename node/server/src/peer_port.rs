@@ -1,6 +1,6 @@
 //! Binds the peer port.
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use prometheus::Registry;
 use settings::Settings;
 use transport::{Credentials, Identity, Transport, TransportSettings};
@@ -14,7 +14,7 @@ pub(crate) async fn bind(
     inbound: Switch,
     registry: &Registry,
     adjust: impl FnOnce(&mut TransportSettings),
-) -> Result<Transport, Failure> {
+) -> Result<Transport, FatalError> {
     let files = &settings.certificates;
     let credentials = Credentials::load(&files.authority, &files.certificate, &files.key)
         .map_err(during("cannot load the certificates"))?;

@@ -63,7 +63,7 @@ pub(super) async fn run(
             ),
         }
     };
-    renewed::follow(seen, || content(&files), renew, stop).await;
+    renewed::poll_for_changes(seen, || content(&files), renew, stop).await;
 }
 
 fn paths(files: &Certificates) -> [PathBuf; 3] {

@@ -50,7 +50,7 @@ pub(super) fn unreadable_message(path: &Path, error: &std::io::Error) -> String 
     if error.kind() == std::io::ErrorKind::NotADirectory {
         return format!("{shown} cannot be read, because a component of its path is a file: specify a directory");
     }
-    base::failure::Failure(format!("{shown} cannot be read: {error}")).to_string()
+    base::failure::FatalError(format!("{shown} cannot be read: {error}")).to_string()
 }
 
 /// Writes the initial configuration durably, unless the file exists already.

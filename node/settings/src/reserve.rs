@@ -7,7 +7,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use base::space::{Reserve, nearest_existing};
+use base::space::{DiskReserve, nearest_existing};
 
 use super::{RESERVE_BYTES, parse_bytes};
 
@@ -19,13 +19,13 @@ pub const VARIABLE: &str = "SYNOD_STORAGE_RESERVE_BYTES";
 ///
 /// An invalid value is treated as the default.
 #[must_use]
-pub fn at(dir: &Path) -> Reserve {
+pub fn at(dir: &Path) -> DiskReserve {
     let bytes = match std::env::var(VARIABLE) {
         Ok(text) => parse_bytes(&text).unwrap_or(RESERVE_BYTES),
         Err(_) if hosts_node(dir) => RESERVE_BYTES,
         Err(_) => 0,
     };
-    Reserve::new(dir, bytes as u64)
+    DiskReserve::new(dir, bytes as u64)
 }
 
 /// Returns whether another process of this binary holds a lock on the file system of `dir`, as a node does on its

@@ -186,7 +186,7 @@ impl Transport {
         let settings = &self.shared.settings;
         settings.check_identity(&credentials)?;
         let expiry = credentials.expiry()?;
-        let now = base::clock::since_1970().as_secs();
+        let now = base::clock::unix_time().as_secs();
         if expiry.node.min(expiry.ca) <= i64::try_from(now).unwrap_or(i64::MAX) {
             return Err(TransportError::Tls(CredentialsError::Expired));
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::{fmt, io};
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use base::renewed;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{Acceptor, NoServerSessionStorage};
@@ -185,7 +185,7 @@ impl Tls {
         let tenants = tenants.transpose()?.map(Arc::new);
         let first = Content::read(&files, tenants.as_deref(), None)?;
         let accepted = build_configs(&files, protocols, &first)?;
-        if accepted.ends < since_1970().as_secs().cast_signed() {
+        if accepted.ends < unix_time().as_secs().cast_signed() {
             // The node starts anyway, because its peers still need it.
             warn!(certificate = %files.certificate.display(), "server certificate has expired, clients will reject it");
         }
@@ -257,7 +257,7 @@ impl Tls {
                 warn!(port, %reason, "failed to reload TLS files, keeping the previous certificate");
             }
         };
-        renewed::follow(
+        renewed::poll_for_changes(
             Ok(Content::clone(&self.first)),
             || self.read(names.clone()),
             renew,

@@ -11,7 +11,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
-use base::worker::yield_to_others;
+use base::worker::lower_thread_priority;
 use engine::metrics::ApiMetrics;
 use storage::machine::StillWanted;
 use tokio::sync::oneshot;
@@ -147,7 +147,7 @@ impl Pool {
     }
 
     fn serve(&self) {
-        yield_to_others();
+        lower_thread_priority();
         let mut queue = self.queue();
         while !queue.closed {
             if let Some(read) = queue.waiting.pop_front() {

@@ -6,7 +6,7 @@
 use std::io::{self, ErrorKind, Write};
 
 use archive::{Exporter, FORMAT};
-use base::space::Reserve;
+use base::space::DiskReserve;
 use bytes::{Bytes, BytesMut};
 use etcd_backup::PreparedBackup;
 use proto::etcdserverpb::{ResponseHeader, SnapshotResponse};
@@ -59,7 +59,7 @@ impl Api {
         }
         // Enforce the reserve while sorting, because the uncompressed state may be far larger than the check above
         // assumes.
-        let reserve = Reserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
+        let reserve = DiskReserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
         let mut exporter = Exporter::new(reserve.dir(), MEMORY).keeping(&reserve);
         let (mut verifier, mut failure) = (SnapshotVerifier::new(), None);
         let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {

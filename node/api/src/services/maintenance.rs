@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::time::{Duration, Instant};
 
 use archive::Encoder;
-use base::worker::yield_to_others;
+use base::worker::lower_thread_priority;
 use bytes::Bytes;
 use engine::requests::Stayed;
 use futures_util::stream::{Stream, StreamExt, iter};
@@ -259,7 +259,7 @@ impl Api {
             if native {
                 api.stream_snapshot(&sender);
             } else {
-                yield_to_others();
+                lower_thread_priority();
                 api.stream_backup(&sender);
             }
             drop(permit);

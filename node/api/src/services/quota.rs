@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use base::space::Reserve;
+use base::space::DiskReserve;
 use engine::capacity::needs_full_disks;
 use quorum::Phase;
 use storage::machine::{Alarm, AlarmChange, Command, KvError};
@@ -43,7 +43,7 @@ impl Api {
         } else {
             0
         };
-        let checked = Reserve::new(self.inner.store.folder(), reserve).check(status.store_live_bytes);
+        let checked = DiskReserve::new(self.inner.store.folder(), reserve).check(status.store_live_bytes);
         checked.map_err(|error| {
             Status::resource_exhausted(format!(
                 "synod: {error}. Defragmenting rewrites the store; without it, the space of compacted versions comes back gradually"

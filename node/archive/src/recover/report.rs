@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use paxos::{Ballot, Slot, Value};
 use quorum::NodeId;
 use storage::RecoveredDisk;
@@ -44,7 +44,7 @@ impl Report {
             highest: survivors.iter().map(RecoveredDisk::promised).max().unwrap_or_default(),
             ..Report::default()
         };
-        let now = since_1970().as_secs();
+        let now = unix_time().as_secs();
         report.line(format!(
             "UNSAFE RECOVERY of cluster \"{}\" ({:016x}), written at Unix time {now}\n",
             wreck.cluster, wreck.cluster_id

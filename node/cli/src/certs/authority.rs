@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::anyhow;
-use base::clock::since_1970;
+use base::clock::unix_time;
 use quorum::NodeId;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -284,7 +284,7 @@ fn common_name(name: &str) -> DistinguishedName {
 }
 
 fn set_validity(params: &mut CertificateParams, days: u32) {
-    let now = since_1970();
+    let now = unix_time();
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
     params.not_before = epoch + now.saturating_sub(CLOCK_SLACK);
     params.not_after = epoch + now + DAY * days;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use paxos::{RejectionReason, Value};
 use prometheus::Registry;
 use quorum::NodeId;
@@ -104,7 +104,7 @@ impl Bucket {
 /// Returns the last release tick at or before `at`, or `None` if that has passed. Ticks are aligned to the wall clock,
 /// so that nodes with synchronized clocks release their requests together.
 fn tick(at: Instant, now: Instant) -> Option<Instant> {
-    let since = (since_1970() + at.saturating_duration_since(now)).as_nanos() % TICK.as_nanos();
+    let since = (unix_time() + at.saturating_duration_since(now)).as_nanos() % TICK.as_nanos();
     at.checked_sub(Duration::from_nanos(since as u64))
         .filter(|tick| *tick > now)
 }

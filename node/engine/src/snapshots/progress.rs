@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use base::space::NoSpace;
+use base::space::NoSpaceError;
 use paxos::{SnapshotAbortReason, Slot};
 use quorum::NodeId;
 use status::CatchingUp;
@@ -32,7 +32,7 @@ struct Failures {
     /// The reason why this node rejected a piece of the current attempt.
     refusal: String,
     /// Set if the current attempt has reached the disk reserve.
-    lack: Option<NoSpace>,
+    lack: Option<NoSpaceError>,
     /// The most bytes that any failed attempt received.
     furthest: u64,
 }
@@ -57,7 +57,7 @@ impl Progress {
     }
 
     /// Records that the next piece would reach the disk reserve.
-    pub(super) fn lack_space(&self, error: &NoSpace) {
+    pub(super) fn lack_space(&self, error: &NoSpaceError) {
         self.failures().lack = Some(error.clone());
     }
 

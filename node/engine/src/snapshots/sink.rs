@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use base::space::{NoSpace, Reserve};
+use base::space::{NoSpaceError, DiskReserve};
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;
@@ -46,7 +46,7 @@ impl Sink {
         let options = RocksSinkOptions::new(parts.state);
         let work = SinkThread {
             dir: parts.dir.clone(),
-            reserve: Reserve::new(&parts.dir, parts.reserve_bytes),
+            reserve: DiskReserve::new(&parts.dir, parts.reserve_bytes),
             identity: parts.identity.clone(),
             cluster: parts.origin.cluster_id,
             driver: parts.driver.clone(),
@@ -95,7 +95,7 @@ impl Drop for Sink {
 /// The state of the receiving thread.
 struct SinkThread {
     dir: PathBuf,
-    reserve: Reserve,
+    reserve: DiskReserve,
     identity: Identity,
     cluster: ClusterId,
     driver: mpsc::Sender<Input>,
@@ -109,7 +109,7 @@ enum StageError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
-    NoSpace(#[from] NoSpace),
+    NoSpace(#[from] NoSpaceError),
 }
 
 /// The snapshot being received.

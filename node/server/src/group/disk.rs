@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use engine::allowance::admits_start;
 use engine::driver::{CoreSender, Outbound};
 use engine::guard::{keyspace_readmission, readmission};
@@ -31,7 +31,7 @@ pub(crate) fn open(
     bootstrap: bool,
     hooks: JournalHooks,
     registry: &Registry,
-) -> Result<Store, Failure> {
+) -> Result<Store, FatalError> {
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
     check_access(dir)?;
@@ -42,7 +42,7 @@ pub(crate) fn open(
     }
     match (found, bootstrap || settings.introduced.is_some()) {
         (DirectoryStatus::Something, _) if bootstrap => {
-            return Err(Failure(format!(
+            return Err(FatalError(format!(
                 "{} already holds a node's data: omit --bootstrap to start that node again",
                 dir.display()
             )));
@@ -54,7 +54,7 @@ pub(crate) fn open(
             Store::create(dir, &identity).map_err(during("cannot create the data directory"))?;
         }
         (DirectoryStatus::Nothing | DirectoryStatus::Strangers, false) => {
-            return Err(Failure(format!(
+            return Err(FatalError(format!(
                 "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is an initial member of a new \
                  cluster, start it with --bootstrap. If its disk was lost, it must not vote again under its old identity: it would have forgotten what it promised. {}",
                 dir.display(),
@@ -85,7 +85,7 @@ pub(crate) fn open(
 
 /// Rejects a data directory that this process cannot access. Such a directory would look empty, as if its disk were
 /// lost.
-fn check_access(dir: &Path) -> Result<(), Failure> {
+fn check_access(dir: &Path) -> Result<(), FatalError> {
     for place in [dir.to_owned(), dir.join("journal"), dir.join("state")] {
         match access(&place, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK) {
             _ if place == dir && dir.is_file() => {}
@@ -93,10 +93,10 @@ fn check_access(dir: &Path) -> Result<(), Failure> {
             Err(Errno::NOTDIR) => {}
             Err(errno) => {
                 let (place, user, error) = (place.display(), getuid().as_raw(), io::Error::from(errno));
-                return Err(Failure(format!("user {user} cannot use {place}: {error}")));
+                return Err(FatalError(format!("user {user} cannot use {place}: {error}")));
             }
         }
-        return Err(Failure(format!(
+        return Err(FatalError(format!(
             "{} is not a directory: correct `data_dir`",
             dir.display()
         )));
@@ -106,7 +106,7 @@ fn check_access(dir: &Path) -> Result<(), Failure> {
 
 /// Builds the error for a store that cannot be opened. A keyspace's journal needs different recovery steps than the
 /// node's.
-fn refusal(settings: &Settings, error: &StoreError) -> Failure {
+fn refusal(settings: &Settings, error: &StoreError) -> FatalError {
     let found = match error {
         StoreError::Condemned { why, .. } => Some(why.as_str()),
         StoreError::Journal(OpenError::Damaged { what, .. }) => Some(what.as_str()),
@@ -114,7 +114,7 @@ fn refusal(settings: &Settings, error: &StoreError) -> Failure {
         StoreError::Journal(OpenError::Missing { .. } | OpenError::Unfinished { .. }) => Some("it is missing"),
         _ => None,
     };
-    Failure(match settings.keyspace_name().zip(found) {
+    FatalError(match settings.keyspace_name().zip(found) {
         Some((name, found)) => format!(
             "the journal in {} is damaged or not this node's, so this node must not vote in {name}: {found}. {}",
             settings.data_dir.display(),

@@ -4,7 +4,7 @@
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use base::worker::Worker;
 use engine::guard::StateGuard;
 use paxos::Input;
@@ -45,7 +45,7 @@ pub(super) fn start(
     flusher: Flusher<RocksTables>,
     driver: mpsc::Sender<Input>,
     guard: StateGuard,
-) -> Result<Janitor, Failure> {
+) -> Result<Janitor, FatalError> {
     let work = move |stopped: &Receiver<()>| {
         let staggered = |much: u64| much + much * (node.0 % STEPS) / STEPS;
         let (mut last, mut rest) = (Instant::now(), ROUND);

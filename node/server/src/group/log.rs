@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, Ended, Ending};
 use engine::guard::JournalGuard;
 use engine::metrics::{CanaryMetrics, SnapshotMetrics, SweepMetrics, WatchMetrics, store_writes};
@@ -72,10 +72,10 @@ impl Metrics {
 impl Log {
     /// Serves the log until it must stop, and starts a new run after each snapshot installation. Flushes the state
     /// before it returns. After an error the node must stop.
-    pub(super) async fn serve(self, mut run: Run) -> Result<(), Failure> {
+    pub(super) async fn serve(self, mut run: Run) -> Result<(), FatalError> {
         loop {
             let Ended { ending, frames } = run.ended().await?;
-            let Ending::Install(slot) = ending.map_err(|error| Failure(error.to_string()))? else {
+            let Ending::Install(slot) = ending.map_err(|error| FatalError(error.to_string()))? else {
                 return run.end(|| self.handles.present.end()).await.map(drop);
             };
             info!(%slot, "installing snapshot");
@@ -89,7 +89,7 @@ impl Log {
     }
 
     /// Reopens the state, which must be closed.
-    fn reopen(&self) -> Result<(StateMachine<RocksTables>, RecoveredState), Failure> {
+    fn reopen(&self) -> Result<(StateMachine<RocksTables>, RecoveredState), FatalError> {
         let (dir, identity) = (&self.settings.data_dir, options::identity(&self.settings, self.me));
         // Wait until the previous core's writes are durable, so that nothing depends on them any more.
         self.journal.wait_until_idle();

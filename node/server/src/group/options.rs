@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use paxos::{MemberId, Options};
 use settings::Settings;
 use settings::restored::FOR_RESTORE;
@@ -24,7 +24,7 @@ pub(crate) fn draw() -> u64 {
 
 /// Returns the Unix time in microseconds. The wall clock may be wrong.
 pub(super) fn wall_clock() -> u64 {
-    u64::try_from(since_1970().as_micros()).unwrap_or(u64::MAX / 2)
+    u64::try_from(unix_time().as_micros()).unwrap_or(u64::MAX / 2)
 }
 
 /// Returns the identity of the data directory's owner.

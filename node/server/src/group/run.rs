@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::watch::{Dispatcher, Intervals};
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped, VoteChecks};
 use engine::leases;
 use engine::requests::{Inbox, Waiters};
@@ -58,7 +58,7 @@ impl Run {
         mut recovered: RecoveredState,
         frames: mpsc::Receiver<Inbound>,
         watches: OpenWatches,
-    ) -> Result<Run, Failure> {
+    ) -> Result<Run, FatalError> {
         let Log {
             settings,
             node,
@@ -73,7 +73,7 @@ impl Run {
         let (reader, flusher) = (machine.reader(), machine.flusher());
         let sweeper = machine.garbage_collector();
         let sweeper =
-            sweeper.map_err(|error| Failure(handles.guard.judge("cannot start garbage collection", &error)))?;
+            sweeper.map_err(|error| FatalError(handles.guard.judge("cannot start garbage collection", &error)))?;
         handles.present.begin(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.keeper.begin(machine.leases());
@@ -176,7 +176,7 @@ impl Run {
     }
 
     /// Resolves when the driver has exited.
-    pub(super) async fn ended(&mut self) -> Result<Ended, Failure> {
+    pub(super) async fn ended(&mut self) -> Result<Ended, FatalError> {
         (&mut self.driver)
             .await
             .map_err(during("the driver exited unexpectedly"))
@@ -193,7 +193,7 @@ impl Run {
 
     /// Stops the remaining parts after the driver has exited. Calls `withdraw_state` to stop client reads, then closes
     /// the state. Returns the watches, which stay open.
-    pub(super) async fn end(mut self, part: impl FnOnce()) -> Result<OpenWatches, Failure> {
+    pub(super) async fn end(mut self, part: impl FnOnce()) -> Result<OpenWatches, FatalError> {
         self.errands.shutdown().await;
         self.waiters.close();
         block_in_place(|| {
@@ -212,7 +212,7 @@ fn begin_process(
     log: &Log,
     machine: &StateMachine<RocksTables>,
     recovered: &mut RecoveredState,
-) -> Result<(u64, Option<AppliedMark>), Failure> {
+) -> Result<(u64, Option<AppliedMark>), FatalError> {
     let journal = &log.journal;
     journal
         .restore_applied_mark(recovered)
@@ -226,11 +226,11 @@ fn begin_process(
 }
 
 /// Closes the state once nothing else has it open.
-fn close(reader: Reader<RocksTables>) -> Result<(), Failure> {
+fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
     let begun = Instant::now();
     while !reader.is_last() {
         if begun.elapsed() > STRAGGLERS {
-            return Err(Failure(
+            return Err(FatalError(
                 "a reader does not release the state, so a peer's snapshot cannot replace it: restart the node, which then installs the snapshot"
                     .to_owned(),
             ));
@@ -242,7 +242,7 @@ fn close(reader: Reader<RocksTables>) -> Result<(), Failure> {
 }
 
 /// Starts the thread that sends events to watches.
-fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, Failure> {
+fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, FatalError> {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.met("cannot read events for watches", error);
@@ -256,7 +256,7 @@ fn copies(
     boot: u64,
     reader: Reader<RocksTables>,
     driver: mpsc::Sender<Input>,
-) -> Result<(Snapshots, Arc<Progress>), Failure> {
+) -> Result<(Snapshots, Arc<Progress>), FatalError> {
     let (settings, progress) = (&log.settings, Arc::<Progress>::default());
     let parts = Parts {
         guard: log.handles.guard.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, Outbound};
 use engine::guard::JournalGuard;
 use engine::metrics::ScrubMetrics;
@@ -33,7 +33,7 @@ pub struct Group {
     pub handles: Handles,
     log: ClusterId,
     switch: Switch,
-    runs: JoinHandle<Result<(), Failure>>,
+    runs: JoinHandle<Result<(), FatalError>>,
     halt: watch::Sender<bool>,
     failures: mpsc::Receiver<String>,
     /// The threads that check the disk. They are stopped after the last run.
@@ -47,8 +47,8 @@ impl Group {
         settings: Arc<Settings>,
         me: MemberId,
         registry: &Registry,
-        open: impl FnOnce(JournalHooks) -> Result<Store, Failure>,
-    ) -> Result<Group, Failure> {
+        open: impl FnOnce(JournalHooks) -> Result<Store, FatalError>,
+    ) -> Result<Group, FatalError> {
         let (failed, failures) = mpsc::channel::<String>(4);
         let core = CoreSender::default();
         let outbound = Outbound::new(node.transport.clone());
@@ -120,13 +120,13 @@ impl Group {
     }
 
     /// Resolves when the group stops on its own, with an error if it has failed.
-    pub async fn ended(&mut self) -> Result<(), Failure> {
+    pub async fn ended(&mut self) -> Result<(), FatalError> {
         tokio::select! {
-            Some(reason) = self.failures.recv() => Err(Failure(reason)),
+            Some(reason) = self.failures.recv() => Err(FatalError(reason)),
             ended = &mut self.runs => match ended {
                 Ok(Ok(())) => Ok(()),
-                Ok(Err(failure)) => Err(self.failures.try_recv().map_or(failure, Failure)),
-                Err(panic) => Err(Failure(format!("the group exited unexpectedly: {panic}"))),
+                Ok(Err(failure)) => Err(self.failures.try_recv().map_or(failure, FatalError)),
+                Err(panic) => Err(FatalError(format!("the group exited unexpectedly: {panic}"))),
             },
         }
     }
@@ -151,7 +151,7 @@ fn watchman(
     handles: &Handles,
     space: watch::Sender<Space>,
     levels: watch::Sender<DiskSpace>,
-) -> Result<Watchman, Failure> {
+) -> Result<Watchman, FatalError> {
     let (present, guard) = (handles.present.clone(), handles.guard.clone());
     let sound = move || {
         let sound = present.sound();

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use base::space::free_and_total;
 use base::worker::Worker;
 use paxos::DiskSpace;
@@ -43,7 +43,7 @@ pub(super) fn start(
     space: watch::Sender<Space>,
     told: impl Fn(DiskSpace) -> bool + Send + 'static,
     sound: impl Fn() -> bool + Send + 'static,
-) -> Result<Watchman, Failure> {
+) -> Result<Watchman, FatalError> {
     let mut watch = Watch {
         dir: dir.to_owned(),
         reserve,

@@ -6,7 +6,7 @@ mod surveying;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use base::worker::Worker;
 use engine::guard::StateGuard;
 use engine::metrics::SweepMetrics;
@@ -44,7 +44,7 @@ pub(super) fn start(
     swept: watch::Sender<i64>,
     metrics: SweepMetrics,
     guard: StateGuard,
-) -> Result<Sweeping, Failure> {
+) -> Result<Sweeping, FatalError> {
     let surveyor = surveying::start(sweeper.key_counter(), guard.clone())?;
     let mut work = SweepThread {
         sweeper,

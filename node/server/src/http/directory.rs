@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use api::Served;
 use axum::Router;
-use base::failure::Failure;
+use base::failure::FatalError;
 use engine::probes::Awaited;
 use engine::requests::Requests;
 use tracing::error;
@@ -45,8 +45,8 @@ pub enum Unserved {
     Failed(String),
 }
 
-impl From<Failure> for Unserved {
-    fn from(failure: Failure) -> Unserved {
+impl From<FatalError> for Unserved {
+    fn from(failure: FatalError) -> Unserved {
         Unserved::Failed(failure.to_string())
     }
 }

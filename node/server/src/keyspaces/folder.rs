@@ -3,8 +3,8 @@
 
 use std::path::Path;
 
-use base::failure::{Failure, during};
-use base::space::Reserve;
+use base::failure::{FatalError, during};
+use base::space::DiskReserve;
 use engine::capacity::KEYSPACE_BYTES;
 use paxos::MemberId;
 use quorum::NodeId;
@@ -94,13 +94,13 @@ fn readmission(node: NodeId, name: &str) -> String {
 }
 
 /// Returns the record of this node as `member` of the keyspace.
-fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<Record, Failure> {
+fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<Record, FatalError> {
     let record = Record::of(keyspace, node).filter(|record| record.member(node) == member);
-    record.ok_or_else(|| Failure("the log of default does not know its newest members yet".to_owned()))
+    record.ok_or_else(|| FatalError("the log of default does not know its newest members yet".to_owned()))
 }
 
 /// S2: durably records that this disk has joined the keyspace.
-fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Result<Record, Failure> {
+fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Result<Record, FatalError> {
     let member = record.member(settings.node);
     let enrolled = member.map_or(Ok(()), |member| roster.enrol(record.number(), member));
     enrolled
@@ -113,16 +113,16 @@ fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Resul
 }
 
 /// Creates an empty directory, replacing anything that an earlier incarnation of this node left there.
-fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), Failure> {
+fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), FatalError> {
     let own = settings
         .of_keyspace(record)
-        .map_err(|error| Failure(error.to_string()))?;
+        .map_err(|error| FatalError(error.to_string()))?;
     if Store::directory_status(dir) == DirectoryStatus::Something {
         warn!(keyspace = record.name(), dir = %dir.display(), "rejoining keyspace under a new incarnation, removing the old data");
         std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
     }
-    let space = Reserve::new(dir, settings.reserve_bytes).check(KEYSPACE_BYTES);
-    space.map_err(|error| Failure(format!("{error}. This node joins as soon as it has the space")))?;
+    let space = DiskReserve::new(dir, settings.reserve_bytes).check(KEYSPACE_BYTES);
+    space.map_err(|error| FatalError(format!("{error}. This node joins as soon as it has the space")))?;
     Store::create(dir, &identity(&own, member)).map_err(during("cannot create the directory of a keyspace"))
 }
 

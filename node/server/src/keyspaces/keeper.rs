@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use engine::allowance::OPENED_AT_ONCE;
 use engine::probes::has_started;
 use paxos::MemberId;
@@ -281,7 +281,7 @@ impl Keeper {
         let busy = self.purging.as_ref().is_some_and(|purging| !purging.is_finished());
         if busy
             || known < KEPT
-            || since_1970() < Duration::from_secs(deleted) + KEPT
+            || unix_time() < Duration::from_secs(deleted) + KEPT
             || default.status().role != Role::Leader
         {
             return;

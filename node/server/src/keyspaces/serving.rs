@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::listen::stopped;
-use base::failure::Failure;
+use base::failure::FatalError;
 use engine::allowance::{OPENED_AT_ONCE, admits_keyspaces, entries};
 use engine::drain::{keep_from_leading, leave_to_another};
 use engine::requests::Requests;
@@ -152,20 +152,20 @@ struct Serving {
     stop: watch::Sender<bool>,
 }
 
-fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
+fn open(shared: &SharedParts, record: &Record) -> Result<Serving, FatalError> {
     let settings = Arc::new(
         shared
             .settings
             .of_keyspace(record)
-            .map_err(|error| Failure(error.to_string()))?,
+            .map_err(|error| FatalError(error.to_string()))?,
     );
     let me = settings.member().map(MemberId::of);
-    let me = me.ok_or_else(|| Failure("this node is not among its members".to_owned()))?;
+    let me = me.ok_or_else(|| FatalError("this node is not among its members".to_owned()))?;
     if Store::directory_status(&settings.data_dir) != DirectoryStatus::Something {
-        return Err(Failure(folder::missing(&settings.data_dir, me.node, record.name())));
+        return Err(FatalError(folder::missing(&settings.data_dir, me.node, record.name())));
     }
     let opening = OPENED_AT_ONCE - shared.openings.available_permits();
-    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(|error| Failure(error.to_string()))?;
+    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(|error| FatalError(error.to_string()))?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
     let node = NodeParts {
@@ -189,7 +189,7 @@ fn open(shared: &SharedParts, record: &Record) -> Result<Serving, Failure> {
 
 impl Serving {
     /// Resolves when the keyspace fails, or after `halt` has become true and leadership was transferred.
-    async fn run(&mut self, halt: &mut watch::Receiver<bool>) -> Result<(), Failure> {
+    async fn run(&mut self, halt: &mut watch::Receiver<bool>) -> Result<(), FatalError> {
         let (requests, mut draining) = (self.open.requests.clone(), self.node.draining.clone());
         let drained = async {
             if draining.wait_for(|draining| *draining).await.is_ok() {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use engine::guard::readmission;
 use prometheus::Registry;
 use quorum::{Configuration, Member, NodeId};
@@ -62,7 +62,7 @@ enum DirectoryError {
 
 /// Gets an identity and creates the data directory, if the disk is empty and self-join is enabled. `may_bootstrap` is
 /// whether the node may start as an initial member; the result is whether it still may.
-pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, Failure> {
+pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
     let is_empty = matches!(Store::directory_status(&settings.data_dir), DirectoryStatus::Nothing | DirectoryStatus::HalfMade);
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
         return Ok(may_bootstrap);
@@ -105,7 +105,7 @@ async fn ask_peers(
     transport: &Transport,
     newcomer: Option<Member>,
     may_bootstrap: bool,
-) -> Result<Option<Admission>, Failure> {
+) -> Result<Option<Admission>, FatalError> {
     let (caller, initial) = (Caller::new(settings, transport.clone()), settings.member().cloned());
     if initial.is_some() && may_bootstrap {
         let calls = transport.take_calls();
@@ -126,7 +126,7 @@ async fn ask_peers(
 
 /// The join document and the promotion marker are written while the directory is still unfinished. So after a crash at any step the directory is
 /// either empty, or complete enough for the next process to go on under the same identity.
-fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result<(), Failure> {
+fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result<(), FatalError> {
     let dir = &settings.data_dir;
     let write_files = |_: &Path| {
         if is_to_be_promoted {

@@ -83,7 +83,7 @@ fn is_of_users(refused: &Status) -> bool {
 
 /// Returns the current Unix time in seconds.
 pub(super) fn now() -> u64 {
-    base::clock::since_1970().as_secs()
+    base::clock::unix_time().as_secs()
 }
 
 /// The credentials that a client presented: a token, a certificate, or both.

@@ -3,7 +3,7 @@
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use base::failure::{Failure, during};
+use base::failure::{FatalError, during};
 use base::worker::Worker;
 use engine::guard::StateGuard;
 use storage::machine::KeyCounter;
@@ -14,9 +14,9 @@ const ROUND: Duration = Duration::from_millis(200);
 const LONGEST_ROUND: Duration = Duration::from_secs(1);
 
 /// Starts the thread. Dropping the handle stops it.
-pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: StateGuard) -> Result<Worker, Failure> {
+pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: StateGuard) -> Result<Worker, FatalError> {
     let run = move |stopped: &Receiver<()>| {
-        base::worker::yield_to_others();
+        base::worker::lower_thread_priority();
         let mut rest = ROUND;
         while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
             let begin = Instant::now();

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::thread;
 
-use base::worker::yield_to_others;
+use base::worker::lower_thread_priority;
 use tokio::sync::{Semaphore, oneshot};
 
 /// The maximum number of queued computations, including the running one. Further ones are rejected.
@@ -51,7 +51,7 @@ impl ComputeQueue {
         let computed = thread::Builder::new().name("compute".to_owned()).spawn(move || {
             // The permit is held until the computation ends, even if the client is gone.
             let _turn = turn;
-            yield_to_others();
+            lower_thread_priority();
             let _ = sender.send(work());
         });
         computed.map_err(|_| Unanswered::Full)?;

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use base::clock::since_1970;
+use base::clock::unix_time;
 use quorum::resilience::{FailureDomain, DurabilityHazard};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
@@ -33,7 +33,7 @@ impl Desk {
             None => None,
             Some(unsealed) => Some(self.accept_unsealed(row, accept).ok_or(unsealed)?),
         };
-        let (number, at) = (row.number, since_1970().as_secs());
+        let (number, at) = (row.number, unix_time().as_secs());
         let entered = self.enter(KeyspaceChange::Delete { number, at }).await;
         entered.map_err(|refused| Refused {
             reason: format!(
