@@ -12,7 +12,7 @@ use time::OffsetDateTime;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
-use transport::wire::Versions;
+use transport::wire::VersionRange;
 
 use super::bootstrap::Bootstrap;
 use super::environment::environment;
@@ -55,10 +55,10 @@ pub(super) struct Arguments {
     exit_with_stdin: bool,
     /// For tests: uses these wire versions instead of this build's, such as 2-3
     #[arg(long, hide = true, value_parser = parse_versions)]
-    wire_versions: Option<Versions>,
+    wire_versions: Option<VersionRange>,
 }
 
-fn parse_versions(text: &str) -> Result<Versions> {
+fn parse_versions(text: &str) -> Result<VersionRange> {
     let (oldest, newest) = text
         .split_once('-')
         .context("expected two numbers separated by a hyphen")?;
@@ -66,7 +66,7 @@ fn parse_versions(text: &str) -> Result<Versions> {
     if oldest == 0 || newest < oldest || newest - oldest > 255 {
         bail!("expected an ascending range that starts above 0 and spans at most 256 versions");
     }
-    Ok(Versions { oldest, newest })
+    Ok(VersionRange { oldest, newest })
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {

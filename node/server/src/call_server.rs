@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorum::NodeId;
 use status::NodeStatus;
 use tokio::sync::{Semaphore, mpsc};
-use transport::Call;
+use transport::IncomingCall;
 
 use crate::absence::Logs;
 use crate::calls::{Answer, Question};
@@ -15,14 +15,14 @@ use crate::self_join::Sponsor;
 const MAX_CONCURRENT_CALLS: usize = 32;
 
 /// Serves calls until the transport shuts down. Without a join handler, this node admits no nodes with empty disks.
-pub(crate) async fn run(mut calls: mpsc::Receiver<Call>, logs: Logs, sponsor: Option<Arc<Sponsor>>) {
+pub(crate) async fn run(mut calls: mpsc::Receiver<IncomingCall>, logs: Logs, sponsor: Option<Arc<Sponsor>>) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
     {
         let (logs, sponsor) = (logs.clone(), sponsor.clone());
         tokio::spawn(async move {
-            let (from, question) = (&call.from, serde_json::from_slice(&call.question));
+            let (from, question) = (&call.from, serde_json::from_slice(&call.request));
             let answering = async {
                 match (question, &sponsor) {
                     (Ok(Question::HasRun), _) => has_run(&logs.default.status(), from.node),
@@ -41,10 +41,10 @@ pub(crate) async fn run(mut calls: mpsc::Receiver<Call>, logs: Logs, sponsor: Op
                 biased;
                 // Cancel the work: the joining node may already be calling another peer, whose membership change must
                 // be the last one.
-                () = call.answer.closed() => return,
+                () = call.response.closed() => return,
                 answer = answering => answer,
             };
-            let _ = (call.answer).send(serde_json::to_vec(&answer).expect("a response always serializes"));
+            let _ = (call.response).send(serde_json::to_vec(&answer).expect("a response always serializes"));
             drop(permit);
         });
     }

@@ -87,7 +87,7 @@ impl Edges {
         };
         let sponsor = self_join::begin(settings, &self.logs, &others);
         tokio::spawn(call_server::run(
-            self.transport.take_calls(),
+            self.transport.accept_calls(),
             self.logs.clone(),
             sponsor,
         ));
@@ -166,7 +166,7 @@ impl Edges {
                 let told = move |ends: Option<i64>, usable: bool| {
                     renewals.usable(table, usable);
                     if let Some(at) = ends {
-                        transport.show_end(table, at);
+                        transport.record_certificate_expiry(table, at);
                     }
                 };
                 tokio::spawn(tls.follow(port, names.clone(), told, stopping.clone()));

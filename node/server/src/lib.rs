@@ -35,7 +35,7 @@ use paxos::MemberId;
 use settings::Settings;
 use tokio::sync::watch;
 use tracing::{info, warn};
-use transport::wire::Versions;
+use transport::wire::VersionRange;
 
 use crate::absence::{Absence, Logs};
 use crate::calls::Caller;
@@ -60,7 +60,7 @@ pub struct Start {
     /// Whether the node stops when its standard input is closed.
     pub exit_with_stdin: bool,
     /// For tests: wire versions to use instead of this build's.
-    pub speaks: Option<Versions>,
+    pub speaks: Option<VersionRange>,
 }
 
 /// Runs a node until it gets a signal to stop.
@@ -100,7 +100,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     let switch = Switch::default();
     let certified = renewal::content(&settings.certificates).await;
     let transport = peer_port::bind(&settings, switch.clone(), &registry, |options| {
-        options.speaks = start.speaks.unwrap_or(options.speaks);
+        options.wire_versions = start.speaks.unwrap_or(options.wire_versions);
     })
     .await?;
     let (stop, stopping) = watch::channel(false);

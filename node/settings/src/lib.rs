@@ -78,7 +78,7 @@ pub use tls::{Authority, Files, TlsVersion};
 pub use units::{ParseUnitError, parse_bytes, parse_duration};
 
 use base::rate_limit::RateLimit;
-use transport::Congestion;
+use transport::CongestionControl;
 
 use keys::Keys;
 use layers::MergedLayers;
@@ -152,7 +152,7 @@ pub struct Settings {
     /// The maximum round trip from the leader to a node that serves local reads.
     pub farthest_reader: Duration,
     /// Congestion control for connections to peers.
-    pub congestion: Congestion,
+    pub congestion: CongestionControl,
     /// The limits on requests, queues and the journal.
     pub limits: Limits,
     /// Automatic compaction.
@@ -284,9 +284,9 @@ impl Settings {
         let hand_back = keys.or("failback_delay", Duration::from_secs(30), units::duration);
         let lease = read_lease(keys);
         let farthest_reader = keys.or("reads.max_round_trip", DEFAULT_MAX_ROUND_TRIP, units::positive_duration);
-        let congestion = keys.or("peers.congestion_control", Congestion::Rate, |text| match text {
-            "rate" => Ok(Congestion::Rate),
-            "cubic" => Ok(Congestion::Cubic),
+        let congestion = keys.or("peers.congestion_control", CongestionControl::Rate, |text| match text {
+            "rate" => Ok(CongestionControl::Rate),
+            "cubic" => Ok(CongestionControl::Cubic),
             _ => Err("is neither rate nor cubic".to_owned()),
         });
         let limits = Limits::read(keys);

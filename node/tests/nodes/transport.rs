@@ -11,7 +11,7 @@ use quorum::NodeId;
 use relay::Relay;
 use tempfile::TempDir;
 use tokio::sync::mpsc;
-use transport::{Class, Credentials, Identity, Inbound, PeerAddress, QueueLimits, Transport, TransportSettings};
+use transport::{Class, Credentials, Identity, InboundFrames, PeerAddress, QueueLimits, Transport, TransportSettings};
 
 const CLUSTER: &str = "orders";
 const CLUSTER_ID: u64 = 0x5eed;
@@ -54,7 +54,7 @@ fn identity(node: u64) -> Identity {
 /// A node's transport, with its received frames and its metrics.
 struct Node {
     transport: Transport,
-    inbound: mpsc::Receiver<Inbound>,
+    inbound: mpsc::Receiver<InboundFrames>,
     registry: Registry,
 }
 
@@ -373,7 +373,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     };
     let one = Node::start(tight).await;
     // Node 2's driver reads nothing, so its readers stop and the streams' windows close.
-    let (sender, mut inbound) = mpsc::channel::<Inbound>(1);
+    let (sender, mut inbound) = mpsc::channel::<InboundFrames>(1);
     let registry = Registry::new();
     let two = Transport::bind(settings(2, ca.credentials(&identity(2))), sender, &registry)
         .await

@@ -15,29 +15,29 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{
-    Class, Inbound, Recipient, call,
+    Class, InboundFrames, FrameSink, call,
     frames::Decoder,
-    handle::Shared,
+    handle::SharedState,
     link::peer_identity,
-    parity::Incoming,
-    quic::{CLOSE_GARBAGE, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
+    parity::RecoveringStream,
+    quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
     refusal::Rejection,
-    wire::{HELLO_LEN, Hello, Kind, WireError},
+    wire::{HELLO_LEN, Hello, StreamKind, WireError},
 };
 
 /// The maximum number of concurrent handshakes. Further handshakes wait, and are refused beyond QUIC's own limit.
-const HANDSHAKES: usize = 64;
+const MAX_HANDSHAKES: usize = 64;
 /// The maximum number of parity datagrams that are queued for one stream's reader. Further datagrams are dropped.
-const PARITY_WAITING: usize = 1024;
+const MAX_QUEUED_PARITY: usize = 1024;
 
 /// The receiver of parity datagrams for each class, until that class's stream opens and takes it.
-type Parities = Arc<Mutex<[Option<mpsc::Receiver<Bytes>>; 3]>>;
+type ParityReceivers = Arc<Mutex<[Option<mpsc::Receiver<Bytes>>; 3]>>;
 
 /// Accepts connections until the endpoint closes.
-pub(super) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, inbound: impl Recipient) {
-    let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
+pub(super) async fn accept(shared: Arc<SharedState>, endpoint: Endpoint, inbound: impl FrameSink) {
+    let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     // The node does not know its peers until it has read its disk, so diallers have to wait.
-    if shared.acquainted.subscribe().wait_for(|known| *known).await.is_err() {
+    if shared.peers_known.subscribe().wait_for(|known| *known).await.is_err() {
         return;
     }
     loop {
@@ -49,7 +49,7 @@ pub(super) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, inbound: imp
         };
         // Once half of the handshake permits are in use, require address validation, so that spoofed addresses cannot
         // exhaust the permits.
-        if handshakes.available_permits() < HANDSHAKES / 2 && incoming.may_retry() {
+        if handshakes.available_permits() < MAX_HANDSHAKES / 2 && incoming.may_retry() {
             let _ = incoming.retry();
             continue;
         }
@@ -65,13 +65,13 @@ pub(super) async fn accept(shared: Arc<Shared>, endpoint: Endpoint, inbound: imp
 }
 
 /// Completes the handshake, and accepts or rejects the peer.
-async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeId, Connection)> {
+async fn admit(shared: &Arc<SharedState>, incoming: quinn::Incoming) -> Option<(NodeId, Connection)> {
     let address = incoming.remote_address();
     let connection = match async { incoming.accept()?.await }.await {
         Ok(connection) => connection,
         Err(error) => {
             match Rejection::from_connection(&error) {
-                Some(rejection) => refuse(shared, None, &rejection, &address),
+                Some(rejection) => reject(shared, None, &rejection, &address),
                 None => debug!(%address, %error, "peer handshake failed"),
             }
             return None;
@@ -82,10 +82,10 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
         connection.close(CLOSE_SHUTDOWN, b"shutting down");
         return None;
     }
-    let peer = match judge(shared, &connection) {
+    let peer = match verify_peer(shared, &connection) {
         Ok(peer) => peer,
         Err(rejection) => {
-            refuse(shared, Some(&connection), &rejection, &address);
+            reject(shared, Some(&connection), &rejection, &address);
             return None;
         }
     };
@@ -97,7 +97,7 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
         connection.close(CLOSE_SHUTDOWN, b"not started yet");
         return None;
     }
-    match welcome(shared, &connection).await {
+    match send_welcome(shared, &connection).await {
         Ok(()) => Some((peer, connection)),
         Err(error) => {
             debug!(peer = peer.0, %address, %error, "peer disconnected during handshake");
@@ -107,7 +107,7 @@ async fn admit(shared: &Arc<Shared>, incoming: quinn::Incoming) -> Option<(NodeI
 }
 
 /// Reads the peer's identity from its certificate, and checks that it is another node of this cluster.
-fn judge(shared: &Shared, connection: &Connection) -> Result<NodeId, Rejection> {
+fn verify_peer(shared: &SharedState, connection: &Connection) -> Result<NodeId, Rejection> {
     let identity = peer_identity(connection).map_err(|error| Rejection::BadCertificate(error.to_string()))?;
     let own = &shared.settings.identity;
     if identity.cluster != own.cluster {
@@ -121,39 +121,39 @@ fn judge(shared: &Shared, connection: &Connection) -> Result<NodeId, Rejection> 
     Ok(identity.node)
 }
 
-async fn welcome(shared: &Shared, connection: &Connection) -> Result<(), ConnectionError> {
+async fn send_welcome(shared: &SharedState, connection: &Connection) -> Result<(), ConnectionError> {
     let mut stream = connection.open_uni().await?;
     let closed = || connection.close_reason().unwrap_or(ConnectionError::LocallyClosed);
     stream
-        .write_all(&shared.hello(Kind::Welcome).encode())
+        .write_all(&shared.hello(StreamKind::Welcome).encode())
         .await
         .map_err(|_| closed())?;
     stream.finish().map_err(|_| closed())
 }
 
-fn refuse(shared: &Shared, connection: Option<&Connection>, rejection: &Rejection, address: &std::net::SocketAddr) {
+fn reject(shared: &SharedState, connection: Option<&Connection>, rejection: &Rejection, address: &std::net::SocketAddr) {
     if let Some(connection) = connection {
         connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
     }
     shared.metrics.rejected(rejection);
     let reason = rejection.reason();
-    match shared.repeats.admit(&format!("refused {reason}"), Instant::now()) {
+    match shared.log_limiter.admit(&format!("refused {reason}"), Instant::now()) {
         Some(suppressed) => warn!(%address, reason, suppressed, error = %rejection, "peer connection rejected"),
         None => debug!(%address, reason, error = %rejection, "peer connection rejected"),
     }
 }
 
 /// Reads a peer's streams until its connection closes.
-async fn serve(shared: Arc<Shared>, peer: NodeId, connection: Connection, inbound: impl Recipient) {
-    if let Some(before) = shared.receive(peer, &connection) {
+async fn serve(shared: Arc<SharedState>, peer: NodeId, connection: Connection, inbound: impl FrameSink) {
+    if let Some(before) = shared.register_inbound(peer, &connection) {
         before.close(CLOSE_REPLACED, b"replaced by a newer connection");
     }
     info!(peer = peer.0, address = %connection.remote_address(), "accepted a connection from peer");
 
     let mut readers = JoinSet::new();
-    let (parity, waiting): (Vec<_>, Vec<_>) = Class::ALL.map(|_| mpsc::channel(PARITY_WAITING)).into_iter().unzip();
+    let (parity, waiting): (Vec<_>, Vec<_>) = Class::ALL.map(|_| mpsc::channel(MAX_QUEUED_PARITY)).into_iter().unzip();
     let mut waiting = waiting.into_iter();
-    let parities: Parities = Arc::new(Mutex::new(std::array::from_fn(|_| waiting.next())));
+    let parities: ParityReceivers = Arc::new(Mutex::new(std::array::from_fn(|_| waiting.next())));
     let error = loop {
         let stream = tokio::select! {
             stream = connection.accept_uni() => stream,
@@ -169,7 +169,7 @@ async fn serve(shared: Arc<Shared>, peer: NodeId, connection: Connection, inboun
         };
         match stream {
             Ok(stream) => {
-                let reader = Reader {
+                let reader = StreamReader {
                     shared: shared.clone(),
                     peer,
                     connection: connection.clone(),
@@ -184,59 +184,59 @@ async fn serve(shared: Arc<Shared>, peer: NodeId, connection: Connection, inboun
     debug!(peer = peer.0, %error, "inbound peer connection closed");
     // Wait for the readers, so that complete frames are still delivered.
     while readers.join_next().await.is_some() {}
-    shared.part(peer, &connection);
+    shared.remove_inbound(peer, &connection);
 }
 
 /// Reads one stream.
-struct Reader {
-    shared: Arc<Shared>,
+struct StreamReader {
+    shared: Arc<SharedState>,
     peer: NodeId,
     connection: Connection,
 }
 
 /// Why reading from a stream stopped.
-enum End {
-    Garbage(WireError),
+enum StreamEnd {
+    Malformed(WireError),
     Rejected(Rejection),
     /// The connection was closed, or the receiver of the frames has shut down.
-    Over,
+    Closed,
 }
 
-impl From<WireError> for End {
+impl From<WireError> for StreamEnd {
     fn from(error: WireError) -> Self {
         match error {
-            WireError::Version { .. } => End::Rejected(Rejection::WireVersion(error.to_string())),
-            other => End::Garbage(other),
+            WireError::Version { .. } => StreamEnd::Rejected(Rejection::WireVersion(error.to_string())),
+            other => StreamEnd::Malformed(other),
         }
     }
 }
 
-impl Reader {
-    async fn run(self, mut stream: RecvStream, parities: Parities, inbound: impl Recipient) {
+impl StreamReader {
+    async fn run(self, mut stream: RecvStream, parities: ParityReceivers, inbound: impl FrameSink) {
         let end = match self.read_hello(&mut stream, &parities).await {
             Ok((class, parity)) => {
-                let stream = Incoming::new(stream, parity, HELLO_LEN as u64);
+                let stream = RecoveringStream::new(stream, parity, HELLO_LEN as u64);
                 self.read_frames(stream, class, &inbound).await
             }
             Err(end) => end,
         };
         match end {
-            End::Over => {}
-            End::Rejected(rejection) => {
-                refuse(
+            StreamEnd::Closed => {}
+            StreamEnd::Rejected(rejection) => {
+                reject(
                     &self.shared,
                     Some(&self.connection),
                     &rejection,
                     &self.connection.remote_address(),
                 );
             }
-            End::Garbage(error) => {
+            StreamEnd::Malformed(error) => {
                 self.shared.metrics.decode_error(&error);
                 let peer = self.peer.0;
-                if let Some(suppressed) = self.shared.repeats.admit(&format!("garbage {peer}"), Instant::now()) {
+                if let Some(suppressed) = self.shared.log_limiter.admit(&format!("garbage {peer}"), Instant::now()) {
                     warn!(peer, suppressed, %error, "peer sent invalid data, closing connection");
                 }
-                self.connection.close(CLOSE_GARBAGE, error.to_string().as_bytes());
+                self.connection.close(CLOSE_MALFORMED, error.to_string().as_bytes());
             }
         }
     }
@@ -244,43 +244,43 @@ impl Reader {
     async fn read_hello(
         &self,
         stream: &mut RecvStream,
-        parities: &Parities,
-    ) -> Result<(Class, mpsc::Receiver<Bytes>), End> {
+        parities: &ParityReceivers,
+    ) -> Result<(Class, mpsc::Receiver<Bytes>), StreamEnd> {
         let mut bytes = [0; HELLO_LEN];
         match stream.read_exact(&mut bytes).await {
             Ok(()) => {}
             Err(ReadExactError::FinishedEarly(read)) => return Err(WireError::Truncated(read).into()),
-            Err(ReadExactError::ReadError(_)) => return Err(End::Over),
+            Err(ReadExactError::ReadError(_)) => return Err(StreamEnd::Closed),
         }
-        let (hello, _) = Hello::decode(&bytes, self.shared.settings.speaks)?;
-        let Kind::Frames(class) = hello.kind else {
-            return Err(WireError::Kind(bytes[6]).into());
+        let (hello, _) = Hello::decode(&bytes, self.shared.settings.wire_versions)?;
+        let StreamKind::Frames(class) = hello.kind else {
+            return Err(WireError::StreamKind(bytes[6]).into());
         };
         if hello.from != self.peer {
             let text = format!(
                 "its certificate is for node {}, but it claims to be node {}",
                 self.peer.0, hello.from.0
             );
-            return Err(End::Rejected(Rejection::WrongIdentity(text)));
+            return Err(StreamEnd::Rejected(Rejection::WrongIdentity(text)));
         }
-        self.shared.check_cluster(hello.cluster_id).map_err(End::Rejected)?;
+        self.shared.check_cluster(hello.cluster_id).map_err(StreamEnd::Rejected)?;
         let parity = parities.lock().unwrap_or_else(PoisonError::into_inner)[class.index()].take();
         // The receiver is gone if the peer has already opened a stream of this class.
-        let parity = parity.ok_or(WireError::Kind(bytes[6]))?;
+        let parity = parity.ok_or(WireError::StreamKind(bytes[6]))?;
         if let Some(link) = self.shared.link(self.peer) {
             link.peer_is_alive(hello.incarnation);
         }
         Ok((class, parity))
     }
 
-    async fn read_frames(&self, mut stream: Incoming, class: Class, inbound: &impl Recipient) -> End {
+    async fn read_frames(&self, mut stream: RecoveringStream, class: Class, inbound: &impl FrameSink) -> StreamEnd {
         let Some(link) = self.shared.link(self.peer) else {
-            return End::Over;
+            return StreamEnd::Closed;
         };
         let mut decoder = Decoder::new(self.shared.settings.max_frame);
         loop {
-            match stream.read(decoder.room()).await {
-                Ok(0) => return decoder.finish().map_or_else(End::from, |()| End::Over),
+            match stream.read(decoder.read_buffer()).await {
+                Ok(0) => return decoder.finish().map_or_else(StreamEnd::from, |()| StreamEnd::Closed),
                 Ok(bytes) => {
                     link.metrics.received(class, bytes as u64);
                     link.metrics.restored.inc_by(stream.take_restored());
@@ -293,7 +293,7 @@ impl Reader {
                     return if reset {
                         WireError::Truncated(0).into()
                     } else {
-                        End::Over
+                        StreamEnd::Closed
                     };
                 }
             }
@@ -305,14 +305,14 @@ impl Reader {
                     Err(error) => break Some(error),
                 }
             };
-            let arrived = Inbound {
+            let arrived = InboundFrames {
                 from: self.peer,
                 class,
                 frames,
             };
-            if !arrived.frames.is_empty() && !inbound.take(arrived).await {
+            if !arrived.frames.is_empty() && !inbound.deliver(arrived).await {
                 self.connection.close(CLOSE_SHUTDOWN, b"shutting down");
-                return End::Over;
+                return StreamEnd::Closed;
             }
             if let Some(error) = error {
                 return error.into();

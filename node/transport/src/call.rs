@@ -17,7 +17,7 @@ use tokio::net::lookup_host;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::handle::Shared;
+use super::handle::SharedState;
 use super::identity::server_name;
 use super::link::peer_identity;
 use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
@@ -28,23 +28,23 @@ use super::{Credentials, Identity, IdentityError, PeerAddress, Transport, Transp
 pub(super) const ALPN: &[u8] = b"synod-call";
 
 /// The maximum size of a request or a response.
-const LONGEST: usize = 1 << 20;
+const MAX_MESSAGE_BYTES: usize = 1 << 20;
 /// The maximum number of incoming calls that are queued.
-const WAITING: usize = 16;
+const MAX_QUEUED_CALLS: usize = 16;
 /// The timeout for name resolution plus the handshake, and for receiving the request.
-const PROMPT: Duration = Duration::from_secs(3);
+const CALL_STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The keep-alive interval while the caller waits for the response.
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An incoming call.
 #[derive(Debug)]
-pub struct Call {
+pub struct IncomingCall {
     /// The caller, from its certificate.
     pub from: Identity,
     /// The request.
-    pub question: Vec<u8>,
+    pub request: Vec<u8>,
     /// The channel for the response. It is closed when the caller disconnects.
-    pub answer: oneshot::Sender<Vec<u8>>,
+    pub response: oneshot::Sender<Vec<u8>>,
 }
 
 /// Why a call failed. The callee sends the message of its own error to the caller when it closes the connection.
@@ -109,8 +109,8 @@ impl From<PeerCallError> for String {
 
 impl Transport {
     /// Starts accepting calls, and returns the channel that receives them. Until then, calls are rejected.
-    pub fn take_calls(&self) -> mpsc::Receiver<Call> {
-        let (sender, calls) = mpsc::channel(WAITING);
+    pub fn accept_calls(&self) -> mpsc::Receiver<IncomingCall> {
+        let (sender, calls) = mpsc::channel(MAX_QUEUED_CALLS);
         self.shared.calls.send_replace(Some(sender));
         calls
     }
@@ -126,7 +126,7 @@ pub async fn call(
     question: &[u8],
 ) -> Result<Vec<u8>, PeerCallError> {
     let endpoint = transport.shared.endpoint().ok_or(PeerCallError::Stopping)?;
-    let connection = timeout(PROMPT, dial(&endpoint, credentials, to)).await;
+    let connection = timeout(CALL_STEP_TIMEOUT, dial(&endpoint, credentials, to)).await;
     let connection = connection.map_err(|_elapsed| PeerCallError::Timeout)??;
     let exchange = async {
         send(&connection, question).await?;
@@ -149,7 +149,7 @@ async fn dial(endpoint: &Endpoint, credentials: &Credentials, to: &PeerAddress) 
     let address = address.ok_or(PeerCallError::NoAddress(local))?;
     let mut config = ClientConfig::new(Arc::new(credentials.client(ALPN)?));
     let mut transport = TransportConfig::default();
-    transport.keep_alive_interval(Some(KEEP_ALIVE));
+    transport.keep_alive_interval(Some(KEEP_ALIVE_INTERVAL));
     config.transport_config(Arc::new(transport));
     let name = server_name(&credentials.identity()?.cluster, to.node);
     let connected = endpoint.connect_with(config, address, &name)?.await;
@@ -164,20 +164,20 @@ pub(super) fn is_call(connection: &Connection) -> bool {
 }
 
 /// Delivers the request of an incoming call, and sends the response.
-pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
+pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection) {
     let exchange = async {
         let calls = shared.calls.borrow().clone();
         let calls = calls.ok_or(PeerCallError::Starting)?;
         let place = calls.try_reserve_owned().map_err(|_full| PeerCallError::Busy)?;
-        let question = timeout(PROMPT, receive(&connection))
+        let question = timeout(CALL_STEP_TIMEOUT, receive(&connection))
             .await
             .map_err(|_elapsed| PeerCallError::Timeout)??;
         let (answer, answered) = oneshot::channel();
         let from = peer_identity(&connection)?;
-        place.send(Call { from, question, answer });
+        place.send(IncomingCall { from, request: question, response: answer });
         send(&connection, &answered.await.map_err(|_closed| PeerCallError::Dropped)?).await?;
         // Let the caller close the connection. Closing it here would discard data that is not delivered yet.
-        let _ = timeout(PROMPT, connection.closed()).await;
+        let _ = timeout(CALL_STEP_TIMEOUT, connection.closed()).await;
         Ok::<(), PeerCallError>(())
     };
     tokio::select! {
@@ -197,5 +197,5 @@ async fn send(connection: &Connection, bytes: &[u8]) -> Result<(), PeerCallError
 
 async fn receive(connection: &Connection) -> Result<Vec<u8>, PeerCallError> {
     let mut stream = connection.accept_uni().await?;
-    Ok(stream.read_to_end(LONGEST).await?)
+    Ok(stream.read_to_end(MAX_MESSAGE_BYTES).await?)
 }

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    packing::{PACKED_MAX, Packer, Unpacker},
+    packing::{MAX_PACKED_BYTES, FrameCompressor, FrameDecompressor},
     wire::WireError,
 };
 
@@ -17,15 +17,15 @@ pub const HEADER_LEN: usize = 8;
 /// The longest frame any node may send, in bytes of payload.
 pub const MAX_FRAME: usize = 16 << 20;
 /// The bit in the length field that marks a packed frame, which contains compressed frames.
-const PACKED: u32 = 1 << 31;
+const PACKED_FLAG: u32 = 1 << 31;
 
 /// Chunks up to this size are copied next to their header. QUIC searches its list of written chunks for every packet,
 /// so a few large chunks are far cheaper than many small ones.
-const COPY_UP_TO: usize = 8 << 10;
+const MAX_COPIED_BYTES: usize = 8 << 10;
 /// The buffer size for one read.
-const READ_ROOM: usize = 128 << 10;
+const READ_BUFFER_BYTES: usize = 128 << 10;
 /// The decoder grows its buffer when less than this is free.
-const READ_ROOM_MIN: usize = 16 << 10;
+const MIN_READ_CAPACITY: usize = 16 << 10;
 
 /// The payload of an outgoing frame, as a list of chunks that need not be concatenated.
 #[derive(Clone, Debug)]
@@ -68,10 +68,10 @@ impl Encoder {
         assert!(length <= MAX_FRAME, "a frame of {length} bytes is above {MAX_FRAME}");
         self.copy(&header(frame.pieces(), 0));
         for piece in frame.before.into_iter().chain([frame.last]) {
-            if piece.len() <= COPY_UP_TO {
+            if piece.len() <= MAX_COPIED_BYTES {
                 self.copy(&piece);
             } else {
-                self.cut();
+                self.finish_chunk();
                 self.pieces.push(piece);
             }
         }
@@ -79,7 +79,7 @@ impl Encoder {
 
     fn copy(&mut self, bytes: &[u8]) {
         if self.buffer.capacity() - self.buffer.len() < bytes.len() {
-            self.cut();
+            self.finish_chunk();
             self.buffer.reserve(64 << 10);
         }
         self.buffer.put_slice(bytes);
@@ -87,19 +87,19 @@ impl Encoder {
 
     /// Returns the chunks of everything pushed since the last [`Encoder::clear`], in order.
     pub fn pieces(&mut self) -> &mut [Bytes] {
-        self.cut();
+        self.finish_chunk();
         &mut self.pieces
     }
 
     /// Packs everything pushed since the last [`Encoder::clear`] into one frame, if that saves enough; returns the number of saved bytes.
-    pub fn pack(&mut self, packer: &mut Packer) -> usize {
+    pub fn pack(&mut self, packer: &mut FrameCompressor) -> usize {
         let pieces = self.pieces();
         let plain: usize = pieces.iter().map(Bytes::len).sum();
         let Some(packed) = packer.pack(pieces) else {
             return 0;
         };
         let saved = plain.saturating_sub(HEADER_LEN + packed.len());
-        let header = Bytes::copy_from_slice(&header([&packed[..]].into_iter(), PACKED));
+        let header = Bytes::copy_from_slice(&header([&packed[..]].into_iter(), PACKED_FLAG));
         self.pieces = vec![header, packed.into()];
         saved
     }
@@ -109,7 +109,7 @@ impl Encoder {
         self.pieces.clear();
     }
 
-    fn cut(&mut self) {
+    fn finish_chunk(&mut self) {
         if !self.buffer.is_empty() {
             self.pieces.push(self.buffer.split().freeze());
         }
@@ -125,25 +125,25 @@ fn header<'p>(payload: impl Iterator<Item = &'p [u8]> + Clone, bits: u32) -> [u8
 }
 
 /// A decoded frame header.
-struct Announced {
+struct FrameHeader {
     length: usize,
     /// Whether the frame contains compressed frames.
     packed: bool,
 }
 
-impl Announced {
+impl FrameHeader {
     /// Parses the header at the start of `buffer`, if it is complete.
-    fn read(buffer: &[u8]) -> Option<Announced> {
+    fn read(buffer: &[u8]) -> Option<FrameHeader> {
         let length = u32::from_le_bytes(*buffer.first_chunk::<HEADER_LEN>()?.first_chunk()?);
-        Some(Announced {
-            length: (length & !PACKED) as usize,
-            packed: length & PACKED != 0,
+        Some(FrameHeader {
+            length: (length & !PACKED_FLAG) as usize,
+            packed: length & PACKED_FLAG != 0,
         })
     }
 
     /// Returns the maximum length of this frame, given the `limit` for unpacked frames.
     fn limit(&self, limit: usize) -> usize {
-        if self.packed { PACKED_MAX } else { limit }
+        if self.packed { MAX_PACKED_BYTES } else { limit }
     }
 }
 
@@ -154,7 +154,7 @@ pub struct Decoder {
     /// Decompressed frames that have not been returned yet.
     unpacked: BytesMut,
     /// Created on demand, because it needs memory and nearby peers send no packed frames.
-    unpacker: Option<Unpacker>,
+    unpacker: Option<FrameDecompressor>,
     limit: usize,
 }
 
@@ -170,17 +170,17 @@ impl Decoder {
     }
 
     /// Returns the buffer to which the stream's next bytes must be appended. It has at least 16 KiB of spare capacity.
-    pub fn room(&mut self) -> &mut BytesMut {
+    pub fn read_buffer(&mut self) -> &mut BytesMut {
         // Reserve space for the whole frame, so that a large frame is moved at most once.
-        let wanted = match Announced::read(&self.buffer) {
+        let wanted = match FrameHeader::read(&self.buffer) {
             Some(next) if next.length <= next.limit(self.limit) => {
                 (HEADER_LEN + next.length).saturating_sub(self.buffer.len())
             }
             _ => 0,
         };
         let left = self.buffer.capacity() - self.buffer.len();
-        if left < wanted.max(READ_ROOM_MIN) {
-            self.buffer.reserve(wanted.max(READ_ROOM));
+        if left < wanted.max(MIN_READ_CAPACITY) {
+            self.buffer.reserve(wanted.max(READ_BUFFER_BYTES));
         }
         &mut self.buffer
     }
@@ -201,7 +201,7 @@ impl Decoder {
             if !packed {
                 return Ok(Some(payload));
             }
-            let unpacker = self.unpacker.get_or_insert_with(Unpacker::default);
+            let unpacker = self.unpacker.get_or_insert_with(FrameDecompressor::default);
             let plain = unpacker.unpack(&payload).filter(|plain| !plain.is_empty());
             let plain = plain.ok_or(WireError::Packing)?;
             self.unpacked = Bytes::from(plain).into();
@@ -220,7 +220,7 @@ impl Decoder {
 
 /// Removes the first frame from `buffer` if it is complete. Returns its payload and whether it is packed.
 fn split_frame(buffer: &mut BytesMut, limit: usize) -> Result<Option<(Bytes, bool)>, WireError> {
-    let Some(next) = Announced::read(buffer) else {
+    let Some(next) = FrameHeader::read(buffer) else {
         return Ok(None);
     };
     let (length, limit) = (next.length, next.limit(limit));
@@ -249,14 +249,14 @@ mod tests {
 
     #[test]
     fn a_frame_in_pieces_arrives_whole() {
-        let pieces = [3, COPY_UP_TO + 1, 0, COPY_UP_TO, 100_000].map(|length| Bytes::from(vec![length as u8; length]));
+        let pieces = [3, MAX_COPIED_BYTES + 1, 0, MAX_COPIED_BYTES, 100_000].map(|length| Bytes::from(vec![length as u8; length]));
         let mut encoder = Encoder::default();
         encoder.push(Frame {
             before: pieces[..4].to_vec(),
             last: pieces[4].clone(),
         });
         let mut decoder = Decoder::new(MAX_FRAME);
-        decoder.room().extend_from_slice(&encoder.pieces().concat());
+        decoder.read_buffer().extend_from_slice(&encoder.pieces().concat());
         assert_eq!(decode_all(&mut decoder).expect("a frame"), [pieces.concat()]);
     }
 
@@ -276,7 +276,7 @@ mod tests {
 
     /// Encodes frames as for a distant peer, with `in_one` frames per write.
     fn pack_all(frames: &[Bytes], in_one: usize) -> Vec<u8> {
-        let (mut encoder, mut packer) = (Encoder::default(), Packer::default());
+        let (mut encoder, mut packer) = (Encoder::default(), FrameCompressor::default());
         let mut bytes = Vec::new();
         for write in frames.chunks(in_one) {
             write.iter().cloned().for_each(|frame| encoder.push(frame));
@@ -288,7 +288,7 @@ mod tests {
     }
 
     fn frames() -> impl Strategy<Value = Vec<Bytes>> {
-        let length = prop_oneof![4 => 0..400usize, 1 => COPY_UP_TO - 2..COPY_UP_TO + 3, 1 => 0..200_000usize];
+        let length = prop_oneof![4 => 0..400usize, 1 => MAX_COPIED_BYTES - 2..MAX_COPIED_BYTES + 3, 1 => 0..200_000usize];
         vec(
             (length, any::<u8>()).prop_map(|(length, byte)| Bytes::from(vec![byte; length])),
             0..20,
@@ -309,7 +309,7 @@ mod tests {
                     break;
                 }
                 let (chunk, tail) = rest.split_at((*cut).min(rest.len()));
-                decoder.room().put_slice(chunk);
+                decoder.read_buffer().put_slice(chunk);
                 decoded.extend(decode_all(&mut decoder)?);
                 rest = tail;
             }
@@ -320,7 +320,7 @@ mod tests {
         #[test]
         fn random_bytes_never_panic_and_never_pass_the_limit(bytes in vec(any::<u8>(), 0..4000), limit in 1..3000usize) {
             let mut decoder = Decoder::new(limit);
-            decoder.room().put_slice(&bytes);
+            decoder.read_buffer().put_slice(&bytes);
             if let Ok(frames) = decode_all(&mut decoder) {
                 prop_assert!(frames.iter().all(|frame| frame.len() <= limit));
             }
@@ -336,7 +336,7 @@ mod tests {
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
             let mut decoder = Decoder::new(MAX_FRAME);
-            decoder.room().put_slice(&bytes);
+            decoder.read_buffer().put_slice(&bytes);
             let result = decode_all(&mut decoder);
             prop_assert!(result.is_err() || decoder.finish().is_err(), "accepted {result:?}");
         }

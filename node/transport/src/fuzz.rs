@@ -6,9 +6,9 @@
 use bytes::Bytes;
 
 use super::frames::{Decoder, Encoder, HEADER_LEN, MAX_FRAME};
-use super::packing::Packer;
+use super::packing::FrameCompressor;
 use super::parity;
-use super::wire::{HELLO_LEN, Hello, Kind, VERSIONS, WireError};
+use super::wire::{HELLO_LEN, Hello, StreamKind, VERSIONS, WireError};
 use super::{Class, NodeId};
 
 /// A raw stream: a hello, followed by frames.
@@ -52,7 +52,7 @@ fn check_frames(stream: &[u8]) {
 fn decode(stream: &[u8], chunk: usize) -> (Vec<Bytes>, Result<(), WireError>) {
     let (mut decoder, mut frames) = (Decoder::new(MAX_FRAME), Vec::new());
     let result = stream.chunks(chunk).try_for_each(|bytes| {
-        decoder.room().extend_from_slice(bytes);
+        decoder.read_buffer().extend_from_slice(bytes);
         while let Some(frame) = decoder.next_frame()? {
             frames.push(frame);
         }
@@ -77,15 +77,15 @@ fn with_checksums(mut list: &[u8]) -> Vec<u8> {
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let hello = Hello {
-        kind: Kind::Frames(Class::Replication),
+        kind: StreamKind::Frames(Class::Replication),
         cluster_id: 1,
         from: NodeId(2),
         incarnation: 3,
-        speaks: VERSIONS,
+        versions: VERSIONS,
     };
     let mut raw = [&[RAW_STREAM], &hello.encode()[..]].concat();
     let mut list = vec![FRAME_LIST];
-    let (mut encoder, mut packer) = (Encoder::default(), Packer::default());
+    let (mut encoder, mut packer) = (Encoder::default(), FrameCompressor::default());
     for repetitions in [0, 1, 100, 200] {
         encoder.push(Bytes::from(b"value".repeat(repetitions)));
         let is_packed = encoder.pack(&mut packer) > 0;

@@ -18,50 +18,50 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    Call, Class, Credentials, CredentialsError, PeerAddress, Recipient, TransportError, TransportSettings, acceptor,
+    IncomingCall, Class, Credentials, CredentialsError, PeerAddress, FrameSink, TransportError, TransportSettings, acceptor,
     frames::Frame,
-    link::Link,
-    metrics::Metrics,
+    link::PeerLink,
+    metrics::TransportMetrics,
     quic,
-    refusal::{Rejection, Repeats},
-    tls::Expiry,
-    wire::{Hello, Kind},
+    refusal::{Rejection, LogRateLimiter},
+    tls::CertificateExpiry,
+    wire::{Hello, StreamKind},
 };
 
 /// Timeout of [`Transport::shutdown`] for flushing links and closing connections.
-const GOODBYE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A bound transport. Clones share one socket and one set of connections; it lives until [`Transport::shutdown`].
 #[derive(Clone, Debug)]
 pub struct Transport {
-    pub(super) shared: Arc<Shared>,
+    pub(super) shared: Arc<SharedState>,
 }
 
 /// The state that the handle and all tasks share.
 #[derive(Debug)]
-pub(super) struct Shared {
+pub(super) struct SharedState {
     pub(super) settings: TransportSettings,
     /// The configuration for dialling; replaced when the certificate is renewed.
     client: RwLock<ClientConfig>,
     pub(super) local_address: SocketAddr,
-    pub(super) metrics: Metrics,
-    pub(super) repeats: Repeats,
+    pub(super) metrics: TransportMetrics,
+    pub(super) log_limiter: LogRateLimiter,
     pub(super) stopping: watch::Sender<bool>,
     /// Whether the set of peers is known. Until then, peers cannot be distinguished from other nodes.
-    pub(super) acquainted: watch::Sender<bool>,
+    pub(super) peers_known: watch::Sender<bool>,
     /// The channel for incoming calls, once this node accepts them.
-    pub(super) calls: watch::Sender<Option<mpsc::Sender<Call>>>,
+    pub(super) calls: watch::Sender<Option<mpsc::Sender<IncomingCall>>>,
     /// `None` after a shutdown: the socket closes with its last handle.
     endpoint: Mutex<Option<Endpoint>>,
     /// The link to each peer. Write-locked only when peers change, and read-locked briefly for every frame.
-    links: RwLock<BTreeMap<NodeId, Running>>,
+    links: RwLock<BTreeMap<NodeId, RunningLink>>,
     /// The latest inbound connection from each peer.
     accepted: Mutex<BTreeMap<NodeId, Connection>>,
 }
 
 #[derive(Debug)]
-struct Running {
-    link: Arc<Link>,
+struct RunningLink {
+    link: Arc<PeerLink>,
     task: JoinHandle<()>,
 }
 
@@ -72,7 +72,7 @@ impl Transport {
     /// Frames from peers are delivered to `inbound`, whose capacity provides back-pressure.
     pub async fn bind(
         settings: TransportSettings,
-        inbound: impl Recipient,
+        inbound: impl FrameSink,
         registry: &Registry,
     ) -> Result<Self, TransportError> {
         settings.check()?;
@@ -83,18 +83,18 @@ impl Transport {
             address: settings.listen,
             source,
         })?;
-        let metrics = Metrics::register(registry)?;
+        let metrics = TransportMetrics::register(registry)?;
         metrics.expiry(settings.credentials.expiry()?);
         let peers = settings.peers.clone();
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedState {
             settings,
             endpoint: Mutex::new(Some(endpoint.clone())),
             client: RwLock::new(client),
             local_address,
             metrics,
-            repeats: Repeats::default(),
+            log_limiter: LogRateLimiter::default(),
             stopping: watch::Sender::new(false),
-            acquainted: watch::Sender::new(false),
+            peers_known: watch::Sender::new(false),
             calls: watch::Sender::new(None),
             links: RwLock::default(),
             accepted: Mutex::default(),
@@ -120,7 +120,7 @@ impl Transport {
         let own = self.shared.settings.identity.node;
         for peer in peers.iter().filter(|peer| peer.node != own) {
             let address = Some(&*peer.address);
-            let begin = || Running::begin(Link::new(peer.node, address, &self.shared), &self.shared);
+            let begin = || RunningLink::start(PeerLink::new(peer.node, address, &self.shared), &self.shared);
             links.entry(peer.node).or_insert_with(begin).link.set_address(address);
         }
         links.retain(|node, running| {
@@ -130,13 +130,13 @@ impl Transport {
             running.link.set_address(None);
             let stays = accepted.contains_key(node);
             if !stays {
-                running.end(&self.shared);
+                running.stop(&self.shared);
             }
             stays
         });
         drop(accepted);
         drop(links);
-        self.shared.acquainted.send_replace(true);
+        self.shared.peers_known.send_replace(true);
     }
 
     /// Queues a frame for sending. Never blocks, and works from any thread, inside the runtime or not.
@@ -153,8 +153,8 @@ impl Transport {
 
     /// Returns a counter of possible message losses between this node and the peer, caused by a closed connection or a
     /// full queue. A message that is sent after the counter changes either arrives, or the counter changes again.
-    pub fn breaks(&self, peer: NodeId) -> u64 {
-        self.shared.link(peer).map_or(0, |link| link.breaks())
+    pub fn loss_count(&self, peer: NodeId) -> u64 {
+        self.shared.link(peer).map_or(0, |link| link.loss_count())
     }
 
     /// Returns the smoothed round trip to a peer, or `None` if it is not connected.
@@ -182,7 +182,7 @@ impl Transport {
     /// # Errors
     /// Fails without changing anything if the certificate belongs to another node, has expired, or does not match its
     /// key.
-    pub fn renew(&self, credentials: Credentials) -> Result<Expiry, TransportError> {
+    pub fn renew(&self, credentials: Credentials) -> Result<CertificateExpiry, TransportError> {
         let settings = &self.shared.settings;
         settings.check_identity(&credentials)?;
         let expiry = credentials.expiry()?;
@@ -203,20 +203,20 @@ impl Transport {
     }
 
     /// Exports the expiry of another certificate as a metric. `at` is a Unix timestamp.
-    pub fn show_end(&self, certificate: &str, at: i64) {
-        self.shared.metrics.ends(certificate, at);
+    pub fn record_certificate_expiry(&self, certificate: &str, at: i64) {
+        self.shared.metrics.set_certificate_expiry(certificate, at);
     }
 
     /// Accepts no more frames, gives queued ones a second to be sent, closes all connections, and releases the port.
     pub async fn shutdown(&self) {
         self.shared.stopping.send_replace(true);
-        let tasks: Vec<Running> = {
+        let tasks: Vec<RunningLink> = {
             let mut links = self.shared.links.write().unwrap_or_else(PoisonError::into_inner);
             std::mem::take(&mut *links).into_values().collect()
         };
         for running in tasks {
             let abort = running.task.abort_handle();
-            if timeout(GOODBYE, running.task).await.is_err() {
+            if timeout(SHUTDOWN_TIMEOUT, running.task).await.is_err() {
                 abort.abort();
             }
         }
@@ -228,43 +228,43 @@ impl Transport {
             .take();
         if let Some(endpoint) = endpoint {
             endpoint.close(quic::CLOSE_SHUTDOWN, b"shutting down");
-            let _ = timeout(GOODBYE, endpoint.wait_idle()).await;
+            let _ = timeout(SHUTDOWN_TIMEOUT, endpoint.wait_idle()).await;
         }
     }
 }
 
-impl Running {
-    fn begin(link: Link, shared: &Arc<Shared>) -> Running {
+impl RunningLink {
+    fn start(link: PeerLink, shared: &Arc<SharedState>) -> RunningLink {
         let link = Arc::new(link);
         let task = tokio::spawn(link.clone().run(shared.clone()));
-        Running { link, task }
+        RunningLink { link, task }
     }
 
-    fn end(&self, shared: &Shared) {
+    fn stop(&self, shared: &SharedState) {
         self.link.remove();
-        shared.metrics.forget(self.link.node);
+        shared.metrics.remove_peer(self.link.node);
     }
 }
 
-impl Shared {
+impl SharedState {
     /// Stores a peer's new inbound connection, and returns the previous one. A node that is not a configured peer
     /// becomes a guest.
-    pub(super) fn receive(self: &Arc<Self>, node: NodeId, connection: &Connection) -> Option<Connection> {
+    pub(super) fn register_inbound(self: &Arc<Self>, node: NodeId, connection: &Connection) -> Option<Connection> {
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
         let before = self.accepted().insert(node, connection.clone());
         links.entry(node).or_insert_with(|| {
             let address = connection.remote_address();
             info!(peer = node.0, %address, "node connected that is not a known peer");
-            Running::begin(Link::new(node, None, self), self)
+            RunningLink::start(PeerLink::new(node, None, self), self)
         });
         if let Some(running) = links.get(&node) {
-            running.link.note_break();
+            running.link.record_loss();
         }
         before
     }
 
     /// Removes a peer's inbound connection. If the peer is a guest, also removes its link.
-    pub(super) fn part(&self, node: NodeId, connection: &Connection) {
+    pub(super) fn remove_inbound(&self, node: NodeId, connection: &Connection) {
         let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
         let mut accepted = self.accepted();
         let newest = accepted.get(&node).map(Connection::stable_id);
@@ -275,7 +275,7 @@ impl Shared {
         if let Some(running) = links.get(&node)
             && running.link.is_guest()
         {
-            running.end(self);
+            running.stop(self);
             links.remove(&node);
         }
     }
@@ -291,7 +291,7 @@ impl Shared {
     }
 
     /// Returns the link to a peer or guest.
-    pub(super) fn link(&self, node: NodeId) -> Option<Arc<Link>> {
+    pub(super) fn link(&self, node: NodeId) -> Option<Arc<PeerLink>> {
         let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
         links.get(&node).map(|running| running.link.clone())
     }
@@ -302,13 +302,13 @@ impl Shared {
     }
 
     /// Returns this node's hello for a stream of this kind.
-    pub(super) fn hello(&self, kind: Kind) -> Hello {
+    pub(super) fn hello(&self, kind: StreamKind) -> Hello {
         Hello {
             kind,
             cluster_id: self.settings.cluster_id,
             from: self.settings.identity.node,
             incarnation: self.settings.incarnation,
-            speaks: self.settings.speaks,
+            versions: self.settings.wire_versions,
         }
     }
 

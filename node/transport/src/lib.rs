@@ -73,12 +73,12 @@ use bytes::Bytes;
 use quorum::NodeId;
 use tokio::sync::mpsc;
 
-pub use call::{Call, PeerCallError, call};
+pub use call::{IncomingCall, PeerCallError, call};
 pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};
-pub use settings::{Congestion, PeerAddress, QueueLimits, TransportSettings};
-pub use tls::{Credentials, Expiry};
+pub use settings::{CongestionControl, PeerAddress, QueueLimits, TransportSettings};
+pub use tls::{Credentials, CertificateExpiry};
 
 /// The priority class of a frame. Each class has its own queue and its own stream, so classes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -128,7 +128,7 @@ impl Class {
 /// A batch contains the frames that one read of the stream completed, so that a busy driver wakes once per read instead
 /// of once per frame. Frames are slices of the read buffer, so keeping one frame keeps up to 128 KiB allocated.
 #[derive(Clone, Debug)]
-pub struct Inbound {
+pub struct InboundFrames {
     /// The sender, from its certificate.
     pub from: NodeId,
     /// The class of the stream that carried the frames.
@@ -138,14 +138,14 @@ pub struct Inbound {
 }
 
 /// Receives the frames of peers.
-pub trait Recipient: Clone + Send + Sync + 'static {
+pub trait FrameSink: Clone + Send + Sync + 'static {
     /// Delivers frames, waiting for capacity if necessary. Returns false if the receiver has shut down.
-    fn take(&self, inbound: Inbound) -> impl Future<Output = bool> + Send;
+    fn deliver(&self, inbound: InboundFrames) -> impl Future<Output = bool> + Send;
 }
 
 /// A channel can receive any type that converts from a batch of frames.
-impl<E: From<Inbound> + Send + 'static> Recipient for mpsc::Sender<E> {
-    async fn take(&self, inbound: Inbound) -> bool {
+impl<E: From<InboundFrames> + Send + 'static> FrameSink for mpsc::Sender<E> {
+    async fn deliver(&self, inbound: InboundFrames) -> bool {
         self.send(inbound.into()).await.is_ok()
     }
 }

@@ -19,22 +19,22 @@ use super::{
     Class, Identity,
     backoff::Backoff,
     frames::Frame,
-    handle::Shared,
+    handle::SharedState,
     identity::{IdentityError, server_name},
-    metrics::{Drop, PeerMetrics},
-    queue::{Push, Queue},
-    quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, Order},
+    metrics::{DropReason, PeerMetrics},
+    queue::{PushOutcome, FrameQueue},
+    quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
     refusal::Rejection,
-    wire::{HELLO_LEN, Hello, Kind, PACKS_SINCE, WireError},
+    wire::{HELLO_LEN, Hello, StreamKind, PACKING_SINCE, WireError},
     writer::write,
 };
 
 /// The backoff is reset after a connection that lasted at least this long.
-const SETTLED: Duration = Duration::from_secs(2);
+const STABLE_CONNECTION_TIME: Duration = Duration::from_secs(2);
 /// The timeout of a dial, from the first datagram until the peer accepts: four times the longest round trip on Earth.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum to which the dial timeout grows after repeated failures.
-const DIAL_TIMEOUT_MAX: Duration = Duration::from_secs(6);
+const MAX_DIAL_TIMEOUT: Duration = Duration::from_secs(6);
 /// The timeout for name resolution if a fallback address is known. It grows by this amount after each failed dial.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often the connection's gauges are updated.
@@ -44,18 +44,18 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The addresses, queues and outbound connection of one peer.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct PeerLink {
     pub(super) node: NodeId,
     pub(super) metrics: PeerMetrics,
     /// The peer's configured address. A guest has none, and is dialled at its source address.
     configured: Mutex<Option<String>>,
-    pub(super) queues: [Queue; 3],
+    pub(super) queues: [FrameQueue; 3],
     connected: AtomicBool,
-    dialled: Mutex<Option<Dialled>>,
+    outbound: Mutex<Option<OutboundConnection>>,
     /// The wire version of the latest connection, or 0 if there has been none.
-    spoke: AtomicU16,
+    last_version: AtomicU16,
     /// Counts possible message losses between the two nodes.
-    breaks: AtomicU64,
+    loss_count: AtomicU64,
     /// Interrupts the backoff before the next dial.
     retry: Notify,
     /// Notified when the peer is removed.
@@ -64,7 +64,7 @@ pub(super) struct Link {
 
 /// An outbound connection that the peer has accepted.
 #[derive(Clone, Debug)]
-struct Dialled {
+struct OutboundConnection {
     connection: Connection,
     /// The incarnation of the peer.
     incarnation: u64,
@@ -82,38 +82,38 @@ enum DialError {
     #[error("its address cannot be dialled: {0}")]
     Connect(#[from] quinn::ConnectError),
     #[error("it does not answer")]
-    Silent,
+    Timeout,
     #[error("{0}")]
     Lost(ConnectionError),
     #[error("{0}")]
     Rejected(Rejection),
     #[error("its handshake response is invalid: {0}")]
-    Garbage(WireError),
+    Malformed(WireError),
 }
 
 impl From<ConnectionError> for DialError {
     fn from(error: ConnectionError) -> Self {
         match (Rejection::from_connection(&error), &error) {
             (Some(rejection), _) => Self::Rejected(rejection),
-            (None, ConnectionError::TimedOut) => Self::Silent,
+            (None, ConnectionError::TimedOut) => Self::Timeout,
             (None, _) => Self::Lost(error),
         }
     }
 }
 
-impl Link {
+impl PeerLink {
     /// Creates the link to a peer at `configured`, or to a guest if there is no address.
-    pub(super) fn new(node: NodeId, configured: Option<&str>, shared: &Shared) -> Self {
+    pub(super) fn new(node: NodeId, configured: Option<&str>, shared: &SharedState) -> Self {
         let settings = &shared.settings;
         Self {
             node,
             metrics: shared.metrics.peer(node),
             configured: Mutex::new(configured.map(str::to_owned)),
-            queues: [settings.control, settings.replication, settings.bulk].map(Queue::new),
+            queues: [settings.control, settings.replication, settings.bulk].map(FrameQueue::new),
             connected: AtomicBool::new(false),
-            dialled: Mutex::new(None),
-            spoke: AtomicU16::new(0),
-            breaks: AtomicU64::new(0),
+            outbound: Mutex::new(None),
+            last_version: AtomicU16::new(0),
+            loss_count: AtomicU64::new(0),
             retry: Notify::new(),
             removed: Notify::new(),
         }
@@ -122,12 +122,12 @@ impl Link {
     /// Queues a frame, or drops and counts it.
     pub(super) fn send(&self, class: Class, frame: Frame, max_frame: usize) -> bool {
         let drop = if frame.length() > max_frame {
-            Drop::TooLong
+            DropReason::TooLong
         } else {
             match self.queues[class.index()].push(frame) {
-                Push::Queued => return true,
-                Push::Full => Drop::Full,
-                Push::Closed => Drop::Disconnected,
+                PushOutcome::Queued => return true,
+                PushOutcome::Full => DropReason::Full,
+                PushOutcome::Closed => DropReason::Disconnected,
             }
         };
         self.metrics.dropped(class, drop, 1);
@@ -135,13 +135,13 @@ impl Link {
     }
 
     /// Returns the counter of possible message losses. A loss is counted only once messages can get through again.
-    pub(super) fn breaks(&self) -> u64 {
-        self.breaks.load(Ordering::Acquire)
+    pub(super) fn loss_count(&self) -> u64 {
+        self.loss_count.load(Ordering::Acquire)
     }
 
     /// Counts a possible loss. Called when either connection is new, or when a full queue has drained.
-    pub(super) fn note_break(&self) {
-        self.breaks.fetch_add(1, Ordering::AcqRel);
+    pub(super) fn record_loss(&self) {
+        self.loss_count.fetch_add(1, Ordering::AcqRel);
     }
 
     pub(super) fn is_connected(&self) -> bool {
@@ -149,15 +149,15 @@ impl Link {
     }
 
     pub(super) fn round_trip(&self) -> Option<Duration> {
-        self.dialled().as_ref().map(|dialled| dialled.connection.rtt())
+        self.outbound().as_ref().map(|outbound| outbound.connection.rtt())
     }
 
     pub(super) fn wire_version(&self) -> Option<u16> {
-        self.dialled().as_ref().map(|dialled| dialled.version)
+        self.outbound().as_ref().map(|outbound| outbound.version)
     }
 
     pub(super) fn last_wire_version(&self) -> Option<u16> {
-        Some(self.spoke.load(Ordering::Relaxed)).filter(|version| *version > 0)
+        Some(self.last_version.load(Ordering::Relaxed)).filter(|version| *version > 0)
     }
 
     /// Changes the configured address. `None` turns the peer into a guest.
@@ -182,28 +182,28 @@ impl Link {
     /// Handles an inbound connection from this incarnation of the peer. The peer is evidently up, and any connection to
     /// an earlier incarnation is dead, which QUIC would detect only after its idle timeout.
     pub(super) fn peer_is_alive(&self, incarnation: u64) {
-        match &*self.dialled() {
-            Some(dialled) if dialled.incarnation == incarnation => return,
-            Some(dialled) => dialled.connection.close(CLOSE_REPLACED, b"the peer has restarted"),
+        match &*self.outbound() {
+            Some(outbound) if outbound.incarnation == incarnation => return,
+            Some(outbound) => outbound.connection.close(CLOSE_REPLACED, b"the peer has restarted"),
             None => {}
         }
         self.retry.notify_one();
     }
 
     /// Keeps a connection to the peer until the transport stops or the peer is removed.
-    pub(super) async fn run(self: Arc<Self>, shared: Arc<Shared>) {
+    pub(super) async fn run(self: Arc<Self>, shared: Arc<SharedState>) {
         tokio::select! {
             () = self.stay_connected(&shared) => {}
             () = self.removed.notified() => {
-                if let Some(dialled) = self.dialled().take() {
-                    dialled.connection.close(CLOSE_SHUTDOWN, b"no longer a peer");
+                if let Some(outbound) = self.outbound().take() {
+                    outbound.connection.close(CLOSE_SHUTDOWN, b"no longer a peer");
                 }
                 self.disconnect();
             }
         }
     }
 
-    async fn stay_connected(self: &Arc<Self>, shared: &Arc<Shared>) {
+    async fn stay_connected(self: &Arc<Self>, shared: &Arc<SharedState>) {
         let mut stopping = shared.stopping.subscribe();
         let mut backoff = Backoff::new(shared.settings.backoff_min, shared.settings.backoff_max);
         // The number of dials since the last stable connection.
@@ -211,7 +211,7 @@ impl Link {
         // The address at which the peer accepted the last dial.
         let mut reached = None;
         // Whether the last connection saw packet reordering.
-        let mut order = Order::Kept;
+        let mut order = PacketOrdering::InOrder;
         loop {
             let result = tokio::select! {
                 result = self.dial(shared, reached, order, attempts, backoff.failures) => result,
@@ -219,18 +219,18 @@ impl Link {
             };
             attempts += 1;
             match result {
-                Ok(dialled) => {
+                Ok(outbound) => {
                     let since = Instant::now();
-                    reached = Some(dialled.connection.remote_address());
-                    let connection = dialled.connection.clone();
-                    self.carry(shared, dialled, order).await;
-                    order = Order::seen_by(connection.congestion_state());
-                    if since.elapsed() >= SETTLED {
+                    reached = Some(outbound.connection.remote_address());
+                    let connection = outbound.connection.clone();
+                    self.run_connection(shared, outbound, order).await;
+                    order = PacketOrdering::observed_by(connection.congestion_state());
+                    if since.elapsed() >= STABLE_CONNECTION_TIME {
                         backoff.reset();
                         attempts = 0;
                     }
                 }
-                Err(error) => self.report(shared, &error),
+                Err(error) => self.report_dial_error(shared, &error),
             }
             tokio::select! {
                 () = tokio::time::sleep(backoff.next()) => {}
@@ -247,7 +247,7 @@ impl Link {
     /// address of the last successful dial replaces it.
     async fn address(
         &self,
-        shared: &Shared,
+        shared: &SharedState,
         reached: Option<SocketAddr>,
         attempts: u32,
     ) -> Result<SocketAddr, DialError> {
@@ -279,19 +279,19 @@ impl Link {
 
     async fn dial(
         &self,
-        shared: &Shared,
+        shared: &SharedState,
         reached: Option<SocketAddr>,
-        order: Order,
+        order: PacketOrdering,
         attempts: u32,
         failures: u32,
-    ) -> Result<Dialled, DialError> {
+    ) -> Result<OutboundConnection, DialError> {
         let address = self.address(shared, reached, attempts).await?;
         let name = server_name(&shared.settings.identity.cluster, self.node);
         let endpoint = shared.endpoint().ok_or(quinn::ConnectError::EndpointStopping)?;
-        let config = quic::for_path(shared.client(), &shared.settings, order);
+        let config = quic::with_transport_config(shared.client(), &shared.settings, order);
         let connecting = endpoint.connect_with(config, address, &name)?;
         drop(endpoint);
-        let limit = (DIAL_TIMEOUT + failures * (DIAL_TIMEOUT / 4)).min(DIAL_TIMEOUT_MAX);
+        let limit = (DIAL_TIMEOUT + failures * (DIAL_TIMEOUT / 4)).min(MAX_DIAL_TIMEOUT);
         timeout(limit, async {
             let connection = connecting.await?;
             let result = self.await_welcome(shared, &connection).await;
@@ -299,18 +299,18 @@ impl Link {
                 connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
             }
             let (hello, version) = result?;
-            Ok(Dialled {
+            Ok(OutboundConnection {
                 connection,
                 incarnation: hello.incarnation,
                 version,
             })
         })
         .await
-        .unwrap_or(Err(DialError::Silent))
+        .unwrap_or(Err(DialError::Timeout))
     }
 
     /// Checks the peer's identity, and waits until it accepts the connection.
-    async fn await_welcome(&self, shared: &Shared, connection: &Connection) -> Result<(Hello, u16), DialError> {
+    async fn await_welcome(&self, shared: &SharedState, connection: &Connection) -> Result<(Hello, u16), DialError> {
         let wrong = |text: String| DialError::Rejected(Rejection::WrongIdentity(text));
         let identity = peer_identity(connection)
             .map_err(|error| DialError::Rejected(Rejection::BadCertificate(error.to_string())))?;
@@ -321,20 +321,20 @@ impl Link {
         let mut bytes = [0; HELLO_LEN];
         if let Err(error) = stream.read_exact(&mut bytes).await {
             return Err(match error {
-                quinn::ReadExactError::FinishedEarly(read) => DialError::Garbage(WireError::Truncated(read)),
+                quinn::ReadExactError::FinishedEarly(read) => DialError::Malformed(WireError::Truncated(read)),
                 quinn::ReadExactError::ReadError(quinn::ReadError::ConnectionLost(error)) => error.into(),
-                quinn::ReadExactError::ReadError(_) => DialError::Garbage(WireError::Truncated(0)),
+                quinn::ReadExactError::ReadError(_) => DialError::Malformed(WireError::Truncated(0)),
             });
         }
-        let (hello, version) = match Hello::decode(&bytes, shared.settings.speaks) {
+        let (hello, version) = match Hello::decode(&bytes, shared.settings.wire_versions) {
             Ok(read) => read,
             Err(error @ WireError::Version { .. }) => {
                 return Err(DialError::Rejected(Rejection::WireVersion(error.to_string())));
             }
-            Err(error) => return Err(DialError::Garbage(error)),
+            Err(error) => return Err(DialError::Malformed(error)),
         };
-        if hello.kind != Kind::Welcome {
-            return Err(DialError::Garbage(WireError::Kind(bytes[6])));
+        if hello.kind != StreamKind::Welcome {
+            return Err(DialError::Malformed(WireError::StreamKind(bytes[6])));
         }
         if hello.from != self.node {
             return Err(wrong(format!("it claims to be node {}", hello.from.0)));
@@ -345,38 +345,38 @@ impl Link {
 
     /// Sends queued frames until the connection closes, or until reordering shows that `order` was the wrong setting
     /// for it.
-    async fn carry(self: &Arc<Self>, shared: &Shared, dialled: Dialled, order: Order) {
-        let connection = dialled.connection.clone();
+    async fn run_connection(self: &Arc<Self>, shared: &SharedState, outbound: OutboundConnection, order: PacketOrdering) {
+        let connection = outbound.connection.clone();
         let address = connection.remote_address();
         let streams = match self.open_streams(shared, &connection).await {
             Ok(streams) => streams,
             Err(error) => {
                 connection.close(CLOSE_SHUTDOWN, b"no stream");
-                return self.lost(shared, &error);
+                return self.report_disconnect(shared, &error);
             }
         };
         let mut writers = JoinSet::new();
         for (class, stream) in Class::ALL.into_iter().zip(streams) {
             self.queues[class.index()].open();
-            let packs = dialled.version >= PACKS_SINCE;
+            let packs = outbound.version >= PACKING_SINCE;
             writers.spawn(write(self.clone(), class, stream, connection.clone(), packs));
         }
-        self.spoke.store(dialled.version, Ordering::Relaxed);
-        *self.dialled() = Some(dialled);
+        self.last_version.store(outbound.version, Ordering::Relaxed);
+        *self.outbound() = Some(outbound);
         self.connected.store(true, Ordering::Release);
-        self.note_break();
+        self.record_loss();
         self.metrics.up.set(1);
         info!(peer = self.node.0, %address, round_trip = ?connection.rtt(), "connected to peer");
 
         let mut stopping = shared.stopping.subscribe();
-        let mut gauges = Gauges::default();
+        let mut gauges = GaugeUpdater::default();
         let mut tick = tokio::time::interval(GAUGE_INTERVAL);
         let end = loop {
             tokio::select! {
                 error = connection.closed() => break Some(error),
                 _ = tick.tick() => {
-                    gauges.read(&connection, &self.metrics);
-                    if order == Order::Kept && Order::seen_by(connection.congestion_state()) == Order::Mixed {
+                    gauges.update(&connection, &self.metrics);
+                    if order == PacketOrdering::InOrder && PacketOrdering::observed_by(connection.congestion_state()) == PacketOrdering::Reordered {
                         info!(peer = self.node.0, "packet reordering detected, reconnecting to peer with a longer loss timeout");
                         connection.close(CLOSE_REPLACED, b"packet reordering detected");
                         self.metrics.reconnects.inc();
@@ -387,22 +387,22 @@ impl Link {
             }
         };
         if end.is_none() {
-            self.queues.iter().for_each(Queue::finish);
+            self.queues.iter().for_each(FrameQueue::finish);
             // After the timeout the remaining frames are dropped, which the protocol tolerates.
             let _ = timeout(FLUSH_TIMEOUT, async { while writers.join_next().await.is_some() {} }).await;
             connection.close(CLOSE_SHUTDOWN, b"shutting down");
         }
         self.disconnect();
         if let Some(error) = end {
-            self.lost(shared, &error);
+            self.report_disconnect(shared, &error);
         }
     }
 
-    async fn open_streams(&self, shared: &Shared, connection: &Connection) -> Result<Vec<SendStream>, ConnectionError> {
+    async fn open_streams(&self, shared: &SharedState, connection: &Connection) -> Result<Vec<SendStream>, ConnectionError> {
         let mut streams = Vec::with_capacity(Class::ALL.len());
         for class in Class::ALL {
             let mut stream = connection.open_uni().await?;
-            let hello = shared.hello(Kind::Frames(class));
+            let hello = shared.hello(StreamKind::Frames(class));
             let closed = |connection: &Connection| connection.close_reason().unwrap_or(ConnectionError::LocallyClosed);
             stream.set_priority(class.priority()).map_err(|_| closed(connection))?;
             stream
@@ -417,39 +417,39 @@ impl Link {
     /// Drops the connection and all queued frames.
     fn disconnect(&self) {
         self.connected.store(false, Ordering::Release);
-        *self.dialled() = None;
+        *self.outbound() = None;
         self.metrics.up.set(0);
         self.metrics.rtt.set(0.0);
         for class in Class::ALL {
             let dropped = self.queues[class.index()].close();
-            self.metrics.dropped(class, Drop::Disconnected, dropped as u64);
+            self.metrics.dropped(class, DropReason::Disconnected, dropped as u64);
         }
     }
 
-    fn lost(&self, shared: &Shared, error: &ConnectionError) {
+    fn report_disconnect(&self, shared: &SharedState, error: &ConnectionError) {
         self.metrics.reconnects.inc();
         if let Some(rejection) = Rejection::from_connection(error) {
             shared.metrics.rejected(&rejection);
         }
-        if let Some(suppressed) = shared.repeats.admit(&format!("lost {}", self.node.0), Instant::now()) {
+        if let Some(suppressed) = shared.log_limiter.admit(&format!("lost {}", self.node.0), Instant::now()) {
             warn!(peer = self.node.0, %error, suppressed, "connection to peer lost, reconnecting");
         }
     }
 
-    fn report(&self, shared: &Shared, error: &DialError) {
+    fn report_dial_error(&self, shared: &SharedState, error: &DialError) {
         let reason = match error {
             DialError::Rejected(rejection) => {
                 shared.metrics.rejected(rejection);
                 rejection.reason()
             }
-            DialError::Garbage(error) => {
+            DialError::Malformed(error) => {
                 shared.metrics.decode_error(error);
                 error.reason()
             }
             _ => "unreachable",
         };
         match shared
-            .repeats
+            .log_limiter
             .admit(&format!("dial {} {reason}", self.node.0), Instant::now())
         {
             Some(suppressed) => warn!(
@@ -460,8 +460,8 @@ impl Link {
         }
     }
 
-    fn dialled(&self) -> MutexGuard<'_, Option<Dialled>> {
-        self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
+    fn outbound(&self) -> MutexGuard<'_, Option<OutboundConnection>> {
+        self.outbound.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -477,12 +477,12 @@ pub(super) fn peer_identity(connection: &Connection) -> Result<Identity, Identit
 
 /// Updates the metrics from QUIC's statistics.
 #[derive(Debug, Default)]
-struct Gauges {
+struct GaugeUpdater {
     lost: u64,
 }
 
-impl Gauges {
-    fn read(&mut self, connection: &Connection, metrics: &PeerMetrics) {
+impl GaugeUpdater {
+    fn update(&mut self, connection: &Connection, metrics: &PeerMetrics) {
         let path = connection.stats().path;
         metrics.rtt.set(path.rtt.as_secs_f64());
         metrics.round_trips.observe(path.rtt.as_secs_f64());

@@ -11,14 +11,14 @@ use super::{Class, refusal::Rejection, wire::WireError};
 
 /// The bucket bounds in seconds, dense in the range of round trips between regions. One bound equals the threshold of
 /// etcd's alert, so that shorter round trips do not trigger the alert.
-const ROUND_TRIPS: [f64; 20] = [
+const ROUND_TRIP_BUCKETS: [f64; 20] = [
     0.000_2, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.03, 0.04, 0.06, 0.08, 0.1, 0.125, 0.15, 0.2, 0.25, 0.3, 0.4,
     0.5, 1.0,
 ];
 
 /// Why a frame was dropped instead of sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Drop {
+pub(super) enum DropReason {
     /// The queue is full: the peer or the network is slower than this node sends.
     Full,
     /// There is no connection.
@@ -27,21 +27,21 @@ pub(super) enum Drop {
     TooLong,
 }
 
-impl Drop {
-    const ALL: [Drop; 3] = [Drop::Full, Drop::Disconnected, Drop::TooLong];
+impl DropReason {
+    const ALL: [DropReason; 3] = [DropReason::Full, DropReason::Disconnected, DropReason::TooLong];
 
     const fn reason(self) -> &'static str {
         match self {
-            Drop::Full => "full",
-            Drop::Disconnected => "disconnected",
-            Drop::TooLong => "too_long",
+            DropReason::Full => "full",
+            DropReason::Disconnected => "disconnected",
+            DropReason::TooLong => "too_long",
         }
     }
 }
 
 /// The transport's metrics, all peers together.
 #[derive(Clone, Debug)]
-pub(super) struct Metrics {
+pub(super) struct TransportMetrics {
     up: IntGaugeVec,
     rtt: GaugeVec,
     round_trips: HistogramVec,
@@ -58,7 +58,7 @@ pub(super) struct Metrics {
     expiry: IntGaugeVec,
 }
 
-impl Metrics {
+impl TransportMetrics {
     pub(super) fn register(registry: &Registry) -> Result<Self, prometheus::Error> {
         let metrics = Self {
             up: gauge(
@@ -79,7 +79,7 @@ impl Metrics {
                     "synod_peer_round_trip_seconds",
                     "Smoothed round trips to the peer, one a second.",
                 );
-                let opts = opts.buckets(ROUND_TRIPS.to_vec());
+                let opts = opts.buckets(ROUND_TRIP_BUCKETS.to_vec());
                 register(registry, HistogramVec::new(opts, &["peer"])?)?
             },
             mtu: gauge(
@@ -166,17 +166,17 @@ impl Metrics {
         self.decode_errors.with_label_values(&[error.reason()]).inc();
     }
 
-    pub(super) fn expiry(&self, expiry: super::tls::Expiry) {
+    pub(super) fn expiry(&self, expiry: super::tls::CertificateExpiry) {
         self.expiry.with_label_values(&["node"]).set(expiry.node);
         self.expiry.with_label_values(&["ca"]).set(expiry.ca);
     }
 
-    pub(super) fn ends(&self, certificate: &str, at: i64) {
+    pub(super) fn set_certificate_expiry(&self, certificate: &str, at: i64) {
         self.expiry.with_label_values(&[certificate]).set(at);
     }
 
     /// Removes the gauges of a former peer. Its counters are kept.
-    pub(super) fn forget(&self, peer: NodeId) {
+    pub(super) fn remove_peer(&self, peer: NodeId) {
         let peer = peer.0.to_string();
         // The series may not exist.
         let _ = self.up.remove_label_values(&[&peer]);
@@ -199,7 +199,7 @@ impl Metrics {
             restored: self.restored.with_label_values(&[&peer]),
             saved: self.saved.with_label_values(&[&peer]),
             dropped: Class::ALL.map(|class| {
-                Drop::ALL.map(|drop| self.dropped.with_label_values(&[&*peer, class.name(), drop.reason()]))
+                DropReason::ALL.map(|drop| self.dropped.with_label_values(&[&*peer, class.name(), drop.reason()]))
             }),
             reconnects: self.reconnects.with_label_values(&[&peer]),
         }
@@ -232,7 +232,7 @@ impl PeerMetrics {
         self.received[class.index()].inc_by(bytes);
     }
 
-    pub(super) fn dropped(&self, class: Class, drop: Drop, frames: u64) {
+    pub(super) fn dropped(&self, class: Class, drop: DropReason, frames: u64) {
         self.dropped[class.index()][drop as usize].inc_by(frames);
     }
 }

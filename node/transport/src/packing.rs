@@ -10,45 +10,45 @@ use bytes::Bytes;
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress};
 
 /// Frames on paths with a shorter round trip are not compressed.
-pub(super) const FAR: Duration = Duration::from_millis(5);
+pub(super) const MIN_RTT_FOR_COMPRESSION: Duration = Duration::from_millis(5);
 
 /// The size range that is compressed. Less is not worth compressing, and more would block the thread for too long.
-const PLAIN_MIN: usize = 256;
-const PLAIN_MAX: usize = 2 << 20;
+const MIN_PLAIN_BYTES: usize = 256;
+const MAX_PLAIN_BYTES: usize = 2 << 20;
 /// The maximum size of the compressed output, which incompressible data may reach.
-pub(super) const PACKED_MAX: usize = PLAIN_MAX + PLAIN_MAX / 8;
+pub(super) const MAX_PACKED_BYTES: usize = MAX_PLAIN_BYTES + MAX_PLAIN_BYTES / 8;
 
 /// The number of bytes that are sent uncompressed after compression saved too little. It doubles after each further
 /// failure, up to the maximum.
-const REST_MIN: usize = 64 << 10;
-const REST_MAX: usize = 4 << 20;
+const MIN_PAUSE_BYTES: usize = 64 << 10;
+const MAX_PAUSE_BYTES: usize = 4 << 20;
 
 /// The compressor of one stream.
 #[derive(Debug)]
-pub struct Packer {
+pub struct FrameCompressor {
     stream: Compress,
     /// The number of bytes left until compression is tried again, and the length of the current pause.
-    resting: usize,
-    rest: usize,
+    pause_remaining: usize,
+    pause_bytes: usize,
 }
 
-impl Default for Packer {
-    fn default() -> Packer {
-        Packer {
+impl Default for FrameCompressor {
+    fn default() -> FrameCompressor {
+        FrameCompressor {
             stream: Compress::new(Compression::fast(), false),
-            resting: 0,
-            rest: 0,
+            pause_remaining: 0,
+            pause_bytes: 0,
         }
     }
 }
 
-impl Packer {
+impl FrameCompressor {
     /// Compresses frames, or returns `None` if that is unlikely to help. The caller must send the result, because the
     /// receiver needs the complete DEFLATE stream.
     pub fn pack(&mut self, pieces: &[Bytes]) -> Option<Vec<u8>> {
         let plain: usize = pieces.iter().map(Bytes::len).sum();
-        if self.resting > 0 || !(PLAIN_MIN..=PLAIN_MAX).contains(&plain) {
-            self.resting = self.resting.saturating_sub(plain);
+        if self.pause_remaining > 0 || !(MIN_PLAIN_BYTES..=MAX_PLAIN_BYTES).contains(&plain) {
+            self.pause_remaining = self.pause_remaining.saturating_sub(plain);
             return None;
         }
         let mut packed = Vec::with_capacity(plain / 2 + 64);
@@ -61,12 +61,12 @@ impl Packer {
             self.append(piece, &mut packed, flush);
         }
         // Pause unless compression saved at least an eighth.
-        self.rest = if packed.len() <= plain - plain / 8 {
+        self.pause_bytes = if packed.len() <= plain - plain / 8 {
             0
         } else {
-            (self.rest * 2).clamp(REST_MIN, REST_MAX)
+            (self.pause_bytes * 2).clamp(MIN_PAUSE_BYTES, MAX_PAUSE_BYTES)
         };
-        self.resting = self.rest;
+        self.pause_remaining = self.pause_bytes;
         Some(packed)
     }
 
@@ -87,32 +87,32 @@ impl Packer {
 
 /// The decompressor of one stream.
 #[derive(Debug)]
-pub(super) struct Unpacker(Decompress);
+pub(super) struct FrameDecompressor(Decompress);
 
-impl Default for Unpacker {
-    fn default() -> Unpacker {
-        Unpacker(Decompress::new(false))
+impl Default for FrameDecompressor {
+    fn default() -> FrameDecompressor {
+        FrameDecompressor(Decompress::new(false))
     }
 }
 
-impl Unpacker {
+impl FrameDecompressor {
     /// Decompresses a packed frame. Returns `None` if the data is invalid or too large.
     pub(super) fn unpack(&mut self, packed: &[u8]) -> Option<Vec<u8>> {
         let begun = self.0.total_in();
-        let mut plain = Vec::with_capacity((packed.len() * 4).clamp(4 << 10, PLAIN_MAX + 1));
+        let mut plain = Vec::with_capacity((packed.len() * 4).clamp(4 << 10, MAX_PLAIN_BYTES + 1));
         loop {
             let taken = (self.0.total_in() - begun) as usize;
             self.0
                 .decompress_vec(&packed[taken..], &mut plain, FlushDecompress::Sync)
                 .ok()?;
-            if plain.len() > PLAIN_MAX {
+            if plain.len() > MAX_PLAIN_BYTES {
                 return None;
             }
             if plain.len() < plain.capacity() {
                 let read = (self.0.total_in() - begun) as usize;
                 return (read == packed.len()).then_some(plain);
             }
-            plain.reserve_exact(plain.len().min(PLAIN_MAX + 1 - plain.len()));
+            plain.reserve_exact(plain.len().min(MAX_PLAIN_BYTES + 1 - plain.len()));
         }
     }
 }
@@ -140,7 +140,7 @@ mod tests {
 
         #[test]
         fn packed_data_round_trips(writes in vec(vec((0..70_000usize, any::<bool>(), any::<u64>()), 1..5), 1..12)) {
-            let (mut packer, mut unpacker) = (Packer::default(), Unpacker::default());
+            let (mut packer, mut unpacker) = (FrameCompressor::default(), FrameDecompressor::default());
             for write in writes {
                 let piece = |(length, plain, seed): (usize, bool, u64)| match plain {
                     true => Bytes::from(vec![seed as u8; length]),
@@ -155,20 +155,20 @@ mod tests {
 
         #[test]
         fn arbitrary_input_never_unpacks_beyond_the_limit(bytes in vec(any::<u8>(), 0..4000)) {
-            let plain = Unpacker::default().unpack(&bytes);
-            prop_assert!(plain.is_none_or(|plain| plain.len() <= PLAIN_MAX));
+            let plain = FrameDecompressor::default().unpack(&bytes);
+            prop_assert!(plain.is_none_or(|plain| plain.len() <= MAX_PLAIN_BYTES));
         }
     }
 
     #[test]
     fn a_repeated_value_compresses_to_a_tenth() {
-        let mut packer = Packer::default();
+        let mut packer = FrameCompressor::default();
         let value = [noise(1000, 1)];
         let first = packer.pack(&value).expect("the first is tried");
         assert!(first.len() >= 1000);
         // Compression saved nothing, so it is paused.
         let rested = (0..100).take_while(|_| packer.pack(&value).is_none()).count();
-        assert_eq!(rested, REST_MIN.div_ceil(1000));
+        assert_eq!(rested, MIN_PAUSE_BYTES.div_ceil(1000));
         let again = packer.pack(&value).expect("still worth it");
         assert!(again.len() <= 100, "{} bytes", again.len());
     }
@@ -181,7 +181,7 @@ mod tests {
         stream
             .compress_vec(&plain, &mut bomb, FlushCompress::Sync)
             .expect("it compresses");
-        assert!(stream.total_in() > PLAIN_MAX as u64);
-        assert_eq!(Unpacker::default().unpack(&bomb), None);
+        assert!(stream.total_in() > MAX_PLAIN_BYTES as u64);
+        assert_eq!(FrameDecompressor::default().unpack(&bomb), None);
     }
 }

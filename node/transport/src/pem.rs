@@ -85,7 +85,7 @@ pub fn expiry(certificate: &CertificateDer<'_>) -> Result<i64, PemError> {
 
 /// Returns the expiry of the CA that issued `chain`. A CA may have been renewed with the same key, so the latest
 /// matching CA certificate counts. If none matches, the latest of all counts. `cas` must not be empty.
-pub(crate) fn authority_end(
+pub(crate) fn ca_expiry(
     cas: &[CertificateDer<'static>],
     chain: &[CertificateDer<'static>],
 ) -> Result<i64, PemError> {
@@ -93,7 +93,7 @@ pub(crate) fn authority_end(
     for authority in cas {
         let end = expiry(authority)?;
         any = any.max(end);
-        if vouches(authority, chain) {
+        if is_issuer_of(authority, chain) {
             own = own.max(Some(end));
         }
     }
@@ -101,7 +101,7 @@ pub(crate) fn authority_end(
 }
 
 /// Returns whether a node's certificate chain leads to this CA.
-fn vouches(authority: &CertificateDer<'static>, chain: &[CertificateDer<'static>]) -> bool {
+fn is_issuer_of(authority: &CertificateDer<'static>, chain: &[CertificateDer<'static>]) -> bool {
     let Some((leaf, between)) = chain.split_first() else {
         return false;
     };
@@ -152,7 +152,7 @@ mod tests {
 
     /// Returns a CA certificate with this name and key or, if `by` is set, a certificate issued by that CA. It expires
     /// on 1 January of `year`.
-    fn made(name: &str, key: &KeyPair, year: i32, by: Option<(&str, &KeyPair)>) -> CertificateDer<'static> {
+    fn make_certificate(name: &str, key: &KeyPair, year: i32, by: Option<(&str, &KeyPair)>) -> CertificateDer<'static> {
         let authority = |name: &str| {
             let mut params = CertificateParams::default();
             params.distinguished_name.push(DnType::CommonName, name);
@@ -161,7 +161,7 @@ mod tests {
         };
         let mut params = authority(name);
         (params.not_before, params.not_after) = (date_time_ymd(2020, 1, 1), date_time_ymd(year, 1, 1));
-        let made = match by {
+        let make_certificate = match by {
             None => params.self_signed(key),
             Some((issuer, signs)) => {
                 params.is_ca = IsCa::ExplicitNoCa;
@@ -169,29 +169,29 @@ mod tests {
                 params.signed_by(key, &Issuer::new(authority(issuer), signs))
             }
         };
-        made.expect("a certificate").der().clone()
+        make_certificate.expect("a certificate").der().clone()
     }
 
     #[test]
     fn the_ca_expiry_is_that_of_the_issuing_ca() {
         let key = || KeyPair::generate().expect("a key");
         let (old, new, own) = (key(), key(), key());
-        let chain = [made("node", &own, 2090, Some(("c", &new)))];
-        let year = |year| expiry(&made("c", &old, year, None)).expect("an end");
+        let chain = [make_certificate("node", &own, 2090, Some(("c", &new)))];
+        let year = |year| expiry(&make_certificate("c", &old, year, None)).expect("an end");
         // Both CAs have the same name, as successive CAs of one cluster do.
-        let expired = made("c", &old, 2021, None);
-        let (good, longest) = (made("c", &new, 2095, None), made("c", &old, 2099, None));
+        let expired = make_certificate("c", &old, 2021, None);
+        let (good, longest) = (make_certificate("c", &new, 2095, None), make_certificate("c", &old, 2099, None));
         for others in [
             vec![],
             vec![expired.clone()],
             vec![longest.clone()],
-            vec![made("c", &new, 2021, None)],
+            vec![make_certificate("c", &new, 2021, None)],
         ] {
             let all = [others, vec![good.clone()]].concat();
-            assert_eq!(authority_end(&all, &chain).ok(), Some(year(2095)));
+            assert_eq!(ca_expiry(&all, &chain).ok(), Some(year(2095)));
         }
         assert_eq!(
-            authority_end(&[expired, longest], &chain).ok(),
+            ca_expiry(&[expired, longest], &chain).ok(),
             Some(year(2099)),
             "none has issued it"
         );

@@ -13,24 +13,24 @@ use super::{QueueLimits, frames::Frame};
 
 /// The result of queueing a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Push {
+pub(super) enum PushOutcome {
     Queued,
     Full,
     Closed,
 }
 
 #[derive(Debug)]
-pub(super) struct Queue {
+pub(super) struct FrameQueue {
     limits: QueueLimits,
-    state: Mutex<State>,
+    state: Mutex<QueueState>,
     ready: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct QueueState {
     frames: VecDeque<Frame>,
     bytes: usize,
-    phase: Phase,
+    phase: QueuePhase,
     /// Set when the queue overflows. No frame is accepted until the queue is empty, so that resent frames keep their
     /// order.
     overrun: bool,
@@ -38,7 +38,7 @@ struct State {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Phase {
+enum QueuePhase {
     /// There is no connection: no frame is accepted.
     #[default]
     Closed,
@@ -47,7 +47,7 @@ enum Phase {
     Draining,
 }
 
-impl Queue {
+impl FrameQueue {
     pub(super) fn new(limits: QueueLimits) -> Self {
         Self {
             limits,
@@ -58,17 +58,17 @@ impl Queue {
 
     /// Appends a frame if it fits. An empty queue accepts any frame, because a large frame could otherwise never be
     /// sent.
-    pub(super) fn push(&self, frame: impl Into<Frame>) -> Push {
+    pub(super) fn push(&self, frame: impl Into<Frame>) -> PushOutcome {
         let frame = frame.into();
         let mut state = self.lock();
-        if state.phase != Phase::Open {
-            return Push::Closed;
+        if state.phase != QueuePhase::Open {
+            return PushOutcome::Closed;
         }
         let full = state.frames.len() >= self.limits.frames || state.bytes + frame.length() > self.limits.bytes;
         let full = full && !state.frames.is_empty();
         if state.overrun || full {
             state.overrun = true;
-            return Push::Full;
+            return PushOutcome::Full;
         }
         state.bytes += frame.length();
         state.frames.push_back(frame);
@@ -77,19 +77,19 @@ impl Queue {
         if wake {
             self.ready.notify_one();
         }
-        Push::Queued
+        PushOutcome::Queued
     }
 
     /// Starts accepting frames, once there is a connection.
     pub(super) fn open(&self) {
-        self.lock().phase = Phase::Open;
+        self.lock().phase = QueuePhase::Open;
     }
 
     /// Stops accepting frames. [`FrameQueue::drain`] returns false once the queue is empty.
     pub(super) fn finish(&self) {
         let mut state = self.lock();
-        if state.phase == Phase::Open {
-            state.phase = Phase::Draining;
+        if state.phase == QueuePhase::Open {
+            state.phase = QueuePhase::Draining;
         }
         drop(state);
         self.ready.notify_one();
@@ -103,7 +103,7 @@ impl Queue {
     }
 
     /// Returns true once after an overflow, when the queue is empty again.
-    pub(super) fn recovers(&self) -> bool {
+    pub(super) fn take_recovered(&self) -> bool {
         let mut state = self.lock();
         state.frames.is_empty() && std::mem::take(&mut state.overrun)
     }
@@ -124,7 +124,7 @@ impl Queue {
                 if batch.len() > before {
                     return true;
                 }
-                if state.phase != Phase::Open {
+                if state.phase != QueuePhase::Open {
                     return false;
                 }
                 state.writer_sleeps = true;
@@ -135,7 +135,7 @@ impl Queue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -145,8 +145,8 @@ mod tests {
     use super::*;
     use bytes::Bytes;
 
-    fn queue() -> Queue {
-        let queue = Queue::new(QueueLimits { frames: 3, bytes: 10 });
+    fn queue() -> FrameQueue {
+        let queue = FrameQueue::new(QueueLimits { frames: 3, bytes: 10 });
         queue.open();
         queue
     }
@@ -154,45 +154,45 @@ mod tests {
     #[test]
     fn both_bounds_hold() {
         let queue = queue();
-        assert_eq!(queue.push(Bytes::from_static(b"12345678")), Push::Queued);
-        assert_eq!(queue.push(Bytes::from_static(b"123")), Push::Full, "11 bytes of 10");
+        assert_eq!(queue.push(Bytes::from_static(b"12345678")), PushOutcome::Queued);
+        assert_eq!(queue.push(Bytes::from_static(b"123")), PushOutcome::Full, "11 bytes of 10");
         let queue = self::queue();
         for _ in 0..3 {
-            assert_eq!(queue.push(Bytes::new()), Push::Queued);
+            assert_eq!(queue.push(Bytes::new()), PushOutcome::Queued);
         }
-        assert_eq!(queue.push(Bytes::new()), Push::Full, "4 frames of 3");
+        assert_eq!(queue.push(Bytes::new()), PushOutcome::Full, "4 frames of 3");
     }
 
     #[tokio::test]
     async fn an_empty_queue_accepts_an_oversized_frame() {
         let queue = queue();
-        assert_eq!(queue.push(Bytes::from_static(b"12345678901")), Push::Queued);
-        assert_eq!(queue.push(Bytes::from_static(b"1")), Push::Full);
-        assert!(queue.drain(&mut Vec::new(), 100).await && queue.recovers());
+        assert_eq!(queue.push(Bytes::from_static(b"12345678901")), PushOutcome::Queued);
+        assert_eq!(queue.push(Bytes::from_static(b"1")), PushOutcome::Full);
+        assert!(queue.drain(&mut Vec::new(), 100).await && queue.take_recovered());
     }
 
     #[tokio::test]
     async fn after_a_drop_nothing_goes_in_until_the_queue_is_empty() {
         let queue = queue();
-        assert_eq!(queue.push(Bytes::from_static(b"12345678")), Push::Queued);
-        assert_eq!(queue.push(Bytes::from_static(b"123")), Push::Full);
+        assert_eq!(queue.push(Bytes::from_static(b"12345678")), PushOutcome::Queued);
+        assert_eq!(queue.push(Bytes::from_static(b"123")), PushOutcome::Full);
         assert_eq!(
             queue.push(Bytes::from_static(b"4")),
-            Push::Full,
+            PushOutcome::Full,
             "it would overtake the one that was dropped"
         );
-        assert!(!queue.recovers());
+        assert!(!queue.take_recovered());
         assert!(queue.drain(&mut Vec::new(), 100).await);
-        assert!(queue.recovers() && !queue.recovers());
-        assert_eq!(queue.push(Bytes::from_static(b"123")), Push::Queued);
+        assert!(queue.take_recovered() && !queue.take_recovered());
+        assert_eq!(queue.push(Bytes::from_static(b"123")), PushOutcome::Queued);
     }
 
     #[tokio::test]
     async fn a_closed_queue_accepts_and_returns_no_frames() {
         let queue = queue();
-        assert_eq!(queue.push(Bytes::from_static(b"1")), Push::Queued);
+        assert_eq!(queue.push(Bytes::from_static(b"1")), PushOutcome::Queued);
         assert_eq!(queue.close(), 1);
-        assert_eq!(queue.push(Bytes::from_static(b"2")), Push::Closed);
+        assert_eq!(queue.push(Bytes::from_static(b"2")), PushOutcome::Closed);
         let mut batch = Vec::new();
         assert!(!queue.drain(&mut batch, 100).await);
         assert_eq!(queue.close(), 0);
@@ -201,9 +201,9 @@ mod tests {
     #[tokio::test]
     async fn a_draining_queue_returns_its_remaining_frames() {
         let queue = queue();
-        assert_eq!(queue.push(Bytes::from_static(b"1")), Push::Queued);
+        assert_eq!(queue.push(Bytes::from_static(b"1")), PushOutcome::Queued);
         queue.finish();
-        assert_eq!(queue.push(Bytes::from_static(b"2")), Push::Closed);
+        assert_eq!(queue.push(Bytes::from_static(b"2")), PushOutcome::Closed);
         let mut batch = Vec::new();
         assert!(queue.drain(&mut batch, 100).await);
         assert!(matches!(&batch[..], [only] if only.last == "1"));
@@ -223,7 +223,7 @@ mod tests {
             }
         });
         for _ in 0..20 {
-            while queue.push(Bytes::from_static(b"x")) == Push::Full {
+            while queue.push(Bytes::from_static(b"x")) == PushOutcome::Full {
                 tokio::task::yield_now().await;
             }
             tokio::task::yield_now().await;

@@ -17,8 +17,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tracing::info;
 
 use super::{
-    Congestion, Credentials, TransportError, TransportSettings,
-    congestion::{RateConfig, UNACKNOWLEDGED, is_disordered},
+    CongestionControl, Credentials, TransportError, TransportSettings,
+    congestion::{RateConfig, ACK_THRESHOLD, has_reordering},
 };
 
 /// Flow-control window of a stream: 1 Gbit/s at a round trip of 250 ms.
@@ -42,32 +42,32 @@ const INITIAL_RTT: Duration = Duration::from_millis(100);
 
 /// A packet counts as lost once a packet with a number this much higher has arrived. Beyond that distance, the receiver
 /// would drop it as a possible duplicate anyway. QUIC's default of three would mistake any jitter for loss.
-const OVERTAKEN_BY: u32 = 129;
+const PACKET_THRESHOLD: u32 = 129;
 
 /// Whether a path reorders packets. Below [`PACKET_THRESHOLD`], loss is detected by time, as in TCP's RACK (RFC 8985).
 /// The time threshold is fixed per connection, so a link reconnects when it detects reordering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Order {
-    Kept,
-    Mixed,
+pub(super) enum PacketOrdering {
+    InOrder,
+    Reordered,
 }
 
-impl Order {
+impl PacketOrdering {
     /// Returns the ordering that a connection's congestion controller has observed.
-    pub(super) fn seen_by(control: Box<dyn Controller>) -> Order {
-        if is_disordered(control) {
-            Order::Mixed
+    pub(super) fn observed_by(control: Box<dyn Controller>) -> PacketOrdering {
+        if has_reordering(control) {
+            PacketOrdering::Reordered
         } else {
-            Order::Kept
+            PacketOrdering::InOrder
         }
     }
 
     /// Returns the number of round trips after which an overtaken packet counts as lost. A higher value delays the
     /// retransmission of packets that are really lost.
-    fn lost_after(self) -> f32 {
+    fn time_threshold(self) -> f32 {
         match self {
-            Order::Kept => 9.0 / 8.0,
-            Order::Mixed => 2.0,
+            PacketOrdering::InOrder => 9.0 / 8.0,
+            PacketOrdering::Reordered => 2.0,
         }
     }
 }
@@ -77,7 +77,7 @@ pub(super) const CLOSE_SHUTDOWN: VarInt = VarInt::from_u32(0);
 /// The peer was rejected, and the reason text says why.
 pub(super) const CLOSE_REFUSED: VarInt = VarInt::from_u32(1);
 /// The peer sent invalid bytes.
-pub(super) const CLOSE_GARBAGE: VarInt = VarInt::from_u32(2);
+pub(super) const CLOSE_MALFORMED: VarInt = VarInt::from_u32(2);
 /// The peer has dialled again, so this connection is obsolete.
 pub(super) const CLOSE_REPLACED: VarInt = VarInt::from_u32(3);
 
@@ -105,7 +105,7 @@ pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, T
 }
 
 /// Adds the transport settings for a path with this packet ordering to `config`.
-pub(super) fn for_path(mut config: ClientConfig, settings: &TransportSettings, order: Order) -> ClientConfig {
+pub(super) fn with_transport_config(mut config: ClientConfig, settings: &TransportSettings, order: PacketOrdering) -> ClientConfig {
     let mut transport = transport_config(settings.idle_timeout, settings.congestion, order);
     // Only the dialler sends keep-alives. If both did, a path that is cut in one direction would look alive to the
     // side that still receives the other's pings.
@@ -124,20 +124,20 @@ pub(super) fn server_config(
     config.transport_config(Arc::new(transport_config(
         settings.idle_timeout,
         settings.congestion,
-        Order::Kept,
+        PacketOrdering::InOrder,
     )));
     // Limit the pending handshakes, which any host that can reach the port can start.
     config.max_incoming(256);
     Ok(config)
 }
 
-fn transport_config(idle_timeout: Duration, congestion: Congestion, order: Order) -> quinn::TransportConfig {
+fn transport_config(idle_timeout: Duration, congestion: CongestionControl, order: PacketOrdering) -> quinn::TransportConfig {
     let idle = IdleTimeout::try_from(idle_timeout).expect("settings bound the idle timeout to ten minutes");
     let control: Arc<dyn ControllerFactory + Send + Sync> = match congestion {
-        Congestion::Rate => Arc::new(RateConfig {
+        CongestionControl::Rate => Arc::new(RateConfig {
             initial_window: INITIAL_WINDOW,
         }),
-        Congestion::Cubic => {
+        CongestionControl::Cubic => {
             let mut cubic = CubicConfig::default();
             cubic.initial_window(INITIAL_CUBIC_WINDOW);
             Arc::new(cubic)
@@ -146,7 +146,7 @@ fn transport_config(idle_timeout: Duration, congestion: Congestion, order: Order
     let mut mtu = MtuDiscoveryConfig::default();
     mtu.upper_bound(MTU_UPPER_BOUND);
     let mut acks = AckFrequencyConfig::default();
-    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));
+    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
     // Only a threshold of 1 makes the peer acknowledge a late packet immediately. Otherwise the acknowledgement could
     // be delayed until the packet counts as lost.
     acks.reordering_threshold(VarInt::from_u32(1));
@@ -155,8 +155,8 @@ fn transport_config(idle_timeout: Duration, congestion: Congestion, order: Order
     config
         .max_idle_timeout(Some(idle))
         .initial_rtt(INITIAL_RTT)
-        .time_threshold(order.lost_after())
-        .packet_threshold(OVERTAKEN_BY)
+        .time_threshold(order.time_threshold())
+        .packet_threshold(PACKET_THRESHOLD)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         // One for each class and one for the welcome.
         .max_concurrent_uni_streams(VarInt::from_u32(4))

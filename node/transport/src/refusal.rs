@@ -104,20 +104,20 @@ impl Rejection {
 ///
 /// The number of keys is small (reasons and known peers), and other hosts cannot add any.
 #[derive(Debug, Default)]
-pub(super) struct Repeats {
-    seen: Mutex<BTreeMap<String, Repeat>>,
+pub(super) struct LogRateLimiter {
+    seen: Mutex<BTreeMap<String, LogBackoff>>,
 }
 
 #[derive(Debug)]
-struct Repeat {
+struct LogBackoff {
     next: Instant,
     pause: Duration,
     suppressed: u64,
 }
 
-impl Repeats {
-    const FIRST: Duration = Duration::from_secs(1);
-    const LONGEST: Duration = Duration::from_secs(60);
+impl LogRateLimiter {
+    const MIN_INTERVAL: Duration = Duration::from_secs(1);
+    const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
     /// Returns the number of lines suppressed since the last one if this line should be logged, or `None` if it should
     /// be suppressed.
@@ -126,9 +126,9 @@ impl Repeats {
         let Some(repeat) = seen.get_mut(key) else {
             seen.insert(
                 key.to_owned(),
-                Repeat {
-                    next: now + Self::FIRST,
-                    pause: Self::FIRST,
+                LogBackoff {
+                    next: now + Self::MIN_INTERVAL,
+                    pause: Self::MIN_INTERVAL,
                     suppressed: 0,
                 },
             );
@@ -139,11 +139,11 @@ impl Repeats {
             return None;
         }
         // After a long quiet period, start again with the shortest interval.
-        let quiet = now.duration_since(repeat.next) > Self::LONGEST;
+        let quiet = now.duration_since(repeat.next) > Self::MAX_INTERVAL;
         repeat.pause = if quiet {
-            Self::FIRST
+            Self::MIN_INTERVAL
         } else {
-            (repeat.pause * 2).min(Self::LONGEST)
+            (repeat.pause * 2).min(Self::MAX_INTERVAL)
         };
         repeat.next = now + repeat.pause;
         Some(std::mem::take(&mut repeat.suppressed))
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn repeats_are_logged_ever_more_rarely() {
-        let (repeats, start) = (Repeats::default(), Instant::now());
+        let (repeats, start) = (LogRateLimiter::default(), Instant::now());
         let logged = (0..600).filter(|second| repeats.admit("x", start + Duration::from_secs(*second)).is_some());
         assert_eq!(logged.collect::<Vec<_>>()[..7], [0, 1, 3, 7, 15, 31, 63]);
         assert_eq!(repeats.admit("y", start), Some(0), "another key has its own count");
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_line_says_how_many_were_suppressed() {
-        let (repeats, start) = (Repeats::default(), Instant::now());
+        let (repeats, start) = (LogRateLimiter::default(), Instant::now());
         assert_eq!(repeats.admit("x", start), Some(0));
         assert_eq!(repeats.admit("x", start), None);
         assert_eq!(repeats.admit("x", start), None);

@@ -7,7 +7,7 @@ use quorum::NodeId;
 use super::{
     Credentials, Identity, InvalidSettingError, TransportError,
     frames::MAX_FRAME,
-    wire::{self, Versions},
+    wire::{self, VersionRange},
 };
 
 /// A peer's address.
@@ -21,7 +21,7 @@ pub struct PeerAddress {
 
 /// Congestion control for connections to peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Congestion {
+pub enum CongestionControl {
     /// Follows the delivery rate of the path, not single losses.
     Rate,
     /// Follows losses, like most TCP connections.
@@ -64,7 +64,7 @@ pub struct TransportSettings {
     /// The longest frame, in bytes of payload, that is sent or accepted.
     pub max_frame: usize,
     /// Congestion control for connections to peers.
-    pub congestion: Congestion,
+    pub congestion: CongestionControl,
     /// A connection over which nothing arrives for this long is dead.
     pub idle_timeout: Duration,
     /// Interval of keep-alives by the dialler. Well below a third of `idle_timeout`.
@@ -74,7 +74,7 @@ pub struct TransportSettings {
     /// The maximum backoff before dialling again.
     pub backoff_max: Duration,
     /// The supported wire versions: those of this build, except in tests.
-    pub speaks: Versions,
+    pub wire_versions: VersionRange,
 }
 
 impl TransportSettings {
@@ -110,12 +110,12 @@ impl TransportSettings {
             },
             calls_only: false,
             max_frame: MAX_FRAME,
-            congestion: Congestion::Rate,
+            congestion: CongestionControl::Rate,
             idle_timeout: Duration::from_secs(5),
             keep_alive: Duration::from_secs(1),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(2),
-            speaks: wire::VERSIONS,
+            wire_versions: wire::VERSIONS,
         }
     }
 

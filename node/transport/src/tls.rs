@@ -21,7 +21,7 @@ pub(super) const ALPN: &[u8] = b"synod-peer";
 /// A node's certificate chain and key, and the CA certificates that it trusts for its peers.
 #[derive(Debug)]
 pub struct Credentials {
-    authorities: Vec<CertificateDer<'static>>,
+    ca_certificates: Vec<CertificateDer<'static>>,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 }
@@ -29,7 +29,7 @@ pub struct Credentials {
 impl Clone for Credentials {
     fn clone(&self) -> Self {
         Self {
-            authorities: self.authorities.clone(),
+            ca_certificates: self.ca_certificates.clone(),
             chain: self.chain.clone(),
             key: self.key.clone_key(),
         }
@@ -40,7 +40,7 @@ impl Credentials {
     /// Loads credentials from PEM files: one or more CA certificates, the node's chain (its own certificate first), and
     /// its key.
     pub fn load(ca: &Path, certificate: &Path, key: &Path) -> Result<Self, TransportError> {
-        let file = |what: &'static str, path: &Path| std::fs::read(path).map_err(unusable(what, path));
+        let file = |what: &'static str, path: &Path| std::fs::read(path).map_err(file_error(what, path));
         Self::read(
             (ca, &file("CA certificate", ca)?),
             (certificate, &file("certificate", certificate)?),
@@ -51,9 +51,9 @@ impl Credentials {
     /// Parses credentials from file contents. The paths are used only in errors.
     pub fn read(ca: (&Path, &[u8]), certificate: (&Path, &[u8]), key: (&Path, &[u8])) -> Result<Self, TransportError> {
         Ok(Self {
-            authorities: certificates("CA certificate", ca.0, ca.1)?,
+            ca_certificates: certificates("CA certificate", ca.0, ca.1)?,
             chain: certificates("certificate", certificate.0, certificate.1)?,
-            key: pem::private_key(key.1).map_err(unusable("private key", key.0))?,
+            key: pem::private_key(key.1).map_err(file_error("private key", key.0))?,
         })
     }
 
@@ -64,10 +64,10 @@ impl Credentials {
 
     /// Returns the expiry of the node's certificate and of the CA that issued it. Other trusted CAs are ignored and may
     /// have expired, because both the old and the new CA are trusted during a rotation.
-    pub fn expiry(&self) -> Result<Expiry, TransportError> {
-        let ca = pem::authority_end(&self.authorities, &self.chain).map_err(tls)?;
+    pub fn expiry(&self) -> Result<CertificateExpiry, TransportError> {
+        let ca = pem::ca_expiry(&self.ca_certificates, &self.chain).map_err(tls)?;
         let node = pem::expiry(self.leaf()).map_err(tls)?;
-        Ok(Expiry { node, ca })
+        Ok(CertificateExpiry { node, ca })
     }
 
     /// Returns the configuration for accepting peers, which must present a certificate.
@@ -106,13 +106,13 @@ impl Credentials {
     }
 
     fn roots(&self) -> Result<RootCertStore, TransportError> {
-        pem::roots(&self.authorities).map_err(tls)
+        pem::roots(&self.ca_certificates).map_err(tls)
     }
 }
 
 /// When a node's certificates expire, as Unix timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expiry {
+pub struct CertificateExpiry {
     /// The node's own certificate.
     pub node: i64,
     /// The certificate of the CA that issued it.
@@ -123,7 +123,7 @@ fn tls(error: impl Into<CredentialsError>) -> TransportError {
     TransportError::Tls(error.into())
 }
 
-fn unusable<E: Into<CredentialsError>>(what: &'static str, path: &Path) -> impl FnOnce(E) -> TransportError {
+fn file_error<E: Into<CredentialsError>>(what: &'static str, path: &Path) -> impl FnOnce(E) -> TransportError {
     let path = PathBuf::from(path);
     move |reason| TransportError::Pem {
         what,
@@ -133,5 +133,5 @@ fn unusable<E: Into<CredentialsError>>(what: &'static str, path: &Path) -> impl 
 }
 
 fn certificates(what: &'static str, path: &Path, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TransportError> {
-    pem::certificates(what, pem).map_err(unusable(what, path))
+    pem::certificates(what, pem).map_err(file_error(what, path))
 }

@@ -29,23 +29,23 @@ pub const MAGIC: [u8; 4] = *b"SYND";
 /// | 8 | packed frames |
 /// | 9 | keyspaces |
 /// | 10 | vote status, and restores into a keyspace |
-pub const VERSIONS: Versions = Versions { oldest: 5, newest: 10 };
+pub const VERSIONS: VersionRange = VersionRange { oldest: 5, newest: 10 };
 /// The first version with relayed messages.
 pub const RELAYS_SINCE: u16 = 7;
 /// The first version with packed frames.
-pub(super) const PACKS_SINCE: u16 = 8;
+pub(super) const PACKING_SINCE: u16 = 8;
 /// The first version with keyspaces.
 pub const KEYSPACES_SINCE: u16 = 9;
 /// The first version that can restore a backup through the log.
-pub const COPIES_SINCE: u16 = 10;
+pub const LOG_RESTORE_SINCE: u16 = 10;
 /// The first version with maintenance permits.
-pub const LEAVES_SINCE: u16 = 10;
+pub const MAINTENANCE_SINCE: u16 = 10;
 /// The first version with write limits.
 pub const LIMITS_SINCE: u16 = 10;
 /// The first version that can read value log files.
-pub const VALUE_FILES_SINCE: u16 = 10;
+pub const VALUE_LOG_SINCE: u16 = 10;
 /// The first version with local reads on every node of a keyspace.
-pub const READS_EVERYWHERE_SINCE: u16 = 10;
+pub const LOCAL_READS_SINCE: u16 = 10;
 /// Length of a hello in bytes.
 pub const HELLO_LEN: usize = 36;
 /// The `kind` of the acceptor's welcome; the classes use their index.
@@ -61,13 +61,13 @@ pub enum WireError {
     #[error("the peer speaks wire version {theirs} and this node speaks {ours}: {advice}", advice = version_advice(*.theirs, *.ours))]
     Version {
         /// The peer's versions.
-        theirs: Versions,
+        theirs: VersionRange,
         /// This node's versions.
-        ours: Versions,
+        ours: VersionRange,
     },
     /// The hello's kind is unknown, or wrong for this stream.
     #[error("a stream of kind {0:#04x} is not expected here")]
-    Kind(u8),
+    StreamKind(u8),
     /// The checksum does not match.
     #[error("checksum {computed:#010x} of {length} bytes is not the {sent:#010x} that was sent with them")]
     Checksum {
@@ -103,7 +103,7 @@ impl WireError {
         match self {
             WireError::Magic(_) => "magic",
             WireError::Version { .. } => "version",
-            WireError::Kind(_) => "kind",
+            WireError::StreamKind(_) => "kind",
             WireError::Checksum { .. } => "checksum",
             WireError::Length { .. } => "length",
             WireError::Packing => "packing",
@@ -114,23 +114,23 @@ impl WireError {
 
 /// The contiguous range of wire versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Versions {
+pub struct VersionRange {
     /// The oldest supported version, which is at least 1.
     pub oldest: u16,
     /// The newest supported version, which is at most 255 above the oldest.
     pub newest: u16,
 }
 
-impl Versions {
+impl VersionRange {
     /// Returns the newest version that both ranges contain.
     #[must_use]
-    pub fn shared_with(self, other: Versions) -> Option<u16> {
+    pub fn shared_with(self, other: VersionRange) -> Option<u16> {
         let newest = self.newest.min(other.newest);
         (newest >= self.oldest.max(other.oldest)).then_some(newest)
     }
 }
 
-impl fmt::Display for Versions {
+impl fmt::Display for VersionRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.oldest == self.newest {
             write!(f, "{}", self.oldest)
@@ -141,7 +141,7 @@ impl fmt::Display for Versions {
 }
 
 /// Returns the next step for an administrator after a version mismatch.
-fn version_advice(theirs: Versions, ours: Versions) -> &'static str {
+fn version_advice(theirs: VersionRange, ours: VersionRange) -> &'static str {
     if theirs.oldest > ours.newest {
         "upgrade this node"
     } else {
@@ -151,7 +151,7 @@ fn version_advice(theirs: Versions, ours: Versions) -> &'static str {
 
 /// The purpose of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum StreamKind {
     /// Frames of this class follow, from the dialler.
     Frames(Class),
     /// The acceptor has accepted the dialler; nothing follows.
@@ -162,7 +162,7 @@ pub enum Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hello {
     /// The purpose of the stream.
-    pub kind: Kind,
+    pub kind: StreamKind,
     /// The cluster id.
     pub cluster_id: u64,
     /// The sender.
@@ -170,19 +170,19 @@ pub struct Hello {
     /// A random number that identifies the sender's process.
     pub incarnation: u64,
     /// The sender's wire versions.
-    pub speaks: Versions,
+    pub versions: VersionRange,
 }
 
 impl Hello {
     /// Encodes the hello.
     pub fn encode(&self) -> [u8; HELLO_LEN] {
         let kind = match self.kind {
-            Kind::Frames(class) => class.index() as u8,
-            Kind::Welcome => WELCOME,
+            StreamKind::Frames(class) => class.index() as u8,
+            StreamKind::Welcome => WELCOME,
         };
         let mut bytes = [0; HELLO_LEN];
         bytes[..4].copy_from_slice(&MAGIC);
-        let Versions { oldest, newest } = self.speaks;
+        let VersionRange { oldest, newest } = self.versions;
         bytes[4..6].copy_from_slice(&oldest.to_le_bytes());
         bytes[6] = kind;
         bytes[7] = u8::try_from(newest - oldest).expect("a build speaks few versions");
@@ -196,7 +196,7 @@ impl Hello {
 
     /// Decodes a hello for a node that supports the versions `ours`, and returns it with the negotiated version. The
     /// magic bytes and the versions are checked first, because only they have a fixed position in all versions.
-    pub fn decode(bytes: &[u8; HELLO_LEN], ours: Versions) -> Result<(Self, u16), WireError> {
+    pub fn decode(bytes: &[u8; HELLO_LEN], ours: VersionRange) -> Result<(Self, u16), WireError> {
         let mut rest = &bytes[..];
         let mut magic = [0; 4];
         rest.copy_to_slice(&mut magic);
@@ -205,7 +205,7 @@ impl Hello {
         }
         let oldest = rest.get_u16_le();
         let kind = rest.get_u8();
-        let theirs = Versions {
+        let theirs = VersionRange {
             oldest,
             newest: oldest.saturating_add(u16::from(rest.get_u8())),
         };
@@ -214,13 +214,13 @@ impl Hello {
         };
         let hello = Self {
             kind: match kind {
-                WELCOME => Kind::Welcome,
-                index => Kind::Frames(*Class::ALL.get(usize::from(index)).ok_or(WireError::Kind(kind))?),
+                WELCOME => StreamKind::Welcome,
+                index => StreamKind::Frames(*Class::ALL.get(usize::from(index)).ok_or(WireError::StreamKind(kind))?),
             },
             cluster_id: rest.get_u64_le(),
             from: NodeId(rest.get_u64_le()),
             incarnation: rest.get_u64_le(),
-            speaks: theirs,
+            versions: theirs,
         };
         let (sent, computed) = (rest.get_u32_le(), crc32c::crc32c(&bytes[..32]));
         if sent != computed {
@@ -242,17 +242,17 @@ mod tests {
 
     fn hello() -> impl Strategy<Value = Hello> {
         let kind = prop_oneof![
-            Just(Kind::Welcome),
-            Just(Kind::Frames(Class::Control)),
-            Just(Kind::Frames(Class::Replication)),
-            Just(Kind::Frames(Class::Bulk))
+            Just(StreamKind::Welcome),
+            Just(StreamKind::Frames(Class::Control)),
+            Just(StreamKind::Frames(Class::Replication)),
+            Just(StreamKind::Frames(Class::Bulk))
         ];
         (kind, any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(kind, cluster_id, from, incarnation)| Hello {
             kind,
             cluster_id,
             from: NodeId(from),
             incarnation,
-            speaks: VERSIONS,
+            versions: VERSIONS,
         })
     }
 
@@ -277,17 +277,17 @@ mod tests {
         }
     }
 
-    fn spoken(oldest: u16, newest: u16) -> Versions {
-        Versions { oldest, newest }
+    fn range(oldest: u16, newest: u16) -> VersionRange {
+        VersionRange { oldest, newest }
     }
 
-    fn hello_of(speaks: Versions) -> [u8; HELLO_LEN] {
+    fn encoded_hello(speaks: VersionRange) -> [u8; HELLO_LEN] {
         let hello = Hello {
-            kind: Kind::Welcome,
+            kind: StreamKind::Welcome,
             cluster_id: 1,
             from: NodeId(1),
             incarnation: 1,
-            speaks,
+            versions: speaks,
         };
         hello.encode()
     }
@@ -295,12 +295,12 @@ mod tests {
     #[test]
     fn two_nodes_negotiate_the_newest_common_version() {
         for (theirs, ours, talked) in [
-            (spoken(1, 1), spoken(1, 1), 1),
-            (spoken(1, 1), spoken(1, 3), 1),
-            (spoken(1, 3), spoken(1, 2), 2),
-            (spoken(2, 4), spoken(1, 3), 3),
+            (range(1, 1), range(1, 1), 1),
+            (range(1, 1), range(1, 3), 1),
+            (range(1, 3), range(1, 2), 2),
+            (range(2, 4), range(1, 3), 3),
         ] {
-            let read = Hello::decode(&hello_of(theirs), ours).map(|(hello, version)| (hello.speaks, version));
+            let read = Hello::decode(&encoded_hello(theirs), ours).map(|(hello, version)| (hello.versions, version));
             assert_eq!(read, Ok((theirs, talked)));
         }
     }
@@ -309,17 +309,17 @@ mod tests {
     fn versions_too_far_apart_are_refused_with_advice() {
         for (theirs, ours, sentence) in [
             (
-                spoken(2, 2),
-                spoken(1, 1),
+                range(2, 2),
+                range(1, 1),
                 "the peer speaks wire version 2 and this node speaks 1: upgrade this node",
             ),
             (
-                spoken(1, 2),
-                spoken(3, 4),
+                range(1, 2),
+                range(3, 4),
                 "the peer speaks wire version 1 to 2 and this node speaks 3 to 4: upgrade the peer",
             ),
         ] {
-            let error = Hello::decode(&hello_of(theirs), ours).expect_err("nothing in common");
+            let error = Hello::decode(&encoded_hello(theirs), ours).expect_err("nothing in common");
             assert_eq!(error, WireError::Version { theirs, ours });
             assert_eq!(error.to_string(), sentence);
         }
@@ -328,7 +328,7 @@ mod tests {
     /// For compatibility, these bytes must equal those of builds that did not negotiate versions.
     #[test]
     fn a_hello_with_one_version_keeps_the_original_format() {
-        let bytes = hello_of(spoken(1, 1));
+        let bytes = encoded_hello(range(1, 1));
         assert_eq!(bytes[..8], *b"SYND\x01\x00\xff\x00");
     }
 }

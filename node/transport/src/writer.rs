@@ -8,10 +8,10 @@ use quinn::{Connection, SendStream};
 use super::{
     Class,
     frames::Encoder,
-    link::Link,
-    packing::{FAR, Packer},
-    parity::Cover,
-    quic::CLOSE_GARBAGE,
+    link::PeerLink,
+    packing::{MIN_RTT_FOR_COMPRESSION, FrameCompressor},
+    parity::ParityEncoder,
+    quic::CLOSE_MALFORMED,
     wire::HELLO_LEN,
 };
 
@@ -19,12 +19,12 @@ use super::{
 const WRITE_BYTES: usize = 256 << 10;
 
 /// Writes one class's queue to its stream, combining all queued frames into a few large chunks.
-pub(super) async fn write(link: Arc<Link>, class: Class, mut stream: SendStream, connection: Connection, packs: bool) {
+pub(super) async fn write(link: Arc<PeerLink>, class: Class, mut stream: SendStream, connection: Connection, packs: bool) {
     let queue = &link.queues[class.index()];
     let mut batch = Vec::new();
     let mut encoder = Encoder::default();
     let (mut min_rtt, mut packer) = (Duration::MAX, None);
-    let mut cover = Cover::new(connection.clone(), class, link.metrics.clone(), HELLO_LEN as u64);
+    let mut cover = ParityEncoder::new(connection.clone(), class, link.metrics.clone(), HELLO_LEN as u64);
     loop {
         tokio::select! {
             biased;
@@ -36,11 +36,11 @@ pub(super) async fn write(link: Arc<Link>, class: Class, mut stream: SendStream,
         }
         batch.drain(..).for_each(|frame| encoder.push(frame));
         // Use the minimum round trip, which reflects the network. Longer samples include delays on busy machines.
-        if min_rtt >= FAR {
+        if min_rtt >= MIN_RTT_FOR_COMPRESSION {
             min_rtt = connection.stats().path.min_rtt;
         }
-        if packs && min_rtt >= FAR {
-            let saved = encoder.pack(packer.get_or_insert_with(Packer::default));
+        if packs && min_rtt >= MIN_RTT_FOR_COMPRESSION {
+            let saved = encoder.pack(packer.get_or_insert_with(FrameCompressor::default));
             link.metrics.saved.inc_by(saved as u64);
         }
         let pieces = encoder.pieces();
@@ -48,14 +48,14 @@ pub(super) async fn write(link: Arc<Link>, class: Class, mut stream: SendStream,
         cover.before_write(pieces);
         if stream.write_all_chunks(pieces).await.is_err() {
             // Either the connection has ended, or the peer has stopped this stream, and the connection is useless without it.
-            connection.close(CLOSE_GARBAGE, b"a stream was stopped");
+            connection.close(CLOSE_MALFORMED, b"a stream was stopped");
             return;
         }
         encoder.clear();
-        cover.written();
+        cover.after_write();
         link.metrics.sent(class, bytes as u64);
-        if queue.recovers() {
-            link.note_break();
+        if queue.take_recovered() {
+            link.record_loss();
         }
     }
     if stream.finish().is_ok() {

@@ -14,7 +14,7 @@ impl Breaks {
     pub(super) fn news(&mut self, transport: &Transport, peers: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         peers
             .filter(|peer| {
-                let now = transport.breaks(*peer);
+                let now = transport.loss_count(*peer);
                 self.0.insert(*peer, now).unwrap_or_default() != now
             })
             .collect()

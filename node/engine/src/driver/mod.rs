@@ -49,8 +49,8 @@ pub use roll_call::ROLLS_SINCE;
 pub use vote_checks::VoteChecks;
 
 use base::clock::Clock;
-use transport::wire::{RELAYS_SINCE, VALUE_FILES_SINCE};
-use transport::{Inbound, Transport};
+use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
+use transport::{InboundFrames, Transport};
 
 use self::roll_call::Roll;
 use self::vote_checks::LeaderView;
@@ -91,7 +91,7 @@ pub struct Driver {
     /// The peers of this log.
     pub contacts: Contacts,
     /// Frames from peers. The next driver inherits this channel.
-    pub frames: mpsc::Receiver<Inbound>,
+    pub frames: mpsc::Receiver<InboundFrames>,
     /// Progress reports from the journal, the applier and other helper threads.
     pub news: mpsc::Receiver<Input>,
     /// The sending side of `internal_inputs`.
@@ -148,7 +148,7 @@ pub struct Ended {
     /// The reason why the driver exited. After an error the node must stop.
     pub ending: Result<Ending, DriverError>,
     /// The channel with the frames that were not read yet, for the next driver.
-    pub frames: mpsc::Receiver<Inbound>,
+    pub frames: mpsc::Receiver<InboundFrames>,
 }
 
 impl Driver {
@@ -160,7 +160,7 @@ impl Driver {
     }
 
     /// Stops the threads that use the state.
-    fn end(mut self) -> mpsc::Receiver<Inbound> {
+    fn end(mut self) -> mpsc::Receiver<InboundFrames> {
         self.turn_away();
         drop(self.news);
         drop(self.snapshots);
@@ -257,7 +257,7 @@ impl Driver {
             .map_or_else(|| Instant::now() + Duration::from_secs(3600), Instant::from_std)
     }
 
-    fn receive(&mut self, now: Time, inbound: Inbound) {
+    fn receive(&mut self, now: Time, inbound: InboundFrames) {
         for frame in inbound.frames {
             if let Some(roll) = Roll::decode(&frame) {
                 self.contacts.on_roll(inbound.from, roll);
@@ -412,7 +412,7 @@ impl Driver {
             .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
         // Value logs stay disabled until all members are upgraded, so that a node can still be rolled back to a build
         // without them.
-        if !self.journal.allows_value_files() && builds::check(&status, VALUE_FILES_SINCE, "value logs").is_ok() {
+        if !self.journal.allows_value_files() && builds::check(&status, VALUE_LOG_SINCE, "value logs").is_ok() {
             self.journal.allow_value_files();
         }
     }

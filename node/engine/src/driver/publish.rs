@@ -16,7 +16,7 @@ use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::tables::RocksTables;
 use tokio::sync::watch;
 use transport::Transport;
-use transport::wire::READS_EVERYWHERE_SINCE;
+use transport::wire::LOCAL_READS_SINCE;
 
 use super::Contacts;
 use crate::builds::Builds;
@@ -194,7 +194,7 @@ impl Publisher {
         let lending = status.lending;
         let asking = status.members.iter().filter_map(|progress| {
             let version = transport.wire_version(progress.member.node);
-            let is_old = version.is_some_and(|version| version < READS_EVERYWHERE_SINCE);
+            let is_old = version.is_some_and(|version| version < LOCAL_READS_SINCE);
             let reason = is_old.then_some(Asking::Build).or(progress.unlent.map(Asking::from));
             Some((progress.member.node.0, reason.filter(|_| lending.is_some())?))
         });

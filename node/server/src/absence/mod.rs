@@ -28,7 +28,7 @@ use quorum::NodeId;
 use storage::machine::{Command, PermitChange, PermitKind, MaintenancePermits, Reply};
 use tokio::sync::watch;
 use tracing::{info, warn};
-use transport::wire::LEAVES_SINCE;
+use transport::wire::MAINTENANCE_SINCE;
 
 pub(crate) use logs::{Logs, MissingQuorum};
 
@@ -109,7 +109,7 @@ impl Absence {
     /// Grants or renews a permit for `node`.
     async fn grant(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), Refused> {
         if self.known().is_none_or(|leaves| leaves.version == 0) {
-            builds::check(&self.logs.default.status(), LEAVES_SINCE, "maintenance permits")
+            builds::check(&self.logs.default.status(), MAINTENANCE_SINCE, "maintenance permits")
                 .map_err(Refused::Unrecordable)?;
         }
         let granted = self.judge_and_record(node, seconds, kind).await;

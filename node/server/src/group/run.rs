@@ -23,7 +23,7 @@ use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tracing::{Instrument, info, warn};
-use transport::Inbound;
+use transport::InboundFrames;
 
 use super::janitor::Janitor;
 use super::log::Log;
@@ -56,7 +56,7 @@ impl Run {
         log: &Log,
         mut machine: StateMachine<RocksTables>,
         mut recovered: RecoveredState,
-        frames: mpsc::Receiver<Inbound>,
+        frames: mpsc::Receiver<InboundFrames>,
         watches: OpenWatches,
     ) -> Result<Run, FatalError> {
         let Log {

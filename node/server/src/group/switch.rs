@@ -9,7 +9,7 @@ use paxos::{ClusterId, Envelope};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
-use transport::{Inbound, Recipient};
+use transport::{InboundFrames, FrameSink};
 
 /// The maximum number of frame batches queued for one core.
 const FRAMES: usize = 4096;
@@ -20,12 +20,12 @@ const PATIENCE: Duration = Duration::from_millis(100);
 
 /// Routes incoming frames to the logs of this node. Clones share the same routes.
 #[derive(Clone, Default)]
-pub struct Switch(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<Inbound>>>>);
+pub struct Switch(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>>>);
 
 impl Switch {
     /// Registers a log, and returns the receiver of its frames.
     #[must_use]
-    pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<Inbound> {
+    pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<InboundFrames> {
         let (sender, frames) = mpsc::channel(FRAMES);
         self.logs_mut().insert(log, sender);
         frames
@@ -36,29 +36,29 @@ impl Switch {
         self.logs_mut().remove(&log);
     }
 
-    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, mpsc::Sender<Inbound>>> {
+    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the only log, if there is just one. Its core checks whether a frame belongs to it.
-    fn only(&self) -> Option<mpsc::Sender<Inbound>> {
+    fn only(&self) -> Option<mpsc::Sender<InboundFrames>> {
         let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
         logs.values().next().filter(|_| logs.len() == 1).cloned()
     }
 
-    fn log(&self, log: ClusterId) -> Option<mpsc::Sender<Inbound>> {
+    fn log(&self, log: ClusterId) -> Option<mpsc::Sender<InboundFrames>> {
         let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
         logs.get(&log).cloned()
     }
 }
 
-impl Recipient for Switch {
-    async fn take(&self, inbound: Inbound) -> bool {
+impl FrameSink for Switch {
+    async fn deliver(&self, inbound: InboundFrames) -> bool {
         if let Some(only) = self.only() {
             // Apply backpressure to the peers while the queue is full, because no other log can be delayed by it.
             return only.send(inbound).await.is_ok();
         }
-        let Inbound { from, class, frames } = inbound;
+        let InboundFrames { from, class, frames } = inbound;
         let mut sorted: BTreeMap<ClusterId, Vec<Bytes>> = BTreeMap::new();
         for frame in frames {
             if let Some(log) = Envelope::cluster_of(&frame) {
@@ -67,7 +67,7 @@ impl Recipient for Switch {
         }
         for (log, frames) in sorted {
             let Some(sender) = self.log(log) else { continue };
-            let inbound = Inbound { from, class, frames };
+            let inbound = InboundFrames { from, class, frames };
             if timeout(PATIENCE, sender.send(inbound)).await.is_err() {
                 debug!(peer = %from, log = log.0, "inbound queue of log is full, dropping frames from peer");
             }
@@ -83,8 +83,8 @@ mod tests {
 
     use super::*;
 
-    fn inbound(logs: &[u64]) -> Inbound {
-        Inbound {
+    fn inbound(logs: &[u64]) -> InboundFrames {
+        InboundFrames {
             from: NodeId(2),
             class: Class::Control,
             frames: logs
@@ -94,7 +94,7 @@ mod tests {
         }
     }
 
-    fn taken(frames: &mut mpsc::Receiver<Inbound>) -> usize {
+    fn taken(frames: &mut mpsc::Receiver<InboundFrames>) -> usize {
         std::iter::from_fn(|| frames.try_recv().ok())
             .map(|inbound| inbound.frames.len())
             .sum()
@@ -104,13 +104,13 @@ mod tests {
     async fn each_log_gets_what_is_about_it() {
         let switch = Switch::default();
         let mut one = switch.connect(ClusterId(1));
-        assert!(switch.take(inbound(&[1, 9])).await);
+        assert!(switch.deliver(inbound(&[1, 9])).await);
         assert_eq!(taken(&mut one), 2, "a single log gets all frames");
         let mut two = switch.connect(ClusterId(2));
-        assert!(switch.take(inbound(&[1, 2, 9, 2])).await);
+        assert!(switch.deliver(inbound(&[1, 2, 9, 2])).await);
         assert_eq!((taken(&mut one), taken(&mut two)), (1, 2));
         switch.disconnect(ClusterId(2));
-        assert!(switch.take(inbound(&[2])).await);
+        assert!(switch.deliver(inbound(&[2])).await);
         assert_eq!((taken(&mut one), taken(&mut two)), (1, 0));
     }
 
@@ -119,9 +119,9 @@ mod tests {
         let switch = Switch::default();
         let (mut one, _busy) = (switch.connect(ClusterId(1)), switch.connect(ClusterId(2)));
         for _ in 0..=FRAMES {
-            assert!(switch.take(inbound(&[2])).await);
+            assert!(switch.deliver(inbound(&[2])).await);
         }
-        assert!(switch.take(inbound(&[1, 2])).await);
+        assert!(switch.deliver(inbound(&[1, 2])).await);
         assert_eq!(taken(&mut one), 1);
     }
 }

@@ -28,7 +28,7 @@ use storage::machine::{
 use storage::tables::{RocksTables, TablesError};
 use tracing::info;
 use transport::frames::MAX_FRAME;
-use transport::wire::COPIES_SINCE;
+use transport::wire::LOG_RESTORE_SINCE;
 
 use super::{Pages, for_operators};
 
@@ -278,7 +278,7 @@ fn event(step: &CopyStep) -> Option<&'static str> {
 fn check_builds(pages: &Pages) -> Result<(), Refused> {
     let known = builds::check(
         &pages.requests.status(),
-        COPIES_SINCE,
+        LOG_RESTORE_SINCE,
         "restores and migrations into a keyspace",
     );
     known.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))

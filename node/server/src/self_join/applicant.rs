@@ -108,7 +108,7 @@ async fn ask_peers(
 ) -> Result<Option<Admission>, FatalError> {
     let (caller, initial) = (Caller::new(settings, transport.clone()), settings.member().cloned());
     if initial.is_some() && may_bootstrap {
-        let calls = transport.take_calls();
+        let calls = transport.accept_calls();
         // A transport accepts connections once it knows its peers.
         transport.set_peers(&[]);
         if !bootstrap::has_run_before(settings, &caller, calls).await {

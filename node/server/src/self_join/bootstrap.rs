@@ -14,7 +14,7 @@ use settings::Settings;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::{info, warn};
-use transport::Call;
+use transport::IncomingCall;
 
 use crate::calls::{Answer, Caller, Question};
 
@@ -22,7 +22,7 @@ use crate::calls::{Answer, Caller, Question};
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until it is known whether this node has run before, and answers `calls` meanwhile.
-pub(super) async fn has_run_before(settings: &Settings, caller: &Caller, calls: mpsc::Receiver<Call>) -> bool {
+pub(super) async fn has_run_before(settings: &Settings, caller: &Caller, calls: mpsc::Receiver<IncomingCall>) -> bool {
     tokio::select! {
         has_run = ask_until_known(&settings.genesis, settings.node, caller) => has_run,
         never = answer_never(calls) => match never {},
@@ -30,13 +30,13 @@ pub(super) async fn has_run_before(settings: &Settings, caller: &Caller, calls: 
 }
 
 /// Responds to other initial members that they have not run. This disk is empty, so it has no record of any node.
-async fn answer_never(mut calls: mpsc::Receiver<Call>) -> std::convert::Infallible {
+async fn answer_never(mut calls: mpsc::Receiver<IncomingCall>) -> std::convert::Infallible {
     while let Some(call) = calls.recv().await {
-        let answer = match serde_json::from_slice(&call.question) {
+        let answer = match serde_json::from_slice(&call.request) {
             Ok(Question::HasRun) => Answer::HasRun(false),
             _ => Answer::Later("that node is waiting for the cluster to bootstrap".to_owned()),
         };
-        let _ = (call.answer).send(serde_json::to_vec(&answer).expect("a response always serializes"));
+        let _ = (call.response).send(serde_json::to_vec(&answer).expect("a response always serializes"));
     }
     std::future::pending().await
 }

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::Status;
-use transport::wire::{READS_EVERYWHERE_SINCE, VERSIONS};
+use transport::wire::{LOCAL_READS_SINCE, VERSIONS};
 
 use super::{name_keyspaces, put_soon, soon, value, value_soon};
 use crate::catch_up::{SETTINGS, fill, trimmed_everywhere};
@@ -186,7 +186,7 @@ async fn every_node_serves_fresh_reads_and_no_write_needs_a_reader() {
             None => member.arguments.push(format!(
                 "--wire-versions={}-{}",
                 VERSIONS.oldest,
-                READS_EVERYWHERE_SINCE - 1
+                LOCAL_READS_SINCE - 1
             )),
         }
         member.start(true);

@@ -6,8 +6,8 @@ use prometheus::Registry;
 use quorum::NodeId;
 use tokio::sync::mpsc;
 use transport::frames::Encoder;
-use transport::wire::{Hello, Kind, VERSIONS, Versions};
-use transport::{Class, Credentials, Inbound, Transport, TransportError, TransportSettings};
+use transport::wire::{Hello, StreamKind, VERSIONS, VersionRange};
+use transport::{Class, Credentials, InboundFrames, Transport, TransportError, TransportSettings};
 
 use super::{CLUSTER, CLUSTER_ID, Node, Office, PATIENCE, identity, settings, until};
 
@@ -61,7 +61,7 @@ async fn another_cluster_with_the_same_ca_and_name_is_rejected() {
 #[tokio::test]
 async fn a_node_does_not_start_with_another_nodes_certificate() {
     let issuer = Office::open(CLUSTER);
-    let (sender, _inbound) = mpsc::channel::<Inbound>(1);
+    let (sender, _inbound) = mpsc::channel::<InboundFrames>(1);
     let wrong = settings(1, issuer.credentials(&identity(2)));
     let error = Transport::bind(wrong, sender, &Registry::new())
         .await
@@ -75,7 +75,7 @@ async fn an_address_in_use_is_a_clear_error() {
     let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
     let mut taken = settings(2, issuer.credentials(&identity(2)));
     taken.listen = one.transport.local_address();
-    let (sender, _inbound) = mpsc::channel::<Inbound>(1);
+    let (sender, _inbound) = mpsc::channel::<InboundFrames>(1);
     let error = Transport::bind(taken, sender, &Registry::new())
         .await
         .expect_err("taken");
@@ -160,11 +160,11 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
     // Nothing listens on port 9: node 2 is known and down.
     one.meet(&[(2, 9)]);
     let hello = Hello {
-        kind: Kind::Frames(Class::Control),
+        kind: StreamKind::Frames(Class::Control),
         cluster_id: CLUSTER_ID,
         from: NodeId(2),
         incarnation: 1,
-        speaks: VERSIONS,
+        versions: VERSIONS,
     };
     let hello_with = |bytes: &[u8]| [&hello.encode()[..], bytes].concat();
     let mut good = Encoder::default();
@@ -196,7 +196,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
 
     let next = VERSIONS.newest + 1;
     let newer = Hello {
-        speaks: Versions {
+        versions: VersionRange {
             oldest: next,
             newest: next,
         },
@@ -232,7 +232,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
 async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_rejected() {
     let issuer = Office::open(CLUSTER);
     let build = |node: u64, oldest, newest| TransportSettings {
-        speaks: Versions { oldest, newest },
+        wire_versions: VersionRange { oldest, newest },
         ..settings(node, issuer.credentials(&identity(node)))
     };
     let version = |of: &Node, to: u64| of.transport.wire_version(NodeId(to));

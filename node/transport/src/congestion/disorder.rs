@@ -4,40 +4,40 @@ use std::time::{Duration, Instant};
 
 /// A packet counts as reordered if it is acknowledged after a packet that was sent later by more than the round trip
 /// divided by `RTT_DIVISOR`, and by more than `MIN_REORDER_GAP`.
-const PART: u32 = 32;
-const LEAST: Duration = Duration::from_micros(500);
+const RTT_DIVISOR: u32 = 32;
+const MIN_REORDER_GAP: Duration = Duration::from_micros(500);
 
 /// A round with reordering adds this many points to the score, and any other round subtracts one. A single route change
 /// stays below the threshold.
-const POINTS: u32 = 3;
-const LIMIT: u32 = 12;
+const POINTS_PER_ROUND: u32 = 3;
+const SCORE_THRESHOLD: u32 = 12;
 
 /// Detects reordering from the acknowledgements of one connection.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Disorder {
+pub(super) struct ReorderDetector {
     /// When the newest acknowledged packet was sent.
     newest: Option<Instant>,
     in_this_round: bool,
-    points: u32,
+    score: u32,
 }
 
-impl Disorder {
-    pub(super) fn acked(&mut self, sent: Instant, round_trip: Duration) {
+impl ReorderDetector {
+    pub(super) fn on_ack(&mut self, sent: Instant, round_trip: Duration) {
         let newest = self.newest.map_or(sent, |newest| newest.max(sent));
         self.newest = Some(newest);
-        self.in_this_round |= newest - sent > LEAST.max(round_trip / PART);
+        self.in_this_round |= newest - sent > MIN_REORDER_GAP.max(round_trip / RTT_DIVISOR);
     }
 
     pub(super) fn end_round(&mut self) {
         if std::mem::take(&mut self.in_this_round) {
-            self.points = LIMIT.min(self.points + POINTS);
-        } else if !self.is_seen() {
-            self.points = self.points.saturating_sub(1);
+            self.score = SCORE_THRESHOLD.min(self.score + POINTS_PER_ROUND);
+        } else if !self.is_detected() {
+            self.score = self.score.saturating_sub(1);
         }
     }
 
     /// Returns whether reordering has been frequent. Once true, the result stays true.
-    pub(super) fn is_seen(&self) -> bool {
-        self.points == LIMIT
+    pub(super) fn is_detected(&self) -> bool {
+        self.score == SCORE_THRESHOLD
     }
 }

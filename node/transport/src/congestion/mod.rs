@@ -16,11 +16,11 @@ use quinn::{
 };
 use quinn_proto::RttEstimator;
 
-use rate::Rate;
+use rate::RateController;
 
 /// The number of packets after which a peer must acknowledge immediately. Most acknowledgements are piggybacked on
 /// data.
-pub(super) const UNACKNOWLEDGED: u32 = 10;
+pub(super) const ACK_THRESHOLD: u32 = 10;
 
 /// Creates rate-based controllers with this initial window.
 #[derive(Clone, Debug)]
@@ -29,24 +29,24 @@ pub(super) struct RateConfig {
 }
 
 /// Returns whether the congestion controller sees spare capacity on the path.
-pub(super) fn has_room(connection: &Connection) -> bool {
+pub(super) fn has_spare_capacity(connection: &Connection) -> bool {
     let control = connection.congestion_state().into_any();
-    control.downcast::<Rate>().is_ok_and(|rate| rate.has_room())
+    control.downcast::<RateController>().is_ok_and(|rate| rate.has_spare_capacity())
 }
 
 /// Returns whether the congestion controller has seen frequent, significant reordering.
-pub(super) fn is_disordered(control: Box<dyn Controller>) -> bool {
-    let control = control.into_any().downcast::<Rate>();
-    control.is_ok_and(|rate| rate.is_disordered())
+pub(super) fn has_reordering(control: Box<dyn Controller>) -> bool {
+    let control = control.into_any().downcast::<RateController>();
+    control.is_ok_and(|rate| rate.has_reordering())
 }
 
 impl ControllerFactory for RateConfig {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
-        Box::new(Rate::new(now, self.initial_window, u64::from(mtu)))
+        Box::new(RateController::new(now, self.initial_window, u64::from(mtu)))
     }
 }
 
-impl Controller for Rate {
+impl Controller for RateController {
     fn on_ack(&mut self, now: Instant, sent: Instant, bytes: u64, app_limited: bool, _rtt: &RttEstimator) {
         self.acked(now, sent, bytes, app_limited);
     }
@@ -54,7 +54,7 @@ impl Controller for Rate {
     fn on_congestion_event(&mut self, now: Instant, sent: Instant, is_persistent_congestion: bool, lost_bytes: u64) {
         self.lost(now, sent, lost_bytes);
         if is_persistent_congestion {
-            self.interrupted();
+            self.on_persistent_congestion();
         }
     }
 
@@ -63,7 +63,7 @@ impl Controller for Rate {
     }
 
     fn window(&self) -> u64 {
-        self.size()
+        self.current_window()
     }
 
     fn clone_box(&self) -> Box<dyn Controller> {

@@ -26,73 +26,73 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{UNACKNOWLEDGED, disorder::Disorder};
+use super::{ACK_THRESHOLD, disorder::ReorderDetector};
 
 /// A rate sample expires when it is older than both this many round trips and `MIN_SAMPLE_LIFETIME`, and a newer sample
 /// arrives.
-const ROUNDS: u32 = 10;
-const MEMORY: Duration = Duration::from_secs(1);
+const SAMPLE_LIFETIME_ROUNDS: u32 = 10;
+const MIN_SAMPLE_LIFETIME: Duration = Duration::from_secs(1);
 /// The fixed part of the margin, which covers acknowledgements that a busy CPU delays. The full margin adds a quarter
 /// of the round trip.
-const MARGIN: Duration = Duration::from_millis(8);
+const BASE_MARGIN: Duration = Duration::from_millis(8);
 /// The maximum time for which a peer delays an acknowledgement. This is QUIC's default.
-const ACKNOWLEDGED_LATE: Duration = Duration::from_millis(25);
+const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
 /// The percentage of lost packets that indicates congestion, and the minimum number of lost packets for that.
-const CONGESTED: u64 = 12;
-const FEWEST: u64 = 8;
+const CONGESTION_LOSS_PERCENT: u64 = 12;
+const CONGESTION_MIN_LOSSES: u64 = 8;
 /// If the queue exceeds the margin for this many rounds, competing connections must be the cause.
-const CROWDED_ROUNDS: u32 = 5;
+const COMPETITION_ROUNDS: u32 = 5;
 /// After an application-limited round without queueing, the next round may send this multiple of its size, up to a
 /// maximum.
-const BURSTS: u64 = 4;
-const LARGEST_BURST: u64 = 4 << 20;
+const BURST_GAIN: u64 = 4;
+const MAX_BURST_BYTES: u64 = 4 << 20;
 /// How long the controller stays loss-based before it checks whether the competing connections are still there.
-const CROWDED_FOR: Duration = Duration::from_secs(5);
+const LOSS_BASED_DURATION: Duration = Duration::from_secs(5);
 
 /// The minimum round trip is measured again after all samples have exceeded it by more than the margin for this long.
-const LONGER_FOR: Duration = Duration::from_secs(10);
+const MIN_RTT_EXPIRY: Duration = Duration::from_secs(10);
 
 /// The rate-based congestion controller of one path.
 #[derive(Clone, Debug)]
-pub(super) struct Rate {
+pub(super) struct RateController {
     mtu: u64,
     initial: u64,
     /// The delivery rates of recent rounds that were not application-limited, in bytes per second, with their times.
     rates: VecDeque<(Instant, f64)>,
-    round: Round,
-    shortest: Duration,
-    length: Length,
+    round: RoundStats,
+    min_rtt: Duration,
+    rtt_probe: RttProbe,
     /// The minimum window, which allows a burst after an idle period. It shrinks when bursts cause losses or queueing.
     burst: u64,
     /// Whether the controller is in slow start. Until it sees queueing or congestion, the window may double in each
     /// round trip.
-    opening: bool,
+    slow_start: bool,
     /// The fraction of the full margin that the buffers on the path can hold.
     margin: f64,
-    crowded: Crowd,
+    competition: Competition,
     /// Whether the last round was application-limited and saw neither queueing nor congestion.
-    has_room: bool,
-    disorder: Disorder,
+    has_spare_capacity: bool,
+    reordering: ReorderDetector,
 }
 
 /// The measurements of one round, which lasts from sending a packet until its acknowledgement.
 #[derive(Clone, Copy, Debug)]
-struct Round {
+struct RoundStats {
     began: Instant,
     acked: u64,
     lost: u64,
     /// Whether the sender ran out of data during the round.
-    limited: bool,
+    app_limited: bool,
     /// The minimum round-trip sample, and the sum of all samples weighted by bytes.
-    shortest: Duration,
-    waited: f64,
+    min_rtt: Duration,
+    weighted_rtt_sum: f64,
 }
 
 /// The state of the minimum round-trip measurement.
 #[derive(Clone, Copy, Debug)]
-enum Length {
+enum RttProbe {
     /// The minimum is valid: a sample was close to it at this time.
-    Met(Instant),
+    Valid(Instant),
     /// The window is minimal, so that in-flight packets and this controller's own queue drain.
     Draining,
     Measuring,
@@ -100,103 +100,103 @@ enum Length {
 
 /// Whether competing connections are filling the bottleneck's queue.
 #[derive(Clone, Copy, Debug)]
-enum Crowd {
+enum Competition {
     /// The number of consecutive rounds in which the queue exceeded this controller's margin.
     Suspected(u32),
     /// Competition was detected, so the window is loss-based.
-    Joined {
+    LossBased {
         since: Instant,
         window: u64,
         reduced: Instant,
     },
 }
 
-impl Round {
-    fn new(began: Instant) -> Round {
-        Round {
+impl RoundStats {
+    fn new(began: Instant) -> RoundStats {
+        RoundStats {
             began,
             acked: 0,
             lost: 0,
-            limited: false,
-            shortest: Duration::MAX,
-            waited: 0.0,
+            app_limited: false,
+            min_rtt: Duration::MAX,
+            weighted_rtt_sum: 0.0,
         }
     }
 
     /// Returns the mean round-trip sample.
     fn mean(&self) -> Duration {
-        Duration::from_secs_f64(self.waited / self.acked.max(1) as f64)
+        Duration::from_secs_f64(self.weighted_rtt_sum / self.acked.max(1) as f64)
     }
 }
 
-impl Rate {
-    pub(super) fn new(now: Instant, initial: u64, mtu: u64) -> Rate {
-        Rate {
+impl RateController {
+    pub(super) fn new(now: Instant, initial: u64, mtu: u64) -> RateController {
+        RateController {
             mtu,
             initial,
             rates: VecDeque::new(),
-            round: Round::new(now),
-            shortest: Duration::MAX,
-            length: Length::Met(now),
+            round: RoundStats::new(now),
+            min_rtt: Duration::MAX,
+            rtt_probe: RttProbe::Valid(now),
             burst: initial,
-            opening: true,
+            slow_start: true,
             margin: 1.0,
-            crowded: Crowd::Suspected(0),
-            has_room: false,
-            disorder: Disorder::default(),
+            competition: Competition::Suspected(0),
+            has_spare_capacity: false,
+            reordering: ReorderDetector::default(),
         }
     }
 
     /// Returns the minimum window: slightly more packets than the peer's acknowledgement threshold. With fewer packets
     /// the peer delays its acknowledgements. That looks like a longer path, and the measured rate would keep the window
     /// small forever.
-    fn smallest(&self) -> u64 {
-        u64::from(UNACKNOWLEDGED + 2) * self.mtu
+    fn min_window(&self) -> u64 {
+        u64::from(ACK_THRESHOLD + 2) * self.mtu
     }
 
     /// Returns the maximum queueing delay that this controller causes.
-    fn allowance(&self) -> Duration {
-        if self.opening {
-            return self.shortest + MARGIN;
+    fn max_queue_delay(&self) -> Duration {
+        if self.slow_start {
+            return self.min_rtt + BASE_MARGIN;
         }
-        (self.shortest / 4 + MARGIN).mul_f64(self.margin)
+        (self.min_rtt / 4 + BASE_MARGIN).mul_f64(self.margin)
     }
 
-    fn modelled(&self) -> u64 {
+    fn rate_window(&self) -> u64 {
         let highest = self.rates.iter().map(|(_, rate)| *rate).fold(0.0, f64::max);
-        let span = self.shortest.saturating_add(self.allowance());
+        let span = self.min_rtt.saturating_add(self.max_queue_delay());
         (highest * span.as_secs_f64()) as u64
     }
 
-    pub(super) fn size(&self) -> u64 {
-        if !matches!(self.length, Length::Met(_)) {
-            return self.smallest();
+    pub(super) fn current_window(&self) -> u64 {
+        if !matches!(self.rtt_probe, RttProbe::Valid(_)) {
+            return self.min_window();
         }
-        let own = match self.crowded {
-            _ if self.shortest == Duration::MAX => self.initial,
-            Crowd::Joined { window, .. } => self.modelled().max(window),
-            Crowd::Suspected(_) => self.modelled(),
+        let own = match self.competition {
+            _ if self.min_rtt == Duration::MAX => self.initial,
+            Competition::LossBased { window, .. } => self.rate_window().max(window),
+            Competition::Suspected(_) => self.rate_window(),
         };
-        own.max(self.burst).max(self.smallest())
+        own.max(self.burst).max(self.min_window())
     }
 
     pub(super) fn acked(&mut self, now: Instant, sent: Instant, bytes: u64, limited: bool) {
         let took = now.saturating_duration_since(sent);
-        self.shortest = self.shortest.min(took);
-        self.disorder.acked(sent, self.shortest);
+        self.min_rtt = self.min_rtt.min(took);
+        self.reordering.on_ack(sent, self.min_rtt);
         let round = &mut self.round;
         round.acked += bytes;
-        round.limited |= limited;
-        round.shortest = round.shortest.min(took);
-        round.waited += took.as_secs_f64() * bytes as f64;
+        round.app_limited |= limited;
+        round.min_rtt = round.min_rtt.min(took);
+        round.weighted_rtt_sum += took.as_secs_f64() * bytes as f64;
         if sent >= round.began && now > round.began {
-            let round = std::mem::replace(round, Round::new(now));
-            self.disorder.end_round();
-            if !self.measures(now, &round) {
+            let round = std::mem::replace(round, RoundStats::new(now));
+            self.reordering.end_round();
+            if !self.advance_rtt_probe(now, &round) {
                 self.end_round(now, round);
             }
         }
-        if let Crowd::Joined { window, reduced, .. } = &mut self.crowded
+        if let Competition::LossBased { window, reduced, .. } = &mut self.competition
             && !limited
             && sent > *reduced
         {
@@ -208,51 +208,51 @@ impl Rate {
 
     /// Advances the minimum round-trip measurement. Returns whether this round was part of a probe, so that its rate
     /// must be ignored.
-    fn measures(&mut self, now: Instant, round: &Round) -> bool {
-        let (length, measures) = match self.length {
-            Length::Met(_) if round.shortest <= self.shortest * 5 / 4 + MARGIN => (Length::Met(now), false),
-            Length::Met(at) if now.duration_since(at) < LONGER_FOR => (Length::Met(at), false),
-            Length::Met(_) => (Length::Draining, true),
-            Length::Draining => (Length::Measuring, true),
-            Length::Measuring => {
-                self.shortest = round.shortest;
-                self.crowded = Crowd::Suspected(0);
-                (Length::Met(now), true)
+    fn advance_rtt_probe(&mut self, now: Instant, round: &RoundStats) -> bool {
+        let (rtt_probe, advance_rtt_probe) = match self.rtt_probe {
+            RttProbe::Valid(_) if round.min_rtt <= self.min_rtt * 5 / 4 + BASE_MARGIN => (RttProbe::Valid(now), false),
+            RttProbe::Valid(at) if now.duration_since(at) < MIN_RTT_EXPIRY => (RttProbe::Valid(at), false),
+            RttProbe::Valid(_) => (RttProbe::Draining, true),
+            RttProbe::Draining => (RttProbe::Measuring, true),
+            RttProbe::Measuring => {
+                self.min_rtt = round.min_rtt;
+                self.competition = Competition::Suspected(0);
+                (RttProbe::Valid(now), true)
             }
         };
-        self.length = length;
-        measures
+        self.rtt_probe = rtt_probe;
+        advance_rtt_probe
     }
 
-    fn end_round(&mut self, now: Instant, round: Round) {
+    fn end_round(&mut self, now: Instant, round: RoundStats) {
         let span = now.duration_since(round.began);
         let rate = round.acked as f64 / span.as_secs_f64();
         let highest = self.rates.iter().all(|(_, known)| *known < rate);
-        if !round.limited || highest {
-            let memory = MEMORY.max(self.shortest * ROUNDS);
+        if !round.app_limited || highest {
+            let memory = MIN_SAMPLE_LIFETIME.max(self.min_rtt * SAMPLE_LIFETIME_ROUNDS);
             self.rates.retain(|(at, _)| now.duration_since(*at) < memory);
             self.rates.push_back((now, rate));
         }
         let sent = round.acked + round.lost;
-        let congested = round.lost >= FEWEST * self.mtu && round.lost * 100 > sent * CONGESTED;
-        let queue = round.shortest.saturating_sub(self.shortest);
-        let long = !round.limited && queue > (self.shortest / 4 + MARGIN) * 3 / 2;
-        let late = if round.acked < self.smallest() {
-            ACKNOWLEDGED_LATE
+        let congested = round.lost >= CONGESTION_MIN_LOSSES * self.mtu && round.lost * 100 > sent * CONGESTION_LOSS_PERCENT;
+        let queue = round.min_rtt.saturating_sub(self.min_rtt);
+        let long = !round.app_limited && queue > (self.min_rtt / 4 + BASE_MARGIN) * 3 / 2;
+        let late = if round.acked < self.min_window() {
+            MAX_ACK_DELAY
         } else {
             Duration::ZERO
         };
-        let wait = round.mean().saturating_sub(self.shortest + late);
-        self.has_room = round.limited && !congested && wait < self.allowance() / 2;
+        let wait = round.mean().saturating_sub(self.min_rtt + late);
+        self.has_spare_capacity = round.app_limited && !congested && wait < self.max_queue_delay() / 2;
         if congested || long {
-            self.opening = false;
-            self.burst = self.burst.min(self.modelled());
-        } else if round.limited {
-            if wait < self.allowance() / 2 {
-                let most = (round.acked * BURSTS).min(LARGEST_BURST);
+            self.slow_start = false;
+            self.burst = self.burst.min(self.rate_window());
+        } else if round.app_limited {
+            if wait < self.max_queue_delay() / 2 {
+                let most = (round.acked * BURST_GAIN).min(MAX_BURST_BYTES);
                 self.burst = self.burst.max(most.min(self.burst * 9 / 8));
-            } else if wait > self.allowance() {
-                self.burst = (self.burst * 3 / 4).max(self.modelled());
+            } else if wait > self.max_queue_delay() {
+                self.burst = (self.burst * 3 / 4).max(self.rate_window());
             }
         }
         if congested {
@@ -261,22 +261,22 @@ impl Rate {
         } else {
             self.margin = (self.margin + 0.02).min(1.0);
         }
-        self.crowded = match self.crowded {
-            Crowd::Suspected(rounds) if long && rounds + 1 < CROWDED_ROUNDS => Crowd::Suspected(rounds + 1),
-            Crowd::Suspected(_) if long => Crowd::Joined {
+        self.competition = match self.competition {
+            Competition::Suspected(rounds) if long && rounds + 1 < COMPETITION_ROUNDS => Competition::Suspected(rounds + 1),
+            Competition::Suspected(_) if long => Competition::LossBased {
                 since: now,
-                window: self.modelled(),
+                window: self.rate_window(),
                 reduced: now,
             },
-            Crowd::Suspected(_) => Crowd::Suspected(0),
-            Crowd::Joined { since, .. } if !long || now.duration_since(since) > CROWDED_FOR => Crowd::Suspected(0),
+            Competition::Suspected(_) => Competition::Suspected(0),
+            Competition::LossBased { since, .. } if !long || now.duration_since(since) > LOSS_BASED_DURATION => Competition::Suspected(0),
             joined => joined,
         };
     }
 
     pub(super) fn lost(&mut self, now: Instant, sent: Instant, bytes: u64) {
         self.round.lost += bytes;
-        if let Crowd::Joined { window, reduced, .. } = &mut self.crowded
+        if let Competition::LossBased { window, reduced, .. } = &mut self.competition
             && sent > *reduced
         {
             *window = *window * 7 / 10;
@@ -285,8 +285,8 @@ impl Rate {
     }
 
     /// Handles persistent congestion: no packet has arrived for several round trips, so the path may have changed.
-    pub(super) fn interrupted(&mut self) {
-        self.burst = self.smallest();
+    pub(super) fn on_persistent_congestion(&mut self) {
+        self.burst = self.min_window();
         self.rates.iter_mut().for_each(|(_, rate)| *rate /= 2.0);
     }
 
@@ -294,12 +294,12 @@ impl Rate {
         self.mtu = u64::from(mtu);
     }
 
-    pub(super) fn has_room(&self) -> bool {
-        self.has_room
+    pub(super) fn has_spare_capacity(&self) -> bool {
+        self.has_spare_capacity
     }
 
-    pub(super) fn is_disordered(&self) -> bool {
-        self.disorder.is_seen()
+    pub(super) fn has_reordering(&self) -> bool {
+        self.reordering.is_detected()
     }
 
     pub(super) fn initial(&self) -> u64 {

@@ -18,18 +18,18 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
     field::{add_multiple, inverse, product},
-    pieces::Pieces,
+    pieces::SparseBuffer,
 };
 
 /// The maximum number of data rows and of parity rows in a block.
-pub(super) const ROWS: usize = 32;
-pub(super) const PARITIES: usize = 8;
+pub(super) const MAX_ROWS: usize = 32;
+pub(super) const MAX_PARITY_ROWS: usize = 8;
 /// Length of a datagram's header.
 pub(super) const HEADER_LEN: usize = 20;
 
 /// A part of a stream, arranged in rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Block {
+pub(super) struct ParityBlock {
     /// The block's offset in the stream.
     pub(super) start: u64,
     pub(super) length: u32,
@@ -44,14 +44,14 @@ pub(super) struct Block {
 /// datagram = class u8 | parities u8 | width u16 | length u32 | start u64 | place u32 | bytes
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Parity {
-    pub(super) block: Block,
+pub(super) struct ParityDatagram {
+    pub(super) block: ParityBlock,
     /// The offset of `bytes` within the parity rows.
-    pub(super) place: u32,
+    pub(super) offset: u32,
     pub(super) bytes: Bytes,
 }
 
-impl Parity {
+impl ParityDatagram {
     pub(super) fn encode(&self, class: u8) -> Bytes {
         let mut datagram = BytesMut::with_capacity(HEADER_LEN + self.bytes.len());
         datagram.put_u8(class);
@@ -59,47 +59,47 @@ impl Parity {
         datagram.put_u16_le(self.block.width);
         datagram.put_u32_le(self.block.length);
         datagram.put_u64_le(self.block.start);
-        datagram.put_u32_le(self.place);
+        datagram.put_u32_le(self.offset);
         datagram.put_slice(&self.bytes);
         datagram.freeze()
     }
 
     /// Decodes a datagram after its class byte. Returns `None` if it is invalid.
-    pub(super) fn decode(mut datagram: Bytes) -> Option<Parity> {
+    pub(super) fn decode(mut datagram: Bytes) -> Option<ParityDatagram> {
         if datagram.len() < HEADER_LEN - 1 {
             return None;
         }
         let parities = datagram.get_u8();
         let width = datagram.get_u16_le();
-        let block = Block {
+        let block = ParityBlock {
             parities,
             width,
             length: datagram.get_u32_le(),
             start: datagram.get_u64_le(),
         };
-        let place = datagram.get_u32_le();
+        let offset = datagram.get_u32_le();
         let is_valid = width > 0
-            && (1..=ROWS).contains(&block.rows())
-            && (1..=PARITIES).contains(&usize::from(parities))
+            && (1..=MAX_ROWS).contains(&block.rows())
+            && (1..=MAX_PARITY_ROWS).contains(&usize::from(parities))
             && block.start.checked_add(u64::from(block.length)).is_some()
-            && place as usize + datagram.len() <= block.parity_length();
-        is_valid.then_some(Parity {
+            && offset as usize + datagram.len() <= block.parity_length();
+        is_valid.then_some(ParityDatagram {
             block,
-            place,
+            offset,
             bytes: datagram,
         })
     }
 }
 
 /// Adjacent columns in which the same rows are lost.
-struct Strip {
+struct DamagedColumns {
     columns: Range<usize>,
     lost: Vec<usize>,
     /// The parity rows to use, one for each lost row.
     parities: Vec<usize>,
 }
 
-impl Block {
+impl ParityBlock {
     fn rows(&self) -> usize {
         (self.length as usize).div_ceil(usize::from(self.width))
     }
@@ -125,18 +125,18 @@ impl Block {
         let mut parity = vec![0; self.parity_length()];
         for (index, sum) in parity.chunks_mut(width).enumerate() {
             for (row, bytes) in bytes.chunks(width).enumerate() {
-                add_multiple(sum, weight(row, index), bytes);
+                add_multiple(sum, coefficient(row, index), bytes);
             }
         }
         parity
     }
 
     /// Restores the missing bytes of the block, if there is enough parity, and returns the complete block.
-    pub(super) fn restore(&self, stream: &Pieces, parity: &Pieces) -> Option<Vec<u8>> {
-        let strips = self.strips(stream, parity)?;
+    pub(super) fn restore(&self, stream: &SparseBuffer, parity: &SparseBuffer) -> Option<Vec<u8>> {
+        let damaged_columns = self.damaged_columns(stream, parity)?;
         let mut bytes = stream.copy(self.range());
         let parity = parity.copy(0..self.parity_length() as u64);
-        for strip in strips {
+        for strip in damaged_columns {
             // Subtract the known bytes from each parity row, so that only the contribution of the lost bytes remains.
             let sums: Vec<Vec<u8>> = strip
                 .parities
@@ -146,14 +146,14 @@ impl Block {
                     for row in (0..self.rows()).filter(|row| !strip.lost.contains(row)) {
                         add_multiple(
                             &mut sum,
-                            weight(row, *index),
+                            coefficient(row, *index),
                             &bytes[self.part(row, &strip.columns, bytes.len())],
                         );
                     }
                     sum
                 })
                 .collect();
-            for (row, factors) in strip.lost.iter().zip(solve(&strip.lost, &strip.parities)) {
+            for (row, factors) in strip.lost.iter().zip(invert_coefficients(&strip.lost, &strip.parities)) {
                 let lost = self.part(*row, &strip.columns, bytes.len());
                 for (sum, factor) in sums.iter().zip(factors) {
                     add_multiple(&mut bytes[lost.clone()], factor, sum);
@@ -165,7 +165,7 @@ impl Block {
 
     /// Returns the column ranges with missing bytes, or `None` if any of them has lost more than its parity can
     /// restore.
-    fn strips(&self, stream: &Pieces, parity: &Pieces) -> Option<Vec<Strip>> {
+    fn damaged_columns(&self, stream: &SparseBuffer, parity: &SparseBuffer) -> Option<Vec<DamagedColumns>> {
         let (width, length) = (usize::from(self.width), self.length as usize);
         let relative = |range: Range<u64>, start: u64| (range.start - start) as usize..(range.end - start) as usize;
         let missing: Vec<_> = stream
@@ -187,7 +187,7 @@ impl Block {
         cuts.sort_unstable();
         cuts.dedup();
         let within = |ranges: &[Range<usize>], place: usize| ranges.iter().any(|range| range.contains(&place));
-        let mut strips = Vec::new();
+        let mut damaged_columns = Vec::new();
         for columns in cuts.windows(2).map(|cut| cut[0]..cut[1]) {
             let at = |row: &usize| row * width + columns.start;
             let lost: Vec<usize> = (0..self.rows()).filter(|row| within(&missing, at(row))).collect();
@@ -199,25 +199,25 @@ impl Block {
                 return None;
             }
             if !lost.is_empty() {
-                strips.push(Strip {
+                damaged_columns.push(DamagedColumns {
                     columns,
                     lost,
                     parities,
                 });
             }
         }
-        Some(strips)
+        Some(damaged_columns)
     }
 }
 
 /// Returns the coefficient of a data row in a parity row. The coefficients form a Cauchy matrix, so every square
 /// submatrix is invertible.
-fn weight(row: usize, parity: usize) -> u8 {
+fn coefficient(row: usize, parity: usize) -> u8 {
     inverse((row ^ (128 + parity)) as u8)
 }
 
 /// Inverts the submatrix of coefficients for these data rows and parity rows, by Gauss-Jordan elimination.
-fn solve(rows: &[usize], parities: &[usize]) -> Vec<Vec<u8>> {
+fn invert_coefficients(rows: &[usize], parities: &[usize]) -> Vec<Vec<u8>> {
     let size = rows.len();
     // The submatrix, augmented with the identity matrix.
     let mut matrix: Vec<Vec<u8>> = parities
@@ -225,7 +225,7 @@ fn solve(rows: &[usize], parities: &[usize]) -> Vec<Vec<u8>> {
         .enumerate()
         .map(|(index, parity)| {
             let unit = (0..size).map(|column| u8::from(column == index));
-            rows.iter().map(|row| weight(*row, *parity)).chain(unit).collect()
+            rows.iter().map(|row| coefficient(*row, *parity)).chain(unit).collect()
         })
         .collect();
     for column in 0..size {
@@ -251,8 +251,8 @@ mod tests {
     use super::*;
 
     /// Splits `bytes` into packets of `packet` bytes, and returns those that are not `lost`.
-    fn carry(bytes: &[u8], start: u64, packet: usize, offset: usize, lost: &[usize]) -> Pieces {
-        let mut pieces = Pieces::default();
+    fn transmit(bytes: &[u8], start: u64, packet: usize, offset: usize, lost: &[usize]) -> SparseBuffer {
+        let mut pieces = SparseBuffer::default();
         let (mut at, mut end, mut index) = (0, offset.clamp(1, packet).min(bytes.len()), 0);
         while at < bytes.len() {
             if !lost.contains(&index) {
@@ -272,15 +272,15 @@ mod tests {
             packet in 90..100_usize,
             offset in 1..100_usize,
             start in 0..u64::from(u32::MAX),
-            lost in (1..=PARITIES).prop_flat_map(|count| subsequence((0..40_usize).collect::<Vec<_>>(), count)),
+            lost in (1..=MAX_PARITY_ROWS).prop_flat_map(|count| subsequence((0..40_usize).collect::<Vec<_>>(), count)),
         ) {
-            let block = Block { start, length: bytes.len() as u32, width: 100, parities: lost.len() as u8 };
+            let block = ParityBlock { start, length: bytes.len() as u32, width: 100, parities: lost.len() as u8 };
             let parity = block.parity(&bytes);
             // `lost` indexes the stream's packets first, and then the parity packets.
             let packets = 1 + bytes.len().saturating_sub(offset.min(packet)).div_ceil(packet);
-            let stream = carry(&bytes, start, packet, offset, &lost);
+            let stream = transmit(&bytes, start, packet, offset, &lost);
             let later: Vec<usize> = lost.iter().filter(|index| **index >= packets).map(|index| index - packets).collect();
-            let parity = carry(&parity, 0, packet, packet, &later);
+            let parity = transmit(&parity, 0, packet, packet, &later);
             prop_assert_eq!(block.restore(&stream, &parity), Some(bytes));
         }
 
@@ -289,34 +289,34 @@ mod tests {
             bytes in vec(any::<u8>(), 1000..3000),
             parities in 1..=4_usize,
         ) {
-            let block = Block { start: 7, length: bytes.len() as u32, width: 100, parities: parities as u8 };
+            let block = ParityBlock { start: 7, length: bytes.len() as u32, width: 100, parities: parities as u8 };
             let lost: Vec<usize> = (0..=parities).collect();
-            let stream = carry(&bytes, 7, 100, 100, &lost);
-            let parity = carry(&block.parity(&bytes), 0, 100, 100, &[]);
+            let stream = transmit(&bytes, 7, 100, 100, &lost);
+            let parity = transmit(&block.parity(&bytes), 0, 100, 100, &[]);
             prop_assert_eq!(block.restore(&stream, &parity), None);
         }
 
         #[test]
         fn random_datagrams_never_panic(bytes in vec(any::<u8>(), 0..60)) {
-            if let Some(parity) = Parity::decode(bytes.into()) {
-                prop_assert!(parity.block.rows() <= ROWS);
+            if let Some(parity) = ParityDatagram::decode(bytes.into()) {
+                prop_assert!(parity.block.rows() <= MAX_ROWS);
             }
         }
     }
 
     #[test]
     fn a_datagram_round_trips() {
-        let block = Block {
+        let block = ParityBlock {
             start: 1 << 40,
             length: 3000,
             width: 1440,
             parities: 2,
         };
-        let parity = Parity {
+        let parity = ParityDatagram {
             block,
-            place: 1400,
+            offset: 1400,
             bytes: Bytes::from_static(b"parity"),
         };
-        assert_eq!(Parity::decode(parity.encode(1).slice(1..)), Some(parity));
+        assert_eq!(ParityDatagram::decode(parity.encode(1).slice(1..)), Some(parity));
     }
 }

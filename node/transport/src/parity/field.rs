@@ -1,15 +1,15 @@
 //! Arithmetic in GF(2⁸): addition is XOR, and every byte except zero has an inverse.
 
 /// The powers of 2, stored twice to avoid a modulo, and the logarithm of each non-zero byte.
-static TABLES: Tables = tables();
+static TABLES: LogTables = tables();
 
-struct Tables {
+struct LogTables {
     powers: [u8; 510],
     logarithms: [u8; 256],
 }
 
-const fn tables() -> Tables {
-    let mut tables = Tables {
+const fn tables() -> LogTables {
+    let mut tables = LogTables {
         powers: [0; 510],
         logarithms: [0; 256],
     };

@@ -6,8 +6,8 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::block::{Block, Parity};
-use super::reassembly::Reassembly;
+use super::block::{ParityBlock, ParityDatagram};
+use super::reassembly::Reassembler;
 
 const DATAGRAM: u8 = 0;
 const STREAM: u8 = 1;
@@ -16,34 +16,34 @@ pub(crate) const SEED_STREAM: &[u8] = b"the second row of this block is lost";
 
 /// Returns the bytes that the reader of the stream gets.
 pub(crate) fn run(mut events: &[u8]) -> BytesMut {
-    let (mut reassembly, mut stream) = (Reassembly::new(0), BytesMut::new());
+    let (mut reassembly, mut stream) = (Reassembler::new(0), BytesMut::new());
     while let [kind, length, rest @ ..] = events {
         let body;
         (body, events) = rest.split_at(rest.len().min(usize::from(*length)));
         if *kind == DATAGRAM {
-            if let Some(parity) = Parity::decode(Bytes::copy_from_slice(body)) {
+            if let Some(parity) = ParityDatagram::decode(Bytes::copy_from_slice(body)) {
                 reassembly.insert_parity(parity);
             }
         } else if let Some((offset, bytes)) = body.split_first_chunk() {
             reassembly.insert(u16::from_le_bytes(*offset).into(), Bytes::copy_from_slice(bytes));
         }
         let before = stream.len();
-        assert_eq!(reassembly.hand_on(&mut stream), stream.len() - before);
+        assert_eq!(reassembly.deliver(&mut stream), stream.len() - before);
     }
     stream
 }
 
 /// Returns the events for a block with one lost row, and its parity.
 pub(crate) fn seed() -> Vec<u8> {
-    let block = Block {
+    let block = ParityBlock {
         start: 0,
         length: SEED_STREAM.len() as u32,
         width: 8,
         parities: 2,
     };
-    let parity = Parity {
+    let parity = ParityDatagram {
         block,
-        place: 0,
+        offset: 0,
         bytes: block.parity(SEED_STREAM).into(),
     };
     let events = [

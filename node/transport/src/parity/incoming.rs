@@ -7,25 +7,25 @@ use futures_util::FutureExt;
 use quinn::RecvStream;
 use tokio::{io::AsyncReadExt, sync::mpsc};
 
-use super::{block::Parity, reassembly::Reassembly};
+use super::{block::ParityDatagram, reassembly::Reassembler};
 
 /// If more than this many bytes are waiting for a lost packet, each read is delayed by `BACKPRESSURE_DELAY`.
-const WAITING_MAX: usize = 64 << 20;
-const SLOWED_BY: Duration = Duration::from_millis(10);
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
+const BACKPRESSURE_DELAY: Duration = Duration::from_millis(10);
 /// The maximum number of chunks to process before the in-order bytes are returned.
-const PIECES_AT_ONCE: usize = 128;
+const MAX_CHUNKS_PER_READ: usize = 128;
 
 /// An inbound stream, together with its parity datagrams.
-pub(crate) struct Incoming {
+pub(crate) struct RecoveringStream {
     stream: RecvStream,
     parity: mpsc::Receiver<Bytes>,
     /// The number of bytes returned in order.
     read: u64,
     /// Set once the first parity datagram arrives. Until then, QUIC orders the stream.
-    reassembly: Option<Reassembly>,
+    reassembly: Option<Reassembler>,
 }
 
-impl Incoming {
+impl RecoveringStream {
     /// Wraps a stream from which `read` bytes were already read.
     pub(crate) fn new(stream: RecvStream, parity: mpsc::Receiver<Bytes>, read: u64) -> Self {
         Self {
@@ -46,24 +46,24 @@ impl Incoming {
                     return read;
                 }
                 Some(datagram) = self.parity.recv() => {
-                    self.reassembly = Some(Reassembly::new(self.read));
-                    self.take_parity(datagram);
+                    self.reassembly = Some(Reassembler::new(self.read));
+                    self.on_parity(datagram);
                 }
             }
         }
         loop {
-            if self.waiting() > WAITING_MAX {
-                tokio::time::sleep(SLOWED_BY).await;
+            if self.waiting() > MAX_BUFFERED_BYTES {
+                tokio::time::sleep(BACKPRESSURE_DELAY).await;
             }
-            let mut more = self.take_in().await?;
-            for _ in 0..PIECES_AT_ONCE {
-                match self.take_in().now_or_never() {
+            let mut more = self.receive_next().await?;
+            for _ in 0..MAX_CHUNKS_PER_READ {
+                match self.receive_next().now_or_never() {
                     Some(Ok(came)) if more => more = came,
                     // Return the received bytes first. After an error, the next read reports it again.
                     _ => break,
                 }
             }
-            let read = self.reassembly.as_mut().map_or(0, |reassembly| reassembly.hand_on(to));
+            let read = self.reassembly.as_mut().map_or(0, |reassembly| reassembly.deliver(to));
             if read > 0 || !more {
                 return Ok(read);
             }
@@ -72,29 +72,29 @@ impl Incoming {
 
     /// Returns the number of bytes restored from parity since the last call.
     pub(crate) fn take_restored(&mut self) -> u64 {
-        self.reassembly.as_mut().map_or(0, Reassembly::take_restored)
+        self.reassembly.as_mut().map_or(0, Reassembler::take_restored)
     }
 
     fn waiting(&self) -> usize {
-        self.reassembly.as_ref().map_or(0, Reassembly::waiting)
+        self.reassembly.as_ref().map_or(0, Reassembler::waiting)
     }
 
     /// Processes one stream chunk or parity datagram. Returns false at the end of the stream.
-    async fn take_in(&mut self) -> io::Result<bool> {
+    async fn receive_next(&mut self) -> io::Result<bool> {
         tokio::select! {
             biased;
             chunk = self.stream.read_chunk(usize::MAX, false) => match (chunk?, &mut self.reassembly) {
                 (Some(chunk), Some(reassembly)) => reassembly.insert(chunk.offset, chunk.bytes),
                 _ => return Ok(false),
             },
-            Some(datagram) = self.parity.recv() => self.take_parity(datagram),
+            Some(datagram) = self.parity.recv() => self.on_parity(datagram),
         }
         Ok(true)
     }
 
-    fn take_parity(&mut self, datagram: Bytes) {
+    fn on_parity(&mut self, datagram: Bytes) {
         // Invalid parity is ignored.
-        if let (Some(parity), Some(reassembly)) = (Parity::decode(datagram), &mut self.reassembly) {
+        if let (Some(parity), Some(reassembly)) = (ParityDatagram::decode(datagram), &mut self.reassembly) {
             reassembly.insert_parity(parity);
         }
     }

@@ -23,5 +23,5 @@ mod incoming;
 mod pieces;
 mod reassembly;
 
-pub(super) use cover::Cover;
-pub(super) use incoming::Incoming;
+pub(super) use cover::ParityEncoder;
+pub(super) use incoming::RecoveringStream;

@@ -6,9 +6,9 @@ use bytes::Bytes;
 
 /// A byte buffer with gaps, stored as non-overlapping chunks.
 #[derive(Debug, Default)]
-pub(super) struct Pieces(BTreeMap<u64, Bytes>);
+pub(super) struct SparseBuffer(BTreeMap<u64, Bytes>);
 
-impl Pieces {
+impl SparseBuffer {
     /// Stores the bytes of a chunk that are not present yet, and returns their number.
     pub(super) fn insert(&mut self, at: u64, bytes: Bytes) -> usize {
         let missing = self.missing(at..at + bytes.len() as u64);
@@ -24,15 +24,15 @@ impl Pieces {
     /// Returns the gaps in `range`.
     pub(super) fn missing(&self, range: Range<u64>) -> Vec<Range<u64>> {
         let mut missing = Vec::new();
-        let mut from = range.start;
-        for (at, piece) in self.within(&range) {
-            if *at > from {
-                missing.push(from..*at);
+        let mut chunk_at = range.start;
+        for (at, piece) in self.overlapping(&range) {
+            if *at > chunk_at {
+                missing.push(chunk_at..*at);
             }
-            from = from.max(at + piece.len() as u64);
+            chunk_at = chunk_at.max(at + piece.len() as u64);
         }
-        if from < range.end {
-            missing.push(from..range.end);
+        if chunk_at < range.end {
+            missing.push(chunk_at..range.end);
         }
         missing
     }
@@ -40,23 +40,23 @@ impl Pieces {
     /// Returns a copy of `range`, with zeros in the gaps.
     pub(super) fn copy(&self, range: Range<u64>) -> Vec<u8> {
         let mut whole = vec![0; (range.end - range.start) as usize];
-        for (at, piece) in self.within(&range) {
-            let (from, to) = (range.start.max(*at), range.end.min(at + piece.len() as u64));
-            whole[(from - range.start) as usize..(to - range.start) as usize]
-                .copy_from_slice(&piece[(from - at) as usize..(to - at) as usize]);
+        for (at, piece) in self.overlapping(&range) {
+            let (chunk_at, to) = (range.start.max(*at), range.end.min(at + piece.len() as u64));
+            whole[(chunk_at - range.start) as usize..(to - range.start) as usize]
+                .copy_from_slice(&piece[(chunk_at - at) as usize..(to - at) as usize]);
         }
         whole
     }
 
     /// Returns the bytes from the offset `place` to the end of their chunk.
-    pub(super) fn from(&self, place: u64) -> Option<Bytes> {
+    pub(super) fn chunk_at(&self, place: u64) -> Option<Bytes> {
         let (at, piece) = self.0.range(..=place).next_back()?;
         let passed = (place - at) as usize;
         (passed < piece.len()).then(|| piece.slice(passed..))
     }
 
     /// Drops the chunks that end at or before the offset `place`.
-    pub(super) fn forget_before(&mut self, place: u64) {
+    pub(super) fn discard_before(&mut self, place: u64) {
         while let Some(first) = self.0.first_entry()
             && first.key() + first.get().len() as u64 <= place
         {
@@ -65,7 +65,7 @@ impl Pieces {
     }
 
     /// Returns the chunks that overlap `range`, in order.
-    fn within(&self, range: &Range<u64>) -> impl Iterator<Item = (&u64, &Bytes)> {
+    fn overlapping(&self, range: &Range<u64>) -> impl Iterator<Item = (&u64, &Bytes)> {
         let before = self.0.range(..range.start).next_back();
         let first = before
             .filter(|(at, piece)| *at + piece.len() as u64 > range.start)

@@ -5,34 +5,34 @@ use std::collections::{BTreeMap, btree_map::Entry};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    block::{Block, Parity},
-    pieces::Pieces,
+    block::{ParityBlock, ParityDatagram},
+    pieces::SparseBuffer,
 };
 
 /// The number of delivered bytes that are retained for parity that arrives later. This is the size of the longest
 /// block.
-const KEPT: u64 = 256 << 10;
+const RETAINED_BYTES: u64 = 256 << 10;
 /// The maximum number of blocks whose parity is buffered.
-const BLOCKS: usize = 256;
+const MAX_BLOCKS: usize = 256;
 
 /// The received parts of a stream and of its parity.
 #[derive(Debug)]
-pub(super) struct Reassembly {
+pub(super) struct Reassembler {
     /// The stream offset of the next byte to deliver.
     next: u64,
-    stream: Pieces,
+    stream: SparseBuffer,
     /// The number of buffered bytes that are waiting for earlier ones.
     waiting: usize,
-    blocks: BTreeMap<u64, (Block, Pieces)>,
+    blocks: BTreeMap<u64, (ParityBlock, SparseBuffer)>,
     restored: u64,
 }
 
-impl Reassembly {
+impl Reassembler {
     /// Starts reassembly at the stream offset `next`.
     pub(super) fn new(next: u64) -> Self {
         Self {
             next,
-            stream: Pieces::default(),
+            stream: SparseBuffer::default(),
             waiting: 0,
             blocks: BTreeMap::new(),
             restored: 0,
@@ -56,25 +56,25 @@ impl Reassembly {
     }
 
     /// Adds a parity datagram.
-    pub(super) fn insert_parity(&mut self, parity: Parity) {
+    pub(super) fn insert_parity(&mut self, parity: ParityDatagram) {
         let block = parity.block;
         if block.range().end <= self.next {
             return;
         }
-        let full = self.blocks.len() >= BLOCKS;
+        let full = self.blocks.len() >= MAX_BLOCKS;
         let (_, pieces) = match self.blocks.entry(block.start) {
             Entry::Occupied(known) if known.get().0 == block => known.into_mut(),
-            Entry::Vacant(new) if !full => new.insert((block, Pieces::default())),
+            Entry::Vacant(new) if !full => new.insert((block, SparseBuffer::default())),
             _ => return,
         };
-        pieces.insert(u64::from(parity.place), parity.bytes);
+        pieces.insert(u64::from(parity.offset), parity.bytes);
     }
 
     /// Appends the bytes that are now in order to `to`, and returns their number.
-    pub(super) fn hand_on(&mut self, to: &mut BytesMut) -> usize {
+    pub(super) fn deliver(&mut self, to: &mut BytesMut) -> usize {
         let before = self.next;
         loop {
-            while let Some(bytes) = self.stream.from(self.next) {
+            while let Some(bytes) = self.stream.chunk_at(self.next) {
                 self.next += bytes.len() as u64;
                 self.waiting -= bytes.len();
                 to.put(bytes);
@@ -83,7 +83,7 @@ impl Reassembly {
                 break;
             }
         }
-        self.stream.forget_before(self.next.saturating_sub(KEPT));
+        self.stream.discard_before(self.next.saturating_sub(RETAINED_BYTES));
         while let Some(first) = self.blocks.first_entry()
             && first.get().0.range().end <= self.next
         {
@@ -138,9 +138,9 @@ mod tests {
             deliveries in vec(delivery(), 40),
             parities in 1..4_u8,
         ) {
-            let mut arrivals: Vec<(usize, u64, Result<Bytes, Parity>)> = Vec::new();
+            let mut arrivals: Vec<(usize, u64, Result<Bytes, ParityDatagram>)> = Vec::new();
             let mut sent = 0;
-            let mut arrive = |bytes: Result<Bytes, Parity>, at: u64| {
+            let mut arrive = |bytes: Result<Bytes, ParityDatagram>, at: u64| {
                 let late = match deliveries[sent % deliveries.len()] {
                     Delivery::Arrives => 0,
                     Delivery::Late(by) => by,
@@ -156,20 +156,20 @@ mod tests {
                 for (packet, bytes) in part.chunks(190).enumerate() {
                     arrive(Ok(Bytes::copy_from_slice(bytes)), start + 190 * packet as u64);
                 }
-                let block = Block { start, length: part.len() as u32, width: 200, parities };
+                let block = ParityBlock { start, length: part.len() as u32, width: 200, parities };
                 for (packet, bytes) in block.parity(part).chunks(190).enumerate() {
                     let place = 190 * packet as u32;
-                    arrive(Err(Parity { block, place, bytes: Bytes::copy_from_slice(bytes) }), 0);
+                    arrive(Err(ParityDatagram { block, offset: place, bytes: Bytes::copy_from_slice(bytes) }), 0);
                 }
             }
             arrivals.sort_by_key(|(when, ..)| *when);
-            let (mut reassembly, mut read) = (Reassembly::new(0), BytesMut::new());
+            let (mut reassembly, mut read) = (Reassembler::new(0), BytesMut::new());
             for (_, at, bytes) in arrivals {
                 match bytes {
                     Ok(bytes) => reassembly.insert(at, bytes),
                     Err(parity) => reassembly.insert_parity(parity),
                 }
-                reassembly.hand_on(&mut read);
+                reassembly.deliver(&mut read);
             }
             prop_assert_eq!(&read[..], &bytes[..]);
             prop_assert_eq!(reassembly.waiting(), 0);
@@ -180,28 +180,28 @@ mod tests {
     #[test]
     fn a_lost_packet_does_not_hold_up_what_comes_after_it() {
         let sent: Vec<u8> = (0..1000_u32).map(|byte| byte as u8).collect();
-        let block = Block {
+        let block = ParityBlock {
             start: 0,
             length: 1000,
             width: 200,
             parities: 1,
         };
-        let (mut reassembly, mut read) = (Reassembly::new(0), BytesMut::new());
+        let (mut reassembly, mut read) = (Reassembler::new(0), BytesMut::new());
         for at in [0, 200, 600, 800] {
             reassembly.insert(at as u64, Bytes::copy_from_slice(&sent[at..at + 200]));
         }
-        assert_eq!(reassembly.hand_on(&mut read), 400);
-        let parity = Parity {
+        assert_eq!(reassembly.deliver(&mut read), 400);
+        let parity = ParityDatagram {
             block,
-            place: 0,
+            offset: 0,
             bytes: block.parity(&sent).into(),
         };
         reassembly.insert_parity(parity);
-        assert_eq!(reassembly.hand_on(&mut read), 600);
+        assert_eq!(reassembly.deliver(&mut read), 600);
         assert_eq!(&read[..], &sent[..]);
         assert_eq!(reassembly.take_restored(), 200);
         // The retransmission of the lost packet arrives.
         reassembly.insert(400, Bytes::copy_from_slice(&sent[400..600]));
-        assert_eq!(reassembly.hand_on(&mut read), 0);
+        assert_eq!(reassembly.deliver(&mut read), 0);
     }
 }

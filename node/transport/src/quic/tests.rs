@@ -12,11 +12,11 @@ use rustls_pki_types::PrivatePkcs8KeyDer;
 use super::*;
 
 /// The duration of a rate measurement. It follows a warm-up of a third of this time.
-const MEASURED: Duration = Duration::from_secs(9);
+const MEASUREMENT_TIME: Duration = Duration::from_secs(9);
 
 /// The properties of a path, which are the same in both directions.
 #[derive(Clone, Copy, Debug)]
-struct Path {
+struct SimulatedPath {
     /// The minimum and maximum delay of a packet in milliseconds.
     delay: (f64, f64),
     loss: f64,
@@ -26,7 +26,7 @@ struct Path {
 
 /// The packets in transit.
 struct Network {
-    path: Path,
+    path: SimulatedPath,
     /// The packets by arrival time and a tie-breaker, each with the side that receives it.
     packets: BTreeMap<(Instant, u64), (usize, BytesMut)>,
     /// When the queue towards each side becomes empty.
@@ -35,7 +35,7 @@ struct Network {
 }
 
 impl Network {
-    fn draw(&mut self) -> f64 {
+    fn next_random(&mut self) -> f64 {
         self.random = self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         (self.random >> 11) as f64 / (1_u64 << 53) as f64
     }
@@ -47,8 +47,8 @@ impl Network {
         }
         self.idle[to] = begin + Duration::from_secs_f64(packet.len() as f64 / self.path.rate);
         let (least, most) = self.path.delay;
-        let delay = Duration::from_secs_f64((least + (most - least) * self.draw()) / 1000.0);
-        if self.draw() >= self.path.loss {
+        let delay = Duration::from_secs_f64((least + (most - least) * self.next_random()) / 1000.0);
+        if self.next_random() >= self.path.loss {
             let arrival = (self.idle[to] + delay, self.random);
             self.packets.insert(arrival, (to, packet.into()));
         }
@@ -60,15 +60,15 @@ fn address(side: usize) -> SocketAddr {
 }
 
 /// A sender, side 0, and its receiver.
-struct Pair {
+struct ConnectionPair {
     now: Instant,
     endpoints: [Endpoint; 2],
     connections: Vec<Connection>,
     network: Network,
 }
 
-impl Pair {
-    fn dial(path: Path, transport: TransportConfig) -> Pair {
+impl ConnectionPair {
+    fn dial(path: SimulatedPath, transport: TransportConfig) -> ConnectionPair {
         let certified = rcgen::generate_simple_self_signed(["peer".to_owned()]).expect("a certificate");
         let (certificate, transport) = (certified.cert.der().clone(), Arc::new(transport));
         let key = PrivatePkcs8KeyDer::from(certified.signing_key.serialize_der());
@@ -87,7 +87,7 @@ impl Pair {
             idle: [now; 2],
             random: 1,
         };
-        Pair {
+        ConnectionPair {
             now,
             endpoints,
             connections: vec![dialled],
@@ -143,15 +143,15 @@ impl Pair {
 
 /// Measures the in-order throughput in bytes per second, without parity, for a sender that keeps at most `window` bytes
 /// unacknowledged, as a leader does. Also returns the packet ordering that the sender observed.
-fn carry(path: Path, window: usize, transport: TransportConfig) -> (f64, Order) {
-    let mut pair = Pair::dial(path, transport);
+fn measure(path: SimulatedPath, window: usize, transport: TransportConfig) -> (f64, PacketOrdering) {
+    let mut pair = ConnectionPair::dial(path, transport);
     while pair.connections[0].is_handshaking() {
         pair.step();
     }
     let stream = pair.connections[0].streams().open(Dir::Uni).expect("there is room");
-    let (begin, back) = (pair.now + MEASURED / 3, Duration::from_secs_f64(path.delay.1 / 1000.0));
+    let (begin, back) = (pair.now + MEASUREMENT_TIME / 3, Duration::from_secs_f64(path.delay.1 / 1000.0));
     let (mut answers, mut room, mut arrived) = (VecDeque::new(), window, 0);
-    while pair.now < begin + MEASURED {
+    while pair.now < begin + MEASUREMENT_TIME {
         while let Some((_, bytes)) = answers.pop_front_if(|(at, _)| *at <= pair.now) {
             room += bytes;
         }
@@ -164,18 +164,18 @@ fn carry(path: Path, window: usize, transport: TransportConfig) -> (f64, Order) 
         answers.push_back((pair.now + back, bytes));
         arrived += if pair.now > begin { bytes } else { 0 };
     }
-    let order = Order::seen_by(pair.connections[0].congestion_state().clone_box());
-    (arrived as f64 / MEASURED.as_secs_f64(), order)
+    let order = PacketOrdering::observed_by(pair.connections[0].congestion_state().clone_box());
+    (arrived as f64 / MEASUREMENT_TIME.as_secs_f64(), order)
 }
 
-fn ours(order: Order) -> TransportConfig {
-    transport_config(Duration::from_secs(60), Congestion::Rate, order)
+fn synod_config(order: PacketOrdering) -> TransportConfig {
+    transport_config(Duration::from_secs(60), CongestionControl::Rate, order)
 }
 
 /// Returns a configuration with QUIC's default loss detection, which reacts fastest.
-fn hasty() -> TransportConfig {
-    let (mut config, mut acks) = (ours(Order::Kept), AckFrequencyConfig::default());
-    acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED));
+fn default_loss_config() -> TransportConfig {
+    let (mut config, mut acks) = (synod_config(PacketOrdering::InOrder), AckFrequencyConfig::default());
+    acks.ack_eliciting_threshold(VarInt::from_u32(ACK_THRESHOLD));
     config.ack_frequency_config(Some(acks)).packet_threshold(3);
     config
 }
@@ -186,11 +186,11 @@ const MBIT: f64 = 125_000.0;
 fn reordering_is_detected_and_then_costs_little_throughput() {
     for delay in [(20.0, 22.0), (15.0, 25.0), (10.0, 30.0), (2.0, 4.0), (90.0, 110.0)] {
         let (loss, rate, window) = (0.0, 50.0 * MBIT, 64_000);
-        let path = Path { delay, loss, rate };
-        assert_eq!(carry(path, window, ours(Order::Kept)).1, Order::Mixed, "{path:?}");
-        let (mixed, _) = carry(path, window, ours(Order::Mixed));
+        let path = SimulatedPath { delay, loss, rate };
+        assert_eq!(measure(path, window, synod_config(PacketOrdering::InOrder)).1, PacketOrdering::Reordered, "{path:?}");
+        let (mixed, _) = measure(path, window, synod_config(PacketOrdering::Reordered));
         let delay = (delay.1, delay.1);
-        let (even, _) = carry(Path { delay, ..path }, window, hasty());
+        let (even, _) = measure(SimulatedPath { delay, ..path }, window, default_loss_config());
         assert!(
             mixed > 0.9 * even,
             "{path:?}: {mixed} bytes a second, and {even} in order"
@@ -202,9 +202,9 @@ fn reordering_is_detected_and_then_costs_little_throughput() {
 fn a_lossy_path_is_about_as_fast_as_with_default_loss_detection() {
     for (loss, mbit, window) in [(0.02, 8.0, 128_000), (0.02, 8.0, 1_000_000), (0.005, 100.0, 256_000)] {
         let (delay, rate) = ((35.0, 35.0), mbit * MBIT);
-        let path = Path { delay, loss, rate };
-        let ((got, order), (best, _)) = (carry(path, window, ours(Order::Kept)), carry(path, window, hasty()));
-        assert_eq!(order, Order::Kept, "{path:?}");
+        let path = SimulatedPath { delay, loss, rate };
+        let ((got, order), (best, _)) = (measure(path, window, synod_config(PacketOrdering::InOrder)), measure(path, window, default_loss_config()));
+        assert_eq!(order, PacketOrdering::InOrder, "{path:?}");
         assert!(got > 0.85 * best, "{path:?}: {got} bytes a second, and {best} at best");
     }
 }

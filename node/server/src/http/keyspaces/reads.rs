@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use storage::machine::{KeyspaceChange, ReadMode};
-use transport::wire::READS_EVERYWHERE_SINCE;
+use transport::wire::LOCAL_READS_SINCE;
 
 use super::{Desk, Refused};
 
@@ -27,7 +27,7 @@ impl Desk {
                 longest.as_millis()
             )));
         }
-        let upgraded = self.check_all_builds(&log, READS_EVERYWHERE_SINCE, "local reads");
+        let upgraded = self.check_all_builds(&log, LOCAL_READS_SINCE, "local reads");
         match (upgraded, write_within) {
             (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(Refused::for_now(reason)),
             // Local reads are already disabled, and an older build could not read the entry that disables them.
