@@ -68,7 +68,7 @@ use engine::shares::Share;
 use engine::slow_requests::{RequestTimer, SlowRequests};
 use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
-use settings::{Origins, TOKEN_LIFE};
+use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
 use status::NodeStatus;
 
 use services::auth::{Passwords, Rights};
@@ -93,7 +93,7 @@ pub struct Api {
     /// For `default` only: the other keyspaces that must be open before the node is ready.
     awaited: Option<Awaited>,
     /// The origins that may make cross-origin requests.
-    origins: Arc<Origins>,
+    origins: Arc<AllowedOrigins>,
     /// How clients address this keyspace; `None` for `default`.
     further: Option<Arc<Further>>,
     /// The auth revision at which the current request was authorized; `None` while authentication is disabled.
@@ -193,12 +193,12 @@ impl Api {
                 backups: Arc::new(Semaphore::new(1)),
             }),
             watches: None,
-            token_life: TOKEN_LIFE,
+            token_life: DEFAULT_AUTH_TOKEN_TTL,
             share: Share::new(&Registry::new()),
             slow_requests: None,
             ready_lag: u64::MAX,
             awaited: None,
-            origins: Arc::new(Origins::none()),
+            origins: Arc::new(AllowedOrigins::none()),
             further: None,
             rights: None,
         }
@@ -242,7 +242,7 @@ impl Api {
 
     /// Sets the origins that may make cross-origin requests.
     #[must_use]
-    pub fn with_origins(self, origins: Origins) -> Api {
+    pub fn with_origins(self, origins: AllowedOrigins) -> Api {
         let origins = Arc::new(origins);
         Api { origins, ..self }
     }

@@ -48,7 +48,7 @@ impl Part {
         }
         let part = Part::of(place);
         let file = private::create(&part).map_err(ArchiveError::io(&part))?;
-        let reserve = reserve::at(folder(place));
+        let reserve = reserve::for_directory(folder(place));
         let file = PartWriter {
             file,
             reserve: reserve.clone(),

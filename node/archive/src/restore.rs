@@ -64,7 +64,7 @@ pub fn restore(
     // of an interrupted restore, and the next restore replaces them.
     let made = Store::create_with(dir, &identity, |making| {
         let staged = stage(&saved, making, &identity, &facts, bump, &reserve).and_then(|()| {
-            let path = making.join(restored::KEPT);
+            let path = making.join(restored::FILE_NAME);
             std::fs::write(&path, restored::to_text(epoch)).map_err(ArchiveError::io(&path))
         });
         staged.map_err(|error| error.to_string())

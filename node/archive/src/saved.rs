@@ -59,7 +59,7 @@ impl Saved {
 
     /// Like [`BackupFile::open_with`], for a command without settings. Sorts in `dir`.
     pub(super) fn open(path: &Path, dir: &Path) -> Result<Saved, ArchiveError> {
-        Saved::open_with(path, &settings::reserve::at(dir))
+        Saved::open_with(path, &settings::reserve::for_directory(dir))
     }
 
     /// Verifies the file, and calls `take` with the bytes of each snapshot piece.

@@ -12,8 +12,8 @@ use indicatif::{ProgressBar, ProgressStyle};
 use quorum::NodeId;
 use serde_json::{Value, json};
 use settings::FOUNDED;
-use settings::join::KEPT;
-use settings::keyspace::FOLDER;
+use settings::join::FILE_NAME;
+use settings::keyspace::KEYSPACES_DIR;
 use storage::{InspectError, Inspection, ExtraEntry, InspectionProgress, DiskHealth};
 
 use super::Format;
@@ -372,9 +372,9 @@ fn to_json(findings: &Findings) -> Value {
 /// Describes a file other than the journal and the state. The store checks those two itself.
 fn what(leftover: &ExtraEntry) -> &'static str {
     match leftover.name.as_str() {
-        KEPT => "the join document; the node needs it at every start",
+        FILE_NAME => "the join document; the node needs it at every start",
         FOUNDED => "members and quorum system of the first start; the node needs them at every start",
-        FOLDER => "the other keyspaces",
+        KEYSPACES_DIR => "the other keyspaces",
         _ => leftover.what,
     }
 }

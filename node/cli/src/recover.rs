@@ -9,8 +9,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use archive::recover::{Recovered, Wreck, recover};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use settings::keyspace::{DEFAULT, Record};
-use settings::{Layers, Settings, private};
+use settings::keyspace::{DEFAULT, KeyspaceRecord};
+use settings::{SettingsLayers, Settings, private};
 use storage::{DirectoryStatus, Store};
 
 use super::environment::environment;
@@ -99,27 +99,27 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf)> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
-    let layers = Layers::new()
+    let layers = SettingsLayers::new()
         .with_file(&arguments.settings)?
         .with_environment(environment());
     let mut settings = Settings::resolve(&layers)?;
     if let Some(disk) = arguments.from.first() {
-        settings.begin_as(disk)?;
+        settings.load_initial_configuration(disk)?;
     }
     let mut folders = arguments.from.clone();
     if arguments.keyspace != DEFAULT {
         let records = arguments.from.iter().map(|disk| record(disk, &arguments.keyspace));
-        let records: Vec<Record> = records.collect::<Result<_, _>>()?;
+        let records: Vec<KeyspaceRecord> = records.collect::<Result<_, _>>()?;
         check_alike(&arguments.from, &records)?;
-        settings = settings.of_keyspace(&records[0])?;
+        settings = settings.for_keyspace(&records[0])?;
         folders = arguments
             .from
             .iter()
             .zip(&records)
-            .map(|(disk, record)| Record::dir(disk, record.number()))
+            .map(|(disk, record)| KeyspaceRecord::dir(disk, record.number()))
             .collect();
     }
-    private::close_new(&arguments.to);
+    private::restrict_new_files(&arguments.to);
     let report = arguments.report.clone().unwrap_or_else(|| {
         let mut name = arguments.to.as_os_str().to_owned();
         name.push(".report");
@@ -174,17 +174,17 @@ fn next_steps(arguments: &Arguments, report: &Path) -> String {
 }
 
 /// Returns the record of `keyspace` on `disk`, and fails if the keyspace's directory is missing there.
-fn record(disk: &Path, keyspace: &str) -> Result<Record> {
-    let known: Vec<Record> = Record::all(disk).into_iter().flatten().collect();
+fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
+    let known: Vec<KeyspaceRecord> = KeyspaceRecord::load_all(disk).into_iter().flatten().collect();
     let shown = disk.display();
     let Some(record) = known.iter().rfind(|record| record.name() == keyspace) else {
-        let names: Vec<&str> = [DEFAULT].into_iter().chain(known.iter().map(Record::name)).collect();
+        let names: Vec<&str> = [DEFAULT].into_iter().chain(known.iter().map(KeyspaceRecord::name)).collect();
         bail!(
             "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data folder of a node; leave out those without it",
             names.join(", ")
         );
     };
-    if Store::directory_status(&Record::dir(disk, record.number())) != DirectoryStatus::Something {
+    if Store::directory_status(&KeyspaceRecord::dir(disk, record.number())) != DirectoryStatus::Something {
         bail!("{shown} has lost the folder of {keyspace}: leave it out");
     }
     Ok(record.clone())
@@ -192,8 +192,8 @@ fn record(disk: &Path, keyspace: &str) -> Result<Record> {
 
 /// Checks that all disks hold the same keyspace. A disk that was offline may still hold a purged keyspace whose name
 /// has since been reused.
-fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<()> {
-    let newest = records.iter().map(Record::number).max();
+fn check_alike(disks: &[PathBuf], records: &[KeyspaceRecord]) -> Result<()> {
+    let newest = records.iter().map(KeyspaceRecord::number).max();
     let mut all = disks.iter().zip(records);
     match all.find(|(_, record)| Some(record.number()) != newest) {
         None => Ok(()),
@@ -207,7 +207,7 @@ fn check_alike(disks: &[PathBuf], records: &[Record]) -> Result<()> {
 
 /// Returns a reminder about the other keyspaces on the disks, if there are any.
 fn others(arguments: &Arguments) -> Option<String> {
-    let records = arguments.from.iter().flat_map(|disk| Record::all(disk)).flatten();
+    let records = arguments.from.iter().flat_map(|disk| KeyspaceRecord::load_all(disk)).flatten();
     let names: BTreeSet<String> = records.map(|record| record.name().to_owned()).collect();
     let names: Vec<String> = names.into_iter().collect();
     (!names.is_empty()).then(|| {

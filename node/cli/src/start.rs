@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use settings::{Layers, Log, LogFormat, Settings};
+use settings::{SettingsLayers, LogSettings, LogFormat, Settings};
 use storage::{DirectoryStatus, Store};
 use time::OffsetDateTime;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -75,7 +75,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Err(error) => return invalid_usage("start", error),
     };
     start_logging(&settings.log);
-    for remark in settings.remarks() {
+    for remark in settings.warnings() {
         tracing::warn!("{remark}");
     }
     let bootstrap = match founds(arguments, &settings) {
@@ -83,7 +83,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Err(error) => return invalid_usage("start", error),
     };
     abort_on_panic();
-    settings::private::close(&settings.data_dir);
+    settings::private::restrict(&settings.data_dir);
     let start = server::Start {
         bootstrap,
         exit_with_stdin: arguments.exit_with_stdin,
@@ -117,7 +117,7 @@ fn leave(code: i32) -> ! {
 }
 
 fn resolve(arguments: &Arguments) -> Result<Settings> {
-    let mut layers = Layers::new();
+    let mut layers = SettingsLayers::new();
     if let Some(path) = &arguments.settings {
         layers = layers.with_file(path)?;
     }
@@ -147,7 +147,7 @@ pub(super) fn named(path: &Path) -> Result<&str> {
 }
 
 /// Sets up logging to standard error; standard output is reserved for results.
-fn start_logging(log: &Log) {
+fn start_logging(log: &LogSettings) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(&log.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)

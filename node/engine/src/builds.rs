@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorum::NodeId;
-use settings::join::keep_text;
+use settings::join::write_atomically;
 use status::{MemberStatus, NodeStatus};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -58,7 +58,7 @@ fn read(data_dir: &Path) -> Option<Versions> {
 fn write(data_dir: &Path, versions: &Versions) -> std::io::Result<()> {
     let head = "# The wire version of the last connection to each node. Written by the node.\n\n";
     let lines = versions.iter().map(|(node, version)| format!("{node} = {version}\n"));
-    keep_text(data_dir, KEPT, &(head.to_owned() + &lines.collect::<String>()))
+    write_atomically(data_dir, KEPT, &(head.to_owned() + &lines.collect::<String>()))
 }
 
 /// Persists every change until the sender is dropped.

@@ -110,7 +110,7 @@ struct ScrubThread<'s> {
 
 impl ScrubThread<'_> {
     fn run(self) {
-        let mut rest = WARM_UP.min(self.parts.settings.rest);
+        let mut rest = WARM_UP.min(self.parts.settings.pause);
         loop {
             if self.wait(rest).is_err() {
                 return;
@@ -128,7 +128,7 @@ impl ScrubThread<'_> {
                 Err(Cut::Stopped) => return,
                 Err(cut) => return self.give_up(cut),
             }
-            rest = self.parts.settings.rest;
+            rest = self.parts.settings.pause;
         }
     }
 
@@ -317,7 +317,7 @@ mod tests {
             guard: StateGuard::new(dir, move || has_peers, ends),
             settings: ScrubSettings {
                 rate_limit: Some(RateLimit::new(1 << 40)),
-                rest: Duration::from_secs(1),
+                pause: Duration::from_secs(1),
             },
             metrics: ScrubMetrics::new(&Registry::new()),
             progress: Arc::default(),

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use quorum::{Member, NodeId, Proposal};
 use serde::{Deserialize, Serialize};
-use settings::{Certificates, Settings};
+use settings::{PeerCertificateFiles, Settings};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
@@ -90,7 +90,7 @@ pub(crate) enum CallError {
 #[derive(Clone)]
 pub(crate) struct Caller {
     me: NodeId,
-    certificates: Certificates,
+    certificates: PeerCertificateFiles,
     transport: Transport,
     /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
@@ -119,7 +119,7 @@ impl Caller {
     /// Loads the certificates. They are read for each call, because they may have been renewed.
     fn credentials(&self) -> Result<Credentials, TransportError> {
         let files = &self.certificates;
-        Credentials::load(&files.authority, &files.certificate, &files.key)
+        Credentials::load(&files.ca, &files.certificate, &files.key)
     }
 
     pub(crate) async fn ask(&self, peer: &PeerAddress, question: &Question) -> Result<Answer, CallError> {

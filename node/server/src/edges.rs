@@ -153,7 +153,7 @@ impl Edges {
         if settings
             .client_tls
             .as_ref()
-            .is_none_or(|files| files.keyspaces.is_none())
+            .is_none_or(|files| files.keyspace_ca_dir.is_none())
         {
             listen::abandon_tenants(&settings.data_dir);
         }
@@ -227,7 +227,7 @@ impl Edges {
         .with_watches(handles.watches.clone())
         .with_share(handles.share.clone())
         .with_slow_requests(handles.slow_requests.clone())
-        .with_token_life(settings.timing.token_life)
+        .with_token_life(settings.timing.auth_token_ttl)
         .with_ready_lag(settings.limits.ready_lag)
         .with_awaited(others.as_ref().map(|others| others.directory.awaited().clone()))
         .with_origins(settings.cors.clone());
@@ -245,9 +245,9 @@ impl Edges {
             checks: api::single_checks(api.clone()),
             request_timeout: settings.timing.request_timeout,
             listen: settings.listen,
-            operator_token: settings.operator_token.clone(),
+            operator_token: settings.admin_token_file.clone(),
             commits: handles.consensus.commits(),
-            backup: api::backup_page(api.clone(), settings.operator_token.is_some()),
+            backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
             present: handles.present,
             callers: api.callers(),
             largest_request: limits.max_request_bytes,

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use base::renewed;
 use engine::metrics::RenewalMetrics;
-use settings::Certificates;
+use settings::PeerCertificateFiles;
 use time::OffsetDateTime;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -36,7 +36,7 @@ enum ReloadError {
 
 /// Watches the files until `stop` becomes true. `seen` is their content from before the current certificate was loaded.
 pub(super) async fn run(
-    files: Certificates,
+    files: PeerCertificateFiles,
     seen: Content,
     transport: Transport,
     metrics: RenewalMetrics,
@@ -66,8 +66,8 @@ pub(super) async fn run(
     renewed::poll_for_changes(seen, || content(&files), renew, stop).await;
 }
 
-fn paths(files: &Certificates) -> [PathBuf; 3] {
-    [&files.authority, &files.certificate, &files.key].map(PathBuf::clone)
+fn paths(files: &PeerCertificateFiles) -> [PathBuf; 3] {
+    [&files.ca, &files.certificate, &files.key].map(PathBuf::clone)
 }
 
 /// Formats a Unix time as a date.
@@ -77,7 +77,7 @@ fn day(seconds: i64) -> String {
 }
 
 /// Reads the current contents of the files.
-pub(super) async fn content(files: &Certificates) -> Content {
+pub(super) async fn content(files: &PeerCertificateFiles) -> Content {
     let mut read = [Vec::new(), Vec::new(), Vec::new()];
     for (path, bytes) in paths(files).iter().zip(&mut read) {
         let there = tokio::fs::read(path).await;

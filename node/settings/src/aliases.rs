@@ -31,15 +31,15 @@ mod tests {
     use super::*;
     use crate::keys::variable;
     use crate::tests::MINIMAL;
-    use crate::{Layers, Settings};
+    use crate::{SettingsLayers, Settings};
 
     const FILE: usize = 0;
     const ENVIRONMENT: usize = 1;
     const FLAGS: usize = 2;
 
     /// Builds layers from entries of the form (layer, key, value).
-    fn layers(entries: &[(usize, &str, &str)]) -> Layers {
-        let (mut layers, mut text) = (Layers::new(), String::new());
+    fn layers(entries: &[(usize, &str, &str)]) -> SettingsLayers {
+        let (mut layers, mut text) = (SettingsLayers::new(), String::new());
         for (layer, key, value) in entries {
             match *layer {
                 FILE => text += &format!("{key} = \"{value}\"\n"),
@@ -56,7 +56,7 @@ mod tests {
         if !merged.errors.is_empty() {
             return Err(merged.errors.iter().map(ToString::to_string).collect());
         }
-        let keys = crate::keys::Keys::new(merged.values, None);
+        let keys = crate::keys::SettingsReader::new(merged.values, None);
         assert_eq!(old_name(key).and_then(|old| keys.peek(old)), None);
         Ok(keys.peek(key).expect("a value"))
     }
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn errors_use_the_name_that_was_written_and_suggest_the_current_one() {
         let error = |line: &str| {
-            let layers = Layers::new().with_text("f", PathBuf::new(), format!("{line}{MINIMAL}"));
+            let layers = SettingsLayers::new().with_text("f", PathBuf::new(), format!("{line}{MINIMAL}"));
             Settings::resolve(&layers).expect_err(line).0[0].to_string()
         };
         assert!(error("hand_back = 5").starts_with("f line 1: hand_back is "));
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn variables_that_resemble_only_the_end_of_a_new_name_are_still_ignored() {
-        let layers = Layers::new().with_text("f", PathBuf::new(), MINIMAL.to_owned());
+        let layers = SettingsLayers::new().with_text("f", PathBuf::new(), MINIMAL.to_owned());
         let layers = layers.with_environment([("SYNOD_CA_FILE", "x"), ("SYNOD_MAX_ROUND_TRIP", "x")]);
         Settings::resolve(&layers).expect("they belong to another program");
     }

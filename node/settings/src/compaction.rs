@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use super::keys::{self, Keys};
+use super::keys::{self, SettingsReader};
 use super::units;
 
 /// Settings of automatic compaction by the leader.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Compaction {
+pub struct CompactionSettings {
     /// How much history to keep.
-    pub keep: Keep,
+    pub keep: Retention,
     /// How often the leader checks whether to compact.
     pub interval: Duration,
 }
 
 /// The amount of history to keep.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum Retention {
     /// All history, until a client compacts.
     Everything,
     /// This number of revisions.
@@ -26,10 +26,10 @@ pub enum Keep {
 }
 
 /// The lower bound of the interval, because each compaction makes every node scan its store.
-const LEAST_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-impl Compaction {
-    pub(super) fn read(keys: &mut Keys) -> Option<Compaction> {
+impl CompactionSettings {
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<CompactionSettings> {
         let mode = keys.or("compaction.mode", "off", |text| {
             ["off", "revisions", "age"]
                 .into_iter()
@@ -40,22 +40,22 @@ impl Compaction {
             Some("revisions") => {
                 let count = |text: &str| keys::integer(text, 1..=u64::from(u32::MAX));
                 keys.or("compaction.keep", 10_000, count)
-                    .map(|count| Keep::Revisions(i64::try_from(count).unwrap_or(i64::MAX)))
+                    .map(|count| Retention::Revisions(i64::try_from(count).unwrap_or(i64::MAX)))
             }
             Some("age") => keys
                 .or("compaction.keep", Duration::from_secs(3600), units::duration)
-                .map(Keep::Age),
+                .map(Retention::Age),
             // The key is accepted but unused, because it has a meaning only in the other modes.
-            _ => keys.or("compaction.keep", (), |_| Ok(())).map(|()| Keep::Everything),
+            _ => keys.or("compaction.keep", (), |_| Ok(())).map(|()| Retention::Everything),
         };
         let interval = keys.or("compaction.interval", Duration::from_secs(300), units::duration);
-        let compaction = Compaction {
+        let compaction = CompactionSettings {
             keep: keep?,
             interval: interval?,
         };
         mode?;
-        if compaction.interval < LEAST_INTERVAL {
-            keys.fault(
+        if compaction.interval < MIN_INTERVAL {
+            keys.add_error(
                 "compaction.interval",
                 "is shorter than a second: the nodes would spend most of their time compacting",
             );

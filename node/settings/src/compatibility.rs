@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::{Layers, Settings, document, genesis};
+use super::{SettingsLayers, Settings, document, genesis};
 
 const FIXTURE: &str = include_str!("../testdata/settings-0.2.0.txt");
 
@@ -21,7 +21,7 @@ fn complete(fragment: &str) -> String {
 }
 
 /// Adds the variables that the systemd unit and the manifests of 0.2.0 set.
-fn with_deployment_environment(layers: Layers, dir: &Path) -> Layers {
+fn with_deployment_environment(layers: SettingsLayers, dir: &Path) -> SettingsLayers {
     layers.with_environment([
         ("SYNOD_NODE", Path::new("1")),
         ("SYNOD_DATA_DIR", dir),
@@ -47,11 +47,11 @@ fn every_published_settings_file_loads() {
             text.to_owned()
         };
         // `synod quorum check` and `synod quorum apply` look for unknown keys in this way.
-        assert_eq!(genesis::strangers(&document::parse(title, &text).0), [], "{title}");
-        let layers = Layers::new().with_text(title, dir.path().to_owned(), text);
+        assert_eq!(genesis::unknown_keys(&document::parse(title, &text).0), [], "{title}");
+        let layers = SettingsLayers::new().with_text(title, dir.path().to_owned(), text);
         let settings = Settings::resolve(&with_deployment_environment(layers, dir.path()));
         let settings = settings.unwrap_or_else(|errors| panic!("{errors}"));
-        assert_eq!(settings.certificates.authority, Path::new("ca.pem"), "{title}");
-        assert!(settings.ignored.is_empty(), "{title}");
+        assert_eq!(settings.certificates.ca, Path::new("ca.pem"), "{title}");
+        assert!(settings.ignored_variables.is_empty(), "{title}");
     }
 }

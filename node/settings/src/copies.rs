@@ -10,19 +10,19 @@ use std::path::{Component, Path, PathBuf};
 
 /// A directory that a setting names. Its files are read directly or through their copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Folder {
+pub struct CredentialDirectory {
     /// The path as given in the setting.
     pub path: PathBuf,
     pub(super) copies: Option<PathBuf>,
 }
 
-impl From<PathBuf> for Folder {
-    fn from(path: PathBuf) -> Folder {
-        Folder { path, copies: None }
+impl From<PathBuf> for CredentialDirectory {
+    fn from(path: PathBuf) -> CredentialDirectory {
+        CredentialDirectory { path, copies: None }
     }
 }
 
-impl Folder {
+impl CredentialDirectory {
     /// Returns the name and a readable path of each file in the directory.
     ///
     /// # Errors
@@ -31,29 +31,29 @@ impl Folder {
         match (list(&self.path), self.copies.as_deref()) {
             (Ok(files), copies) => Ok(files
                 .into_iter()
-                .map(|(name, file)| (name, readable(file, copies)))
+                .map(|(name, file)| (name, readable_path(file, copies)))
                 .collect()),
             (Err(error), Some(copies)) if error.kind() == ErrorKind::PermissionDenied => {
                 // An empty directory has no copies, but neither has a misspelt one, so this is reported as an error.
                 let advice = "give the node read access, or move it below the directory that the systemd unit copies and make sure that it is not empty";
-                copies_of_all(&self.path, copies).ok_or_else(|| io::Error::other(format!("{error}; {advice}")))
+                find_directory_copies(&self.path, copies).ok_or_else(|| io::Error::other(format!("{error}; {advice}")))
             }
             (Err(error), _) => Err(error),
         }
     }
 }
 
-fn list(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
+fn list(directory: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let named = |entry: fs::DirEntry| (entry.file_name().to_string_lossy().into_owned(), entry.path());
-    fs::read_dir(folder)?.map(|entry| entry.map(named)).collect()
+    fs::read_dir(directory)?.map(|entry| entry.map(named)).collect()
 }
 
 /// Returns the original name and the copy of each file of the directory, or `None` if there are no copies.
-fn copies_of_all(folder: &Path, copies: &Path) -> Option<Vec<(String, PathBuf)>> {
+fn find_directory_copies(directory: &Path, copies: &Path) -> Option<Vec<(String, PathBuf)>> {
     let all = list(copies).ok()?;
-    names(folder).into_iter().find_map(|folder| {
+    copy_names(directory).into_iter().find_map(|directory| {
         let own = |(name, copy): &(String, PathBuf)| {
-            let name = name.strip_prefix(&folder)?.strip_prefix('_')?;
+            let name = name.strip_prefix(&directory)?.strip_prefix('_')?;
             Some((name.to_owned(), copy.clone()))
         };
         Some(all.iter().filter_map(own).collect::<Vec<_>>()).filter(|found| !found.is_empty())
@@ -61,22 +61,22 @@ fn copies_of_all(folder: &Path, copies: &Path) -> Option<Vec<(String, PathBuf)>>
 }
 
 /// Returns `file`, unless reading it is not permitted and the credentials directory has a copy.
-pub(super) fn readable(file: PathBuf, folder: Option<&Path>) -> PathBuf {
+pub(super) fn readable_path(file: PathBuf, directory: Option<&Path>) -> PathBuf {
     let is_forbidden = || File::open(&file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
-    match folder {
-        Some(folder) if is_forbidden() => copy(&file, folder).unwrap_or(file),
+    match directory {
+        Some(directory) if is_forbidden() => copy(&file, directory).unwrap_or(file),
         _ => file,
     }
 }
 
-fn copy(file: &Path, folder: &Path) -> Option<PathBuf> {
-    let mut copies = names(file).into_iter().map(|name| folder.join(name));
+fn copy(file: &Path, directory: &Path) -> Option<PathBuf> {
+    let mut copies = copy_names(file).into_iter().map(|name| directory.join(name));
     copies.find(|copy| copy.is_file())
 }
 
 /// Returns the names that a copy of `path` may have. Longer names come first, because files in different directories
 /// may have the same name.
-fn names(path: &Path) -> Vec<String> {
+fn copy_names(path: &Path) -> Vec<String> {
     let parts = path.components().filter_map(|component| match component {
         Component::Normal(part) => part.to_str(),
         _ => None,
@@ -90,39 +90,39 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copy_is_found_by_the_name_of_its_file_and_first_by_that_of_its_folder() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn the_copy_with_the_longest_matching_name_is_used() {
+        let directory = tempfile::tempdir().expect("a folder");
         let file = Path::new("/etc/synod/certificates/node.pem");
-        assert_eq!(copy(file, folder.path()), None);
+        assert_eq!(copy(file, directory.path()), None);
         for name in ["node.pem", "certificates_node.pem"] {
-            std::fs::write(folder.path().join(name), "x").expect("written");
-            assert_eq!(copy(file, folder.path()), Some(folder.path().join(name)));
+            std::fs::write(directory.path().join(name), "x").expect("written");
+            assert_eq!(copy(file, directory.path()), Some(directory.path().join(name)));
         }
-        assert_eq!(copy(Path::new("/etc/synod/other.pem"), folder.path()), None);
+        assert_eq!(copy(Path::new("/etc/synod/other.pem"), directory.path()), None);
     }
 
     #[test]
-    fn the_files_of_a_folder_are_found_among_the_copies_of_others() {
+    fn the_files_of_a_directory_are_found_among_the_copies_of_others() {
         let copies = tempfile::tempdir().expect("a folder");
         let copy = |name| copies.path().join(name);
         for name in ["certificates_tenants_orders.pem", "certificates_tenants.pem", "ca.pem"] {
             fs::write(copy(name), "x").expect("written");
         }
-        let found = |folder| copies_of_all(Path::new(folder), copies.path());
+        let found = |directory| find_directory_copies(Path::new(directory), copies.path());
         let orders = ("orders.pem".to_owned(), copy("certificates_tenants_orders.pem"));
         assert_eq!(found("/etc/synod/certificates/tenants/"), Some(vec![orders]));
         assert_eq!(found("/etc/synod/certificates/tenant"), None);
     }
 
     #[test]
-    fn a_file_that_may_be_read_or_is_not_there_is_taken_as_it_is_named() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (own, copies) = (folder.path().join("node.pem"), folder.path().join("copies"));
+    fn a_readable_or_missing_file_is_not_replaced_by_its_copy() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let (own, copies) = (directory.path().join("node.pem"), directory.path().join("copies"));
         std::fs::create_dir(&copies).expect("a folder");
         std::fs::write(copies.join("node.pem"), "old").expect("written");
-        assert_eq!(readable(own.clone(), Some(&copies)), own);
+        assert_eq!(readable_path(own.clone(), Some(&copies)), own);
         std::fs::write(&own, "new").expect("written");
-        assert_eq!(readable(own.clone(), Some(&copies)), own);
-        assert_eq!(readable(own.clone(), None), own);
+        assert_eq!(readable_path(own.clone(), Some(&copies)), own);
+        assert_eq!(readable_path(own.clone(), None), own);
     }
 }

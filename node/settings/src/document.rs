@@ -4,11 +4,11 @@ use config::{Map, Value, ValueKind};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::fault::Fault;
+use super::fault::SettingError;
 
 /// Parses `text`, and returns the valid values and the syntax errors. `name` is the file name for error messages.
-pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<Fault>) {
-    let lines = Lines {
+pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<SettingError>) {
+    let lines = LineIndex {
         name,
         starts: line_starts(text),
     };
@@ -17,14 +17,14 @@ pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<Fault>) {
         .iter()
         .map(|error| {
             let at = error.span().map_or(0, |span| span.start);
-            Fault::new(&lines.origin(at), "", format!("not TOML: {}", error.message()))
+            SettingError::new(&lines.origin(at), "", format!("not TOML: {}", error.message()))
         })
         .collect();
     (lines.table(table.get_ref()), faults)
 }
 
 /// Converts a value to a plain TOML value for serde, without its origin.
-pub fn plain(value: &Value) -> toml::Value {
+pub fn to_toml(value: &Value) -> toml::Value {
     match &value.kind {
         ValueKind::Nil => toml::Value::String(String::new()),
         ValueKind::Boolean(flag) => toml::Value::Boolean(*flag),
@@ -36,14 +36,14 @@ pub fn plain(value: &Value) -> toml::Value {
         ValueKind::U128(number) => toml::Value::String(number.to_string()),
         ValueKind::Float(number) => toml::Value::Float(*number),
         ValueKind::String(text) => toml::Value::String(text.clone()),
-        ValueKind::Array(items) => toml::Value::Array(items.iter().map(plain).collect()),
+        ValueKind::Array(items) => toml::Value::Array(items.iter().map(to_toml).collect()),
         ValueKind::Table(table) => {
-            toml::Value::Table(table.iter().map(|(key, value)| (key.clone(), plain(value))).collect())
+            toml::Value::Table(table.iter().map(|(key, value)| (key.clone(), to_toml(value))).collect())
         }
     }
 }
 
-struct Lines<'a> {
+struct LineIndex<'a> {
     name: &'a str,
     starts: Vec<usize>,
 }
@@ -57,7 +57,7 @@ fn line_starts(text: &str) -> Vec<usize> {
     std::iter::once(0).chain(breaks).collect()
 }
 
-impl Lines<'_> {
+impl LineIndex<'_> {
     fn origin(&self, at: usize) -> String {
         let line = self.starts.partition_point(|start| *start <= at);
         format!("{} line {line}", self.name)
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_know_their_lines_and_errors_theirs() {
+    fn values_and_errors_have_line_numbers() {
         let (values, faults) = parse("f", "a = 1\n\n[b]\nc = \"x\"\n[[d]]\ne = 2\n");
         assert_eq!(faults, []);
         assert_eq!(values["a"].origin(), Some("f line 1"));

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// One error in the settings: its origin, key and description.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub struct SettingError {
     /// The origin of the value, for example `synod.toml line 12` or `SYNOD_NODE`; empty for a missing key.
     pub origin: String,
     /// The line number if the value comes from a file, otherwise 0. Errors are sorted by it.
@@ -15,15 +15,15 @@ pub struct Fault {
     pub reason: String,
 }
 
-impl Fault {
+impl SettingError {
     /// Creates an error, taking the line number from `origin`.
     #[must_use]
-    pub fn new(origin: &str, key: &str, reason: impl Into<String>) -> Fault {
+    pub fn new(origin: &str, key: &str, reason: impl Into<String>) -> SettingError {
         let line = origin
             .rsplit_once(" line ")
             .and_then(|(_, line)| line.parse().ok())
             .unwrap_or(0);
-        Fault {
+        SettingError {
             origin: origin.to_owned(),
             line,
             key: key.to_owned(),
@@ -32,19 +32,19 @@ impl Fault {
     }
 }
 
-impl Ord for Fault {
-    fn cmp(&self, other: &Fault) -> std::cmp::Ordering {
+impl Ord for SettingError {
+    fn cmp(&self, other: &SettingError) -> std::cmp::Ordering {
         (self.line, &self.key, &self.reason).cmp(&(other.line, &other.key, &other.reason))
     }
 }
 
-impl PartialOrd for Fault {
-    fn partial_cmp(&self, other: &Fault) -> Option<std::cmp::Ordering> {
+impl PartialOrd for SettingError {
+    fn partial_cmp(&self, other: &SettingError) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for SettingError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.origin.is_empty() {
             write!(f, "{}: ", self.origin)?;
@@ -58,9 +58,9 @@ impl fmt::Display for Fault {
 
 /// All errors in one set of settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Faults(pub Vec<Fault>);
+pub struct SettingsErrors(pub Vec<SettingError>);
 
-impl fmt::Display for Faults {
+impl fmt::Display for SettingsErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.len() {
             1 => f.write_str("the settings have an error:")?,
@@ -73,4 +73,4 @@ impl fmt::Display for Faults {
     }
 }
 
-impl std::error::Error for Faults {}
+impl std::error::Error for SettingsErrors {}

@@ -12,21 +12,21 @@ use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
 use super::FileError;
-use super::join::keep_text;
+use super::join::write_atomically;
 
 /// The name of the file in the data directory.
-pub const KEPT: &str = "founded.toml";
+pub const FILE_NAME: &str = "founded.toml";
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Founding {
+struct BootstrapRecord {
     cluster: String,
     genesis: Proposal,
 }
 
 /// Loads the initial configuration from the data directory. Returns `None` before the first start.
 pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> {
-    let path = data_dir.join(KEPT);
+    let path = data_dir.join(FILE_NAME);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -38,7 +38,7 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> 
         remedy: "Copy it from another initial member, or remove it if `system` and [[member]] in the settings are unchanged since \
                  the first start",
     };
-    let founding: Founding = toml::from_str(&text).map_err(|error| changed(&error.message()))?;
+    let founding: BootstrapRecord = toml::from_str(&text).map_err(|error| changed(&error.message()))?;
     Configuration::new(founding.genesis)
         .map(Some)
         .map_err(|faults| changed(&faults))
@@ -54,17 +54,17 @@ pub(super) fn unreadable_message(path: &Path, error: &std::io::Error) -> String 
 }
 
 /// Writes the initial configuration durably, unless the file exists already.
-pub(super) fn keep(data_dir: &Path, cluster: &str, genesis: &Configuration) -> std::io::Result<()> {
-    if data_dir.join(KEPT).exists() {
+pub(super) fn save(data_dir: &Path, cluster: &str, genesis: &Configuration) -> std::io::Result<()> {
+    if data_dir.join(FILE_NAME).exists() {
         return Ok(());
     }
-    let founding = Founding {
+    let founding = BootstrapRecord {
         cluster: cluster.to_owned(),
         genesis: genesis.proposal().clone(),
     };
     let text = toml::to_string(&founding).expect("a configuration is plain data");
     let head = "# Members and quorum system of the first start. Written by the node; no edit changes the cluster.\n\n";
-    keep_text(data_dir, KEPT, &(head.to_owned() + &text))
+    write_atomically(data_dir, FILE_NAME, &(head.to_owned() + &text))
 }
 
 /// Returns the recorded initial configuration, with the names and addresses of members updated from the current
@@ -82,7 +82,7 @@ pub(super) fn effective(founded: &Configuration, written: &Configuration) -> Con
 }
 
 /// Returns whether two configurations have the same quorums, ignoring the names and addresses of members.
-pub(super) fn decides_alike(one: &Configuration, other: &Configuration) -> bool {
+pub(super) fn has_same_quorums(one: &Configuration, other: &Configuration) -> bool {
     let shape = |of: &Configuration| {
         let members = of.members().iter();
         members

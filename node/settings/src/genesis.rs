@@ -7,15 +7,15 @@ use std::path::Path;
 use config::{Map, Value, ValueKind};
 use quorum::{Configuration, Member, NodeId, ErrorLocation, Proposal};
 
-use super::document::plain;
-use super::fault::Fault;
-use super::founding::{self, decides_alike};
-use super::join::Joining;
-use super::keys::{self, Keys, nearest, unknown};
+use super::document::to_toml;
+use super::fault::SettingError;
+use super::founding::{self, has_same_quorums};
+use super::join::ValidatedJoin;
+use super::keys::{self, SettingsReader, nearest, unknown};
 use super::restored;
-use super::spelling::{host_and_port, tidy};
+use super::spelling::{host_and_port, normalize_member};
 
-/// The keys of a `[[member]]` table. The first `MEMBER_REQUIRED` of them are required.
+/// The keys of a `[[member]]` table. The first `REQUIRED_MEMBER_KEYS` of them are required.
 const MEMBER_KEYS: [&str; 8] = [
     "node",
     "name",
@@ -26,36 +26,36 @@ const MEMBER_KEYS: [&str; 8] = [
     "incarnation",
     "role",
 ];
-const MEMBER_REQUIRED: usize = 4;
+const REQUIRED_MEMBER_KEYS: usize = 4;
 /// Keys of a `[[dial]]` table; both are required.
 const DIAL_KEYS: [&str; 2] = ["node", "address"];
 
 /// The first configuration of the log.
 #[derive(Clone, Debug)]
-pub(super) struct Genesis {
+pub(super) struct InitialConfiguration {
     /// The configuration that applies until the first change through the log.
     pub(super) configuration: Configuration,
     /// The configuration in the settings, if it is overridden by the recorded initial configuration.
-    pub(super) ineffective: Option<Configuration>,
+    pub(super) overridden: Option<Configuration>,
 }
 
-impl Genesis {
-    fn new(configuration: Configuration) -> Genesis {
-        Genesis {
+impl InitialConfiguration {
+    fn new(configuration: Configuration) -> InitialConfiguration {
+        InitialConfiguration {
             configuration,
-            ineffective: None,
+            overridden: None,
         }
     }
 }
 
 /// Reads the first configuration of the log from the join document, the record in the data directory or the settings,
 /// in this order of precedence. Returns `None` after recording errors in `keys`.
-pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Path>) -> Option<Genesis> {
+pub(super) fn read(keys: &mut SettingsReader, join: Option<&ValidatedJoin>, data_dir: Option<&Path>) -> Option<InitialConfiguration> {
     let values = take_values(keys);
     // A journal means that the node has run before.
-    let runs = data_dir.is_some_and(|dir| dir.join("journal").exists());
+    let has_run = data_dir.is_some_and(|dir| dir.join("journal").exists());
     if let Some(join) = join {
-        let mut genesis = Genesis::new(join.genesis.clone());
+        let mut genesis = InitialConfiguration::new(join.genesis.clone());
         let written = check(&values);
         let literal = check_as(&values, |_| {}).ok();
         let is_first = |written: Configuration| restored::is_first(written, &join.genesis);
@@ -64,10 +64,10 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
         {
             match written {
                 // As on an initial member, later edits of the file have no effect.
-                Ok(written) if runs => genesis.ineffective = Some(written),
+                Ok(written) if has_run => genesis.overridden = Some(written),
                 _ => {
                     let reason = "tables differ from the cluster's initial members in the join document; remove them";
-                    keys.fault_at(members.origin().unwrap_or(""), "member", reason);
+                    keys.add_error_at(members.origin().unwrap_or(""), "member", reason);
                 }
             }
         }
@@ -76,44 +76,44 @@ pub(super) fn read(keys: &mut Keys, join: Option<&Joining>, data_dir: Option<&Pa
     let founded = match data_dir.map(founding::load).transpose() {
         Ok(founded) => founded.flatten(),
         Err(reason) => {
-            keys.fault("data_dir", &format!("cannot be used: {reason}"));
+            keys.add_error("data_dir", &format!("cannot be used: {reason}"));
             return None;
         }
     };
-    let is_restored = data_dir.is_some_and(|dir| dir.join(restored::KEPT).exists());
+    let is_restored = data_dir.is_some_and(|dir| dir.join(restored::FILE_NAME).exists());
     let checked = match &founded {
         // An early build bootstrapped this cluster without trimming whitespace, and the other nodes still use the
         // untrimmed values.
-        None if runs && !is_restored => check_literally(&values),
+        None if has_run && !is_restored => check_untrimmed(&values),
         None => check(&values),
         // The quorum system of such a cluster may depend on whitespace in region names.
-        Some(_) => check(&values).or_else(|faults| check_literally(&values).map_err(|_| faults)),
+        Some(_) => check(&values).or_else(|faults| check_untrimmed(&values).map_err(|_| faults)),
     };
     match (checked, founded) {
         (Ok(written), None) => {
-            let begun = data_dir.map_or(Ok(written.clone()), |dir| restored::begun(dir, written));
-            let begun = begun.map_err(|reason| keys.fault("data_dir", &format!("cannot be used: {reason}")));
-            begun.ok().map(Genesis::new)
+            let begun = data_dir.map_or(Ok(written.clone()), |dir| restored::apply_recorded_epoch(dir, written));
+            let begun = begun.map_err(|reason| keys.add_error("data_dir", &format!("cannot be used: {reason}")));
+            begun.ok().map(InitialConfiguration::new)
         }
         (Ok(written), Some(founded)) => {
-            let alike = |written: &Configuration| decides_alike(&founded, written);
-            let is_alike = alike(&written) || check_literally(&values).is_ok_and(|literal| alike(&literal));
-            Some(Genesis {
+            let alike = |written: &Configuration| has_same_quorums(&founded, written);
+            let is_alike = alike(&written) || check_untrimmed(&values).is_ok_and(|literal| alike(&literal));
+            Some(InitialConfiguration {
                 configuration: founding::effective(&founded, &written),
-                ineffective: (!is_alike).then_some(written),
+                overridden: (!is_alike).then_some(written),
             })
         }
         (Err(faults), _) => {
             for fault in faults {
-                keys.fault_at(&fault.origin, &fault.key, fault.reason);
+                keys.add_error_at(&fault.origin, &fault.key, fault.reason);
             }
             None
         }
     }
 }
 
-fn take_values(keys: &mut Keys) -> Map<String, Value> {
-    let taken = ["epoch", "alpha", "system", "member"].map(|key| (key, keys.whole(key)));
+fn take_values(keys: &mut SettingsReader) -> Map<String, Value> {
+    let taken = ["epoch", "alpha", "system", "member"].map(|key| (key, keys.take_value(key)));
     let there = taken
         .into_iter()
         .filter_map(|(key, value)| Some((key.to_owned(), value?)));
@@ -125,32 +125,32 @@ fn take_values(keys: &mut Keys) -> Map<String, Value> {
 ///
 /// # Errors
 /// Returns every validation error, each with its line number.
-pub fn check(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
-    check_as(values, tidy)
+pub fn check(values: &Map<String, Value>) -> Result<Configuration, Vec<SettingError>> {
+    check_as(values, normalize_member)
 }
 
 /// Validates a configuration without trimming whitespace. Only addresses are normalised, because nodes need not agree
 /// on them.
-fn check_literally(values: &Map<String, Value>) -> Result<Configuration, Vec<Fault>> {
+fn check_untrimmed(values: &Map<String, Value>) -> Result<Configuration, Vec<SettingError>> {
     check_as(values, |member| {
         member.address = host_and_port(&member.address).to_owned();
     })
 }
 
-fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Configuration, Vec<Fault>> {
+fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Configuration, Vec<SettingError>> {
     let origin = |key: &str| values.get(key).and_then(Value::origin).unwrap_or("").to_owned();
     let mut faults = Vec::new();
     let members = match values.get("member").map(|value| &value.kind) {
         Some(ValueKind::Array(members)) => members.as_slice(),
         Some(_) => {
-            return Err(vec![Fault::new(
+            return Err(vec![SettingError::new(
                 &origin("member"),
                 "member",
                 "is not a list of [[member]] tables",
             )]);
         }
         None => {
-            return Err(vec![Fault::new(
+            return Err(vec![SettingError::new(
                 "",
                 "member",
                 "is missing; write a [[member]] table for each node",
@@ -158,18 +158,18 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
         }
     };
     for (position, member) in members.iter().enumerate() {
-        faults.extend(faults_of_table(
+        faults.extend(check_table_keys(
             "member",
             position,
             member,
             &MEMBER_KEYS,
-            MEMBER_REQUIRED,
+            REQUIRED_MEMBER_KEYS,
         ));
         if faults.is_empty()
-            && let Err(error) = plain(member).try_into::<Member>()
+            && let Err(error) = to_toml(member).try_into::<Member>()
         {
-            let origin = place_in(member, error.message()).unwrap_or_else(|| member.origin().unwrap_or("").to_owned());
-            faults.push(Fault::new(
+            let origin = origin_of_message(member, error.message()).unwrap_or_else(|| member.origin().unwrap_or("").to_owned());
+            faults.push(SettingError::new(
                 &origin,
                 &format!("member {}", position + 1),
                 one_line(error.message()),
@@ -181,7 +181,7 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
     }
     let table = ["epoch", "alpha", "system", "member"]
         .into_iter()
-        .filter_map(|key| Some((key.to_owned(), numeric(key, plain(values.get(key)?)))))
+        .filter_map(|key| Some((key.to_owned(), numeric(key, to_toml(values.get(key)?)))))
         .collect();
     let mut proposal: Proposal = toml::Value::Table(table).try_into().map_err(|error: toml::de::Error| {
         // The members are valid, so the error is in another key, which the message names.
@@ -191,7 +191,7 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
             .unwrap_or("system");
         // The message for an invalid quorum system spans several lines to mark the position, so it is not joined into
         // one.
-        vec![Fault::new(
+        vec![SettingError::new(
             &origin(key),
             key,
             format!("is invalid: {}", error.message()),
@@ -205,30 +205,30 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
                 Some(ErrorLocation::Key(key)) => (origin(key), (*key).to_owned()),
                 None => (String::new(), String::new()),
             };
-            Fault::new(&origin, &key, format!("is invalid: {fault}"))
+            SettingError::new(&origin, &key, format!("is invalid: {fault}"))
         });
         located.collect()
     })
 }
 
 /// Returns an error for each key that belongs neither to the configuration nor to a node's settings.
-pub fn strangers(values: &Map<String, Value>) -> Vec<Fault> {
-    keys::strangers(values.clone())
+pub fn unknown_keys(values: &Map<String, Value>) -> Vec<SettingError> {
+    keys::unknown_keys(values.clone())
 }
 
 /// Reads the `[[dial]]` tables, which override the addresses of peers. A peer need not be a member yet.
-pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
+pub(super) fn read_dial(keys: &mut SettingsReader) -> BTreeMap<NodeId, String> {
     let mut dial = BTreeMap::new();
-    let Some(value) = keys.whole("dial") else { return dial };
+    let Some(value) = keys.take_value("dial") else { return dial };
     let ValueKind::Array(entries) = &value.kind else {
-        keys.fault_at(value.origin().unwrap_or(""), "dial", "is not a list of [[dial]] tables");
+        keys.add_error_at(value.origin().unwrap_or(""), "dial", "is not a list of [[dial]] tables");
         return dial;
     };
     for (position, entry) in entries.iter().enumerate() {
-        let faults = faults_of_table("dial", position, entry, &DIAL_KEYS, DIAL_KEYS.len());
+        let faults = check_table_keys("dial", position, entry, &DIAL_KEYS, DIAL_KEYS.len());
         let faulty = !faults.is_empty();
         for fault in faults {
-            keys.fault_at(&fault.origin, &fault.key, fault.reason);
+            keys.add_error_at(&fault.origin, &fault.key, fault.reason);
         }
         let ValueKind::Table(table) = &entry.kind else { continue };
         if faulty {
@@ -236,7 +236,7 @@ pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
         }
         let node = table["node"].clone().into_uint().ok().map(NodeId);
         let Some(node) = node.filter(|node| node.0 > 0) else {
-            keys.fault_at(&origin_in(entry, "node"), "dial.node", "is not the number of a node");
+            keys.add_error_at(&origin_in(entry, "node"), "dial.node", "is not the number of a node");
             continue;
         };
         let address = table["address"].clone().into_string().unwrap_or_default();
@@ -244,7 +244,7 @@ pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
         match address.rsplit_once(':') {
             Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok() => {
                 if dial.insert(node, address).is_some() {
-                    keys.fault_at(
+                    keys.add_error_at(
                         &origin_in(entry, "node"),
                         "dial.node",
                         format!("names node {node} a second time"),
@@ -253,7 +253,7 @@ pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
             }
             _ => {
                 let reason = format!("\"{address}\" is not of the form host:port");
-                keys.fault_at(&origin_in(entry, "address"), "dial.address", reason);
+                keys.add_error_at(&origin_in(entry, "address"), "dial.address", reason);
             }
         }
     }
@@ -261,7 +261,7 @@ pub(super) fn read_dial(keys: &mut Keys) -> BTreeMap<NodeId, String> {
 }
 
 /// Finds the member that the `node` setting names, by number or by name.
-pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&Configuration>) -> Option<NodeId> {
+pub(super) fn find_own_member(keys: &mut SettingsReader, node: Option<String>, genesis: Option<&Configuration>) -> Option<NodeId> {
     let (node, genesis) = (node?, genesis?);
     let found = match node.parse::<u64>() {
         Ok(number) => genesis.member(NodeId(number)),
@@ -273,7 +273,7 @@ pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&
             .iter()
             .map(|member| format!("{} ({})", member.node, member.name))
             .collect();
-        keys.fault(
+        keys.add_error(
             "node",
             &format!(
                 "is \"{node}\", which is not a member; the members are {}",
@@ -285,17 +285,17 @@ pub(super) fn this_node(keys: &mut Keys, node: Option<String>, genesis: Option<&
 }
 
 /// Returns the errors for missing and unknown keys in one table of an array of tables.
-fn faults_of_table(list: &str, position: usize, entry: &Value, known: &[&str], required: usize) -> Vec<Fault> {
+fn check_table_keys(list: &str, position: usize, entry: &Value, known: &[&str], required: usize) -> Vec<SettingError> {
     let origin = entry.origin().unwrap_or("");
     let ValueKind::Table(table) = &entry.kind else {
-        return vec![Fault::new(origin, list, "is not a table")];
+        return vec![SettingError::new(origin, list, "is not a table")];
     };
     let missing = known[..required]
         .iter()
         .filter(|key| !table.contains_key(**key))
         .map(|key| {
             let which = position + 1;
-            Fault::new(
+            SettingError::new(
                 origin,
                 &format!("{list}.{key}"),
                 format!("is missing in [[{list}]] number {which}"),
@@ -306,7 +306,7 @@ fn faults_of_table(list: &str, position: usize, entry: &Value, known: &[&str], r
         .filter(|(key, _)| !known.contains(&key.as_str()))
         .map(|(key, value)| {
             let reason = unknown("key", nearest(key, known));
-            Fault::new(value.origin().unwrap_or(origin), &format!("{list}.{key}"), reason)
+            SettingError::new(value.origin().unwrap_or(origin), &format!("{list}.{key}"), reason)
         });
     missing.chain(strange).collect()
 }
@@ -320,7 +320,7 @@ fn origin_in(entry: &Value, key: &str) -> String {
 }
 
 /// Returns the origin of the key that serde's message mentions, if any.
-fn place_in(entry: &Value, message: &str) -> Option<String> {
+fn origin_of_message(entry: &Value, message: &str) -> Option<String> {
     let key = MEMBER_KEYS.iter().find(|key| message.contains(*key))?;
     Some(origin_in(entry, key))
 }

@@ -17,17 +17,17 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::FileError;
-use super::copies::{self, Folder};
-use super::keys::Keys;
+use super::copies::{self, CredentialDirectory};
+use super::keys::SettingsReader;
 use super::text::{self, TextError};
 
 /// The name of the copy in the data directory.
-pub const KEPT: &str = "join.toml";
+pub const FILE_NAME: &str = "join.toml";
 
 /// A join document as it is stored in a file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Join {
+pub struct JoinDocument {
     /// The cluster's name.
     pub cluster: String,
     /// The joining node.
@@ -40,7 +40,7 @@ pub struct Join {
 
 /// A join document whose configurations have been validated.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Joining {
+pub(super) struct ValidatedJoin {
     pub(super) cluster: String,
     pub(super) node: NodeId,
     pub(super) genesis: Configuration,
@@ -49,8 +49,8 @@ pub(super) struct Joining {
 
 /// The join document that applies to a node that is not an initial member.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Invitation {
-    pub(super) joining: Joining,
+pub(super) struct JoinSource {
+    pub(super) joining: ValidatedJoin,
     /// The path of the document that the administrator provided, if any.
     pub(super) given: Option<PathBuf>,
 }
@@ -77,8 +77,8 @@ pub enum JoinDocumentError {
     NotMember(NodeId),
 }
 
-impl Join {
-    /// Serialises the document in the format that [`Join::parse`] reads.
+impl JoinDocument {
+    /// Serialises the document in the format that [`JoinDocument::parse`] reads.
     #[must_use]
     pub fn to_text(&self) -> String {
         let member = self.introduced.members.iter().find(|member| member.node == self.node);
@@ -92,15 +92,15 @@ impl Join {
     }
 
     /// Parses a join document.
-    pub fn parse(text: &str) -> Result<Join, JoinDocumentError> {
+    pub fn parse(text: &str) -> Result<JoinDocument, JoinDocumentError> {
         toml::from_str(text).map_err(|error| JoinDocumentError::Malformed(Box::new(error)))
     }
 
-    fn check(self) -> Result<Joining, JoinDocumentError> {
+    fn check(self) -> Result<ValidatedJoin, JoinDocumentError> {
         let checked = |which: &'static str, proposal: Proposal| {
             Configuration::new(proposal).map_err(|faults| JoinDocumentError::InvalidConfiguration { which, faults })
         };
-        let joining = Joining {
+        let joining = ValidatedJoin {
             cluster: self.cluster,
             node: self.node,
             genesis: checked("first", self.genesis)?,
@@ -113,15 +113,15 @@ impl Join {
     }
 }
 
-impl Joining {
+impl ValidatedJoin {
     /// Returns the node's incarnation and the document's epoch, which order documents from oldest to newest.
-    fn age(&self) -> (Incarnation, Epoch) {
-        let life = self.introduced.member(self.node).map(|member| member.incarnation);
-        (life.unwrap_or(Incarnation(0)), self.introduced.epoch())
+    fn version(&self) -> (Incarnation, Epoch) {
+        let incarnation = self.introduced.member(self.node).map(|member| member.incarnation);
+        (incarnation.unwrap_or(Incarnation(0)), self.introduced.epoch())
     }
 
-    fn document(&self) -> Join {
-        Join {
+    fn document(&self) -> JoinDocument {
+        JoinDocument {
             cluster: self.cluster.clone(),
             node: self.node,
             genesis: self.genesis.proposal().clone(),
@@ -130,17 +130,17 @@ impl Joining {
     }
 
     /// Writes a durable copy to the data directory, unless an identical one exists.
-    pub(super) fn keep(&self, data_dir: &Path) -> std::io::Result<()> {
+    pub(super) fn save(&self, data_dir: &Path) -> std::io::Result<()> {
         let text = self.document().to_text();
-        if fs::read_to_string(data_dir.join(KEPT)).is_ok_and(|kept| kept == text) {
+        if fs::read_to_string(data_dir.join(FILE_NAME)).is_ok_and(|kept| kept == text) {
             return Ok(());
         }
-        keep_text(data_dir, KEPT, &text)
+        write_atomically(data_dir, FILE_NAME, &text)
     }
 }
 
 /// Writes a file in the data directory, atomically and durably.
-pub fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
+pub fn write_atomically(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()> {
     let fresh = data_dir.join(format!("{name}.new"));
     let mut file = File::create(&fresh)?;
     file.write_all(text.as_bytes())?;
@@ -152,35 +152,35 @@ pub fn keep_text(data_dir: &Path, name: &str, text: &str) -> std::io::Result<()>
 /// Selects the join document: the one named in the settings, or the copy in the data directory. If both exist, the
 /// higher incarnation wins, and then the higher epoch. A document that does not match the data is rejected later, when
 /// the store is opened. Returns `None` after recording an error in `keys`.
-pub(super) fn read(keys: &mut Keys, data_dir: Option<&Path>) -> Option<Option<Invitation>> {
+pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option<Option<JoinSource>> {
     let named = keys
-        .optional_folder("join")
-        .map(|path| in_folder(path, keys.peek("node")));
+        .optional_directory("join")
+        .map(|path| resolve_path(path, keys.peek("node")));
     let given = match named.transpose() {
         Ok(path) => path.flatten(),
         Err(reason) => {
-            keys.fault("join", &reason);
+            keys.add_error("join", &reason);
             return None;
         }
     };
-    let kept = data_dir.map(|dir| dir.join(KEPT)).filter(|path| path.exists());
+    let kept = data_dir.map(|dir| dir.join(FILE_NAME)).filter(|path| path.exists());
     let mut load = |path: Option<&PathBuf>| match path.map(|path| load(path)).transpose() {
         Ok(joining) => Some(joining),
         Err(error) => {
-            keys.fault("join", &error.to_string());
+            keys.add_error("join", &error.to_string());
             None
         }
     };
     let (invited, kept) = (load(given.as_ref()), load(kept.as_ref()));
-    let latest = [kept?, invited?].into_iter().flatten().max_by_key(Joining::age);
-    Some(latest.map(|joining| Invitation { joining, given }))
+    let latest = [kept?, invited?].into_iter().flatten().max_by_key(ValidatedJoin::version);
+    Some(latest.map(|joining| JoinSource { joining, given }))
 }
 
 /// Resolves the `join` setting. A file is the document itself. In a directory, the document is `NODE.toml`, named after
 /// the `node` setting; the result is `None` if there is no such file.
-fn in_folder(named: Folder, node: Option<String>) -> Result<Option<PathBuf>, String> {
+fn resolve_path(named: CredentialDirectory, node: Option<String>) -> Result<Option<PathBuf>, String> {
     let Ok(files) = named.files() else {
-        return Ok(Some(copies::readable(named.path, named.copies.as_deref())));
+        return Ok(Some(copies::readable_path(named.path, named.copies.as_deref())));
     };
     let node = node.ok_or("is a directory, so `node` must be set to select a document in it")?;
     let own = files.into_iter().find(|(name, _)| *name == format!("{node}.toml"));
@@ -188,14 +188,14 @@ fn in_folder(named: Folder, node: Option<String>) -> Result<Option<PathBuf>, Str
 }
 
 /// Loads the copy in a data directory. Returns `None` for an initial member.
-pub(super) fn load_saved(data_dir: &Path) -> Result<Option<Joining>, FileError> {
-    let kept = Some(data_dir.join(KEPT)).filter(|path| path.exists());
+pub(super) fn load_saved(data_dir: &Path) -> Result<Option<ValidatedJoin>, FileError> {
+    let kept = Some(data_dir.join(FILE_NAME)).filter(|path| path.exists());
     kept.as_deref().map(load).transpose()
 }
 
-fn load(path: &Path) -> Result<Joining, FileError> {
+fn load(path: &Path) -> Result<ValidatedJoin, FileError> {
     let text = text::read(path).map_err(JoinDocumentError::from);
-    let checked = text.and_then(|text| Join::parse(&text)?.check());
+    let checked = text.and_then(|text| JoinDocument::parse(&text)?.check());
     checked.map_err(|cause| FileError::JoinDocument {
         path: path.to_owned(),
         cause,
@@ -215,16 +215,16 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_and_must_name_the_node() {
-        let join = Join {
+    fn a_document_round_trips_and_must_name_a_member() {
+        let join = JoinDocument {
             cluster: "c".to_owned(),
             node: NodeId(4),
             genesis: proposal(1, 3),
             introduced: proposal(2, 4),
         };
-        assert_eq!(Join::parse(&join.to_text()).ok(), Some(join.clone()));
+        assert_eq!(JoinDocument::parse(&join.to_text()).ok(), Some(join.clone()));
         assert!(join.clone().check().is_ok());
-        let stranger = Join {
+        let stranger = JoinDocument {
             node: NodeId(9),
             ..join
         };
@@ -232,13 +232,13 @@ mod tests {
             stranger.check().expect_err("no member").to_string(),
             "is for node 9, which is not among its members"
         );
-        assert!(Join::parse("cluster = 1").is_err());
+        assert!(JoinDocument::parse("cluster = 1").is_err());
     }
 
-    fn told(life: u64, epoch: u64) -> Joining {
+    fn validated_join(incarnation: u64, epoch: u64) -> ValidatedJoin {
         let mut introduced = proposal(epoch, 4);
-        introduced.members[3].incarnation = Incarnation(life);
-        let join = Join {
+        introduced.members[3].incarnation = Incarnation(incarnation);
+        let join = JoinDocument {
             cluster: "c".to_owned(),
             node: NodeId(4),
             genesis: proposal(1, 3),
@@ -247,64 +247,64 @@ mod tests {
         join.check().expect("valid")
     }
 
-    fn keys(join: Option<&Path>) -> Keys {
+    fn keys(join: Option<&Path>) -> SettingsReader {
         let mut values = config::Map::new();
         let mut put = |key: &str, value: String| values.insert(key.to_owned(), config::Value::new(None, value));
         put("node", "n4".to_owned());
         if let Some(path) = join {
             put("join", path.display().to_string());
         }
-        Keys::new(values, None)
+        SettingsReader::new(values, None)
     }
 
     #[test]
-    fn a_disk_goes_by_what_it_was_told_at_first_and_by_what_is_for_a_later_life() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let data = folder.path().join("data");
+    fn the_newer_of_the_saved_and_the_given_document_is_used() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let data = directory.path().join("data");
         fs::create_dir(&data).expect("made");
-        let given = folder.path().join("given.toml");
-        let effective = |document: Option<&Joining>| {
+        let given = directory.path().join("given.toml");
+        let effective = |document: Option<&ValidatedJoin>| {
             if let Some(document) = document {
                 fs::write(&given, document.document().to_text()).expect("written");
             }
             let read = read(&mut keys(document.map(|_| given.as_path())), Some(&data)).expect("no errors");
-            read.map(|invitation| (invitation.joining.age(), invitation.given.is_some()))
+            read.map(|invitation| (invitation.joining.version(), invitation.given.is_some()))
         };
         assert_eq!(effective(None), None, "an initial member");
-        assert_eq!(effective(Some(&told(2, 2))), Some(((Incarnation(2), Epoch(2)), true)));
-        told(2, 2).keep(&data).expect("kept");
+        assert_eq!(effective(Some(&validated_join(2, 2))), Some(((Incarnation(2), Epoch(2)), true)));
+        validated_join(2, 2).save(&data).expect("kept");
         assert_eq!(
             effective(None),
             Some(((Incarnation(2), Epoch(2)), false)),
             "the document is gone"
         );
         assert_eq!(
-            effective(Some(&told(1, 1))),
+            effective(Some(&validated_join(1, 1))),
             Some(((Incarnation(2), Epoch(2)), true)),
             "an outdated document is ignored"
         );
         assert_eq!(
-            effective(Some(&told(5, 5))),
+            effective(Some(&validated_join(5, 5))),
             Some(((Incarnation(5), Epoch(5)), true)),
             "a newer document wins, and is rejected when the store is opened"
         );
-        fs::write(data.join(KEPT), "rot").expect("written");
+        fs::write(data.join(FILE_NAME), "rot").expect("written");
         assert!(read(&mut keys(None), Some(&data)).is_none());
     }
 
     #[test]
-    fn a_folder_holds_documents_for_many_and_perhaps_none_for_this_node() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let read = || read(&mut keys(Some(folder.path())), None).expect("no errors");
+    fn a_directory_may_have_no_document_for_this_node() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let read = || read(&mut keys(Some(directory.path())), None).expect("no errors");
         assert_eq!(read(), None);
-        fs::write(folder.path().join("n3.toml"), "for another node").expect("written");
+        fs::write(directory.path().join("n3.toml"), "for another node").expect("written");
         assert_eq!(read(), None);
-        fs::write(folder.path().join("n4.toml"), told(2, 2).document().to_text()).expect("written");
+        fs::write(directory.path().join("n4.toml"), validated_join(2, 2).document().to_text()).expect("written");
         assert_eq!(
             read().and_then(|invitation| invitation.given),
-            Some(folder.path().join("n4.toml"))
+            Some(directory.path().join("n4.toml"))
         );
-        let nameless = in_folder(folder.path().to_owned().into(), None);
+        let nameless = resolve_path(directory.path().to_owned().into(), None);
         assert!(nameless.expect_err("no node is set").starts_with("is a directory"));
     }
 }

@@ -9,12 +9,12 @@ use config::{Map, Value, ValueKind};
 use transport::identity::check_label;
 
 use super::aliases::{ALIASES, current_name, old_name};
-use super::copies::{self, Folder};
-use super::fault::Fault;
+use super::copies::{self, CredentialDirectory};
+use super::fault::SettingError;
 use super::spelling::{host_and_port, trimmed};
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
-pub(super) const SCALARS: [&str; 73] = [
+pub(super) const SCALAR_KEYS: [&str; 73] = [
     "cluster",
     "node",
     "data_dir",
@@ -91,23 +91,23 @@ pub(super) const SCALARS: [&str; 73] = [
 ];
 
 /// The keys of the initial configuration, and `dial`. Their values are read as a whole.
-pub(super) const GENESIS: [&str; 5] = ["epoch", "alpha", "system", "member", "dial"];
+pub(super) const CONFIGURATION_KEYS: [&str; 5] = ["epoch", "alpha", "system", "member", "dial"];
 
 /// Returns the keys that an environment variable can set, under their current and old names.
 fn variable_keys() -> impl Iterator<Item = &'static str> {
     let old_names = ALIASES.map(|(old, _)| old);
-    SCALARS.into_iter().chain(["alpha", "system"]).chain(old_names)
+    SCALAR_KEYS.into_iter().chain(["alpha", "system"]).chain(old_names)
 }
 
 /// Returns the key for a variable name without its prefix: `LISTEN_CLIENTS` is `listen.clients`.
-pub(super) fn of_variable(name: &str) -> Option<String> {
+pub(super) fn key_for_variable(name: &str) -> Option<String> {
     variable_keys()
         .find(|key| key.replace('.', "_").eq_ignore_ascii_case(name))
         .map(str::to_owned)
 }
 
 /// Returns the variable that an unknown one probably means: the name has a typo, or lacks its section.
-pub(super) fn meant_by(name: &str) -> Option<String> {
+pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let name = name.strip_prefix("SYNOD_")?.to_lowercase();
     let distance = |key: &str| {
         let full = strsim::damerau_levenshtein(&name, &key.replace('.', "_"));
@@ -127,12 +127,12 @@ pub(super) fn meant_by(name: &str) -> Option<String> {
 }
 
 /// Consumes the merged settings key by key, and collects errors.
-pub(super) struct Keys {
-    left: BTreeMap<String, Value>,
+pub(super) struct SettingsReader {
+    remaining: BTreeMap<String, Value>,
     origins: BTreeMap<String, String>,
     known: BTreeSet<&'static str>,
-    faults: Vec<Fault>,
-    folder: Option<(String, PathBuf)>,
+    errors: Vec<SettingError>,
+    directory: Option<(String, PathBuf)>,
     /// The directory with readable copies of protected files (the `credentials` setting).
     copies: Option<PathBuf>,
     /// The keys that name a file or a folder.
@@ -140,20 +140,20 @@ pub(super) struct Keys {
     paths: BTreeSet<&'static str>,
 }
 
-impl Keys {
-    pub(super) fn new(values: Map<String, Value>, folder: Option<(String, PathBuf)>) -> Keys {
-        let mut left = BTreeMap::new();
-        flatten("", values, &mut left);
-        let origins = left
+impl SettingsReader {
+    pub(super) fn new(values: Map<String, Value>, directory: Option<(String, PathBuf)>) -> SettingsReader {
+        let mut remaining = BTreeMap::new();
+        flatten("", values, &mut remaining);
+        let origins = remaining
             .iter()
             .map(|(key, value)| (key.clone(), value.origin().unwrap_or("").to_owned()))
             .collect();
-        Keys {
-            left,
+        SettingsReader {
+            remaining,
             origins,
             known: BTreeSet::new(),
-            faults: Vec::new(),
-            folder,
+            errors: Vec::new(),
+            directory,
             copies: None,
             #[cfg(test)]
             paths: BTreeSet::new(),
@@ -166,10 +166,10 @@ impl Keys {
         key: &'static str,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        let there = self.left.contains_key(key);
+        let there = self.remaining.contains_key(key);
         let value = self.scalar(key, parse);
         if !there {
-            self.fault(key, &format!("is missing; set it in the file, or as {}", variable(key)));
+            self.add_error(key, &format!("is missing; set it in the file, or as {}", variable(key)));
         }
         value
     }
@@ -181,7 +181,7 @@ impl Keys {
         default: T,
         parse: impl FnOnce(&str) -> Result<T, String>,
     ) -> Option<T> {
-        if self.left.contains_key(key) {
+        if self.remaining.contains_key(key) {
             self.scalar(key, parse)
         } else {
             self.known.insert(key);
@@ -201,12 +201,12 @@ impl Keys {
             }
         })?;
         let origin = self.origins.get(key).map_or("", String::as_str);
-        let folder = self
-            .folder
+        let directory = self
+            .directory
             .as_ref()
             .filter(|(name, _)| origin.starts_with(&format!("{name} line ")));
-        Some(folder.map_or(path.clone(), |(_, folder): &(String, PathBuf)| {
-            Path::new(folder).join(&path)
+        Some(directory.map_or(path.clone(), |(_, directory): &(String, PathBuf)| {
+            Path::new(directory).join(&path)
         }))
     }
 
@@ -215,7 +215,7 @@ impl Keys {
         #[cfg(test)]
         self.paths.insert(key);
         self.known.insert(key);
-        if self.left.contains_key(key) {
+        if self.remaining.contains_key(key) {
             self.path(key)
         } else {
             None
@@ -223,65 +223,65 @@ impl Keys {
     }
 
     /// Takes the `credentials` setting. Files that are taken afterwards may resolve to a copy in that directory.
-    pub(super) fn know_copies(&mut self) {
+    pub(super) fn read_credentials_directory(&mut self) {
         self.copies = self.optional_path("credentials");
     }
 
     /// Takes a required file, and returns a readable path for it.
     pub(super) fn file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.path(key)?;
-        Some(copies::readable(named, self.copies.as_deref()))
+        Some(copies::readable_path(named, self.copies.as_deref()))
     }
 
     /// Takes an optional file, and returns a readable path for it.
     pub(super) fn optional_file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.optional_path(key)?;
-        Some(copies::readable(named, self.copies.as_deref()))
+        Some(copies::readable_path(named, self.copies.as_deref()))
     }
 
     /// Takes an optional directory whose files the node reads.
-    pub(super) fn optional_folder(&mut self, key: &'static str) -> Option<Folder> {
+    pub(super) fn optional_directory(&mut self, key: &'static str) -> Option<CredentialDirectory> {
         let (path, copies) = (self.optional_path(key)?, self.copies.clone());
-        Some(Folder { path, copies })
+        Some(CredentialDirectory { path, copies })
     }
 
     /// Returns a scalar value without consuming it.
     pub(super) fn peek(&self, key: &str) -> Option<String> {
-        self.left.get(key)?.clone().into_string().ok()
+        self.remaining.get(key)?.clone().into_string().ok()
     }
 
     /// Takes a value of any type, including tables and arrays.
-    pub(super) fn whole(&mut self, key: &'static str) -> Option<Value> {
+    pub(super) fn take_value(&mut self, key: &'static str) -> Option<Value> {
         self.known.insert(key);
-        self.left.remove(key)
+        self.remaining.remove(key)
     }
 
     /// Records an error for a key, with the origin of its value.
-    pub(super) fn fault(&mut self, key: &str, reason: &str) {
+    pub(super) fn add_error(&mut self, key: &str, reason: &str) {
         let origin = self.origins.get(key).cloned().unwrap_or_default();
-        self.faults.push(Fault::new(&origin, key, reason));
+        self.errors.push(SettingError::new(&origin, key, reason));
     }
 
     /// Records an error with an explicit origin.
-    pub(super) fn fault_at(&mut self, origin: &str, key: &str, reason: impl Into<String>) {
-        self.faults.push(Fault::new(origin, key, reason));
+    pub(super) fn add_error_at(&mut self, origin: &str, key: &str, reason: impl Into<String>) {
+        self.errors.push(SettingError::new(origin, key, reason));
     }
 
     /// Returns all errors, including one for each key that was never taken.
-    pub(super) fn finish(mut self) -> Vec<Fault> {
-        for (key, value) in std::mem::take(&mut self.left) {
+    pub(super) fn finish(mut self) -> Vec<SettingError> {
+        for (key, value) in std::mem::take(&mut self.remaining) {
             let reason = unknown_key(&key, self.known.iter().copied());
-            self.faults.push(Fault::new(value.origin().unwrap_or(""), &key, reason));
+            self.errors.push(SettingError::new(value.origin().unwrap_or(""), &key, reason));
         }
-        self.faults
+        self.errors
     }
 
     fn scalar<T>(&mut self, key: &'static str, parse: impl FnOnce(&str) -> Result<T, String>) -> Option<T> {
         self.known.insert(key);
-        let value = self.left.remove(key)?;
+        let value = self.remaining.remove(key)?;
         let text = match &value.kind {
             ValueKind::Array(_) | ValueKind::Table(_) | ValueKind::Nil => {
-                self.fault(key, "is not a single value");
+                self.add_error(key, "is not a single value");
                 return None;
             }
             _ => value.into_string().unwrap_or_default(),
@@ -289,7 +289,7 @@ impl Keys {
         match parse(trimmed(&text)) {
             Ok(parsed) => Some(parsed),
             Err(reason) => {
-                self.fault(key, &reason);
+                self.add_error(key, &reason);
                 None
             }
         }
@@ -297,13 +297,13 @@ impl Keys {
 }
 
 /// Returns an error for each unknown key.
-pub(super) fn strangers(values: Map<String, Value>) -> Vec<Fault> {
+pub(super) fn unknown_keys(values: Map<String, Value>) -> Vec<SettingError> {
     let mut flat = BTreeMap::new();
     flatten("", values, &mut flat);
-    let known = || SCALARS.into_iter().chain(GENESIS);
+    let known = || SCALAR_KEYS.into_iter().chain(CONFIGURATION_KEYS);
     flat.retain(|key, _| known().all(|known| known != current_name(key)));
     let fault =
-        |(key, value): (String, Value)| Fault::new(value.origin().unwrap_or(""), &key, unknown_key(&key, known()));
+        |(key, value): (String, Value)| SettingError::new(value.origin().unwrap_or(""), &key, unknown_key(&key, known()));
     flat.into_iter().map(fault).collect()
 }
 
@@ -390,15 +390,15 @@ mod tests {
 
     #[test]
     fn every_key_that_a_node_reads_is_listed() {
-        let mut keys = Keys::new(Map::new(), None);
+        let mut keys = SettingsReader::new(Map::new(), None);
         assert!(Settings::read(&mut keys).is_none(), "required keys are missing");
-        let listed: BTreeSet<&str> = SCALARS.into_iter().chain(GENESIS).collect();
+        let listed: BTreeSet<&str> = SCALAR_KEYS.into_iter().chain(CONFIGURATION_KEYS).collect();
         assert_eq!(keys.known, listed);
     }
 
     #[test]
-    fn every_key_that_names_a_file_or_a_folder_is_tried_under_the_systemd_unit() {
-        let mut keys = Keys::new(Map::new(), None);
+    fn every_path_setting_is_tested_under_the_systemd_unit() {
+        let mut keys = SettingsReader::new(Map::new(), None);
         Settings::read(&mut keys);
         assert!(keys.paths.contains("client_tls.keyspace_ca_dir"), "{:?}", keys.paths);
         let unit = include_str!("../../../deploy/systemd/synod.service");

@@ -15,21 +15,21 @@ use storage::machine::Keyspace;
 use thiserror::Error;
 
 use super::Settings;
-use super::join::keep_text;
+use super::join::write_atomically;
 use super::keys::socket;
 
 /// The keyspace that every cluster has. It receives the requests that name no keyspace.
 pub const DEFAULT: &str = "default";
 
 /// The subdirectory of the data directory that holds the directories and records of keyspaces.
-pub const FOLDER: &str = "keyspaces";
+pub const KEYSPACES_DIR: &str = "keyspaces";
 
 /// The reluctance that is added for nodes outside the home region.
-const AWAY: u32 = 4;
+const REMOTE_RELUCTANCE: u32 = 4;
 
 /// The identity of a keyspace other than `default`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Own {
+pub struct KeyspaceIdentity {
     /// The name of the keyspace.
     pub name: String,
     /// The ID of its log on the wire.
@@ -41,7 +41,7 @@ pub struct Own {
 /// The file that identifies a keyspace, stored next to its directory.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Record {
+pub struct KeyspaceRecord {
     name: String,
     number: u64,
     /// The log ID in hexadecimal, because TOML integers cannot hold every `u64`.
@@ -114,15 +114,15 @@ impl From<KeyspaceNameError> for String {
     }
 }
 
-impl Record {
+impl KeyspaceRecord {
     /// Creates the record for a node that joins the keyspace now. Returns `None` if the catalogue has no configuration
     /// for the keyspace.
     #[must_use]
-    pub fn of(keyspace: &Keyspace, node: quorum::NodeId) -> Option<Record> {
+    pub fn new(keyspace: &Keyspace, node: quorum::NodeId) -> Option<KeyspaceRecord> {
         let (genesis, newest) = (keyspace.genesis()?, keyspace.newest()?);
         let member = |configuration: &Configuration| configuration.member(node).map(MemberId::of);
         let introduced = (member(&genesis) != member(&newest)).then(|| newest.proposal().clone());
-        Some(Record {
+        Some(KeyspaceRecord {
             name: keyspace.name.clone(),
             number: keyspace.number,
             log: format!("{:016x}", keyspace.id),
@@ -155,27 +155,27 @@ impl Record {
     /// Loads all records in a data directory, ordered by keyspace number. An unreadable record yields an error in its
     /// place.
     #[must_use]
-    pub fn all(data_dir: &Path) -> Vec<Result<Record, RecordError>> {
-        let folder = data_dir.join(FOLDER);
-        let entries = match fs::read_dir(&folder) {
+    pub fn load_all(data_dir: &Path) -> Vec<Result<KeyspaceRecord, RecordError>> {
+        let directory = data_dir.join(KEYSPACES_DIR);
+        let entries = match fs::read_dir(&directory) {
             Ok(entries) => entries,
             Err(error) if error.kind() == ErrorKind::NotFound => return Vec::new(),
-            Err(cause) => return vec![Err(RecordError::Unreadable { path: folder, cause })],
+            Err(cause) => return vec![Err(RecordError::Unreadable { path: directory, cause })],
         };
         let files = entries.flatten().map(|entry| entry.path());
         let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
-        let mut records: Vec<Result<Record, RecordError>> = files.map(|path| Record::load(&path)).collect();
+        let mut records: Vec<Result<KeyspaceRecord, RecordError>> = files.map(|path| KeyspaceRecord::load(&path)).collect();
         records.sort_by_key(|record| record.as_ref().map_or(0, |record| record.number));
         records
     }
 
     /// Loads the record of the keyspace with this number. Returns `None` if it is missing or damaged.
     #[must_use]
-    pub fn find(data_dir: &Path, number: u64) -> Option<Record> {
-        Record::load(&data_dir.join(FOLDER).join(file_name(number))).ok()
+    pub fn find(data_dir: &Path, number: u64) -> Option<KeyspaceRecord> {
+        KeyspaceRecord::load(&data_dir.join(KEYSPACES_DIR).join(file_name(number))).ok()
     }
 
-    fn load(path: &Path) -> Result<Record, RecordError> {
+    fn load(path: &Path) -> Result<KeyspaceRecord, RecordError> {
         let text = fs::read_to_string(path).map_err(|cause| RecordError::Unreadable {
             path: path.to_owned(),
             cause,
@@ -187,30 +187,30 @@ impl Record {
     }
 
     /// Writes the record durably.
-    pub fn keep(&self, data_dir: &Path) -> std::io::Result<()> {
+    pub fn save(&self, data_dir: &Path) -> std::io::Result<()> {
         let text = toml::to_string(self).expect("a record is plain data");
         let head = "# A keyspace in which this node takes part. Written by the node; no edit changes the keyspace.\n\n";
-        keep_text(
-            &data_dir.join(FOLDER),
+        write_atomically(
+            &data_dir.join(KEYSPACES_DIR),
             &file_name(self.number),
             &(head.to_owned() + &text),
         )
     }
 
     /// Removes the directory and the record of the keyspace with this number, if they exist.
-    pub fn erase(data_dir: &Path, number: u64) -> std::io::Result<()> {
+    pub fn remove(data_dir: &Path, number: u64) -> std::io::Result<()> {
         let gone = |removed: std::io::Result<()>| match removed {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed,
         };
-        gone(fs::remove_dir_all(Record::dir(data_dir, number)))?;
-        gone(fs::remove_file(data_dir.join(FOLDER).join(file_name(number))))
+        gone(fs::remove_dir_all(KeyspaceRecord::dir(data_dir, number)))?;
+        gone(fs::remove_file(data_dir.join(KEYSPACES_DIR).join(file_name(number))))
     }
 
     /// Returns the directory of the keyspace with this number.
     #[must_use]
     pub fn dir(data_dir: &Path, number: u64) -> PathBuf {
-        data_dir.join(FOLDER).join(number.to_string())
+        data_dir.join(KEYSPACES_DIR).join(number.to_string())
     }
 }
 
@@ -221,8 +221,8 @@ fn file_name(number: u64) -> String {
 
 /// Validates the name of a new keyspace. It must be a lowercase DNS label, and must not be `default`.
 pub fn check_name(name: &str) -> Result<(), KeyspaceNameError> {
-    let sound = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    if name.is_empty() || name.len() > 63 || !name.bytes().all(sound) || name.starts_with('-') || name.ends_with('-') {
+    let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if name.is_empty() || name.len() > 63 || !name.bytes().all(is_valid) || name.starts_with('-') || name.ends_with('-') {
         return Err(KeyspaceNameError::Invalid(name.to_owned()));
     }
     if name == DEFAULT {
@@ -234,11 +234,11 @@ pub fn check_name(name: &str) -> Result<(), KeyspaceNameError> {
 /// Parses `listen.domain`. An empty string means no domain.
 pub(super) fn domain(text: &str) -> Result<Option<String>, String> {
     let domain = text.trim().trim_matches('.').to_ascii_lowercase();
-    let sound = |label: &str| {
+    let is_valid = |label: &str| {
         let mut bytes = label.bytes();
         !label.is_empty() && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
-    if !domain.is_empty() && !domain.split('.').all(sound) {
+    if !domain.is_empty() && !domain.split('.').all(is_valid) {
         return Err(format!("\"{text}\" is not a domain such as synod.example"));
     }
     Ok((!domain.is_empty()).then_some(domain))
@@ -263,7 +263,7 @@ pub(super) fn ports(text: &str) -> Result<Vec<(String, SocketAddr)>, String> {
 
 impl Settings {
     /// Returns this node's settings for the keyspace of `record`.
-    pub fn of_keyspace(&self, record: &Record) -> Result<Settings, RecordError> {
+    pub fn for_keyspace(&self, record: &KeyspaceRecord) -> Result<Settings, RecordError> {
         let checked = |proposal: &Proposal| {
             Configuration::new(proposal.clone()).map_err(|faults| RecordError::InvalidConfiguration {
                 keyspace: record.name.clone(),
@@ -275,12 +275,12 @@ impl Settings {
             keyspace: record.name.clone(),
         })?;
         Ok(Settings {
-            data_dir: Record::dir(&self.data_dir, record.number),
+            data_dir: KeyspaceRecord::dir(&self.data_dir, record.number),
             genesis: checked(&record.genesis)?,
             introduced: record.introduced.as_ref().map(checked).transpose()?,
-            ineffective: None,
-            invitation: None,
-            keyspace: Some(Own {
+            overridden: None,
+            join_document: None,
+            keyspace: Some(KeyspaceIdentity {
                 name: record.name.clone(),
                 log: ClusterId(log),
                 home: record.home.clone(),
@@ -322,7 +322,7 @@ impl Settings {
     /// Returns whether this node is the first leader of a new keyspace: the lowest-numbered member in the home region
     /// that may lead.
     #[must_use]
-    pub fn founds(&self, home: &str) -> bool {
+    pub fn is_first_leader(&self, home: &str) -> bool {
         let mut members = self.genesis.members().iter();
         let first = members.find(|member| member.role.leads() && member.region == home);
         self.keyspace.is_some() && first.is_some_and(|first| first.node == self.node)
@@ -343,7 +343,7 @@ impl Settings {
         } else if region == home {
             0
         } else {
-            AWAY + self.reluctance
+            REMOTE_RELUCTANCE + self.reluctance
         }
     }
 }
@@ -353,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_keyspace_is_called_as_a_host_may_be() {
+    fn keyspace_names_are_dns_labels() {
         for name in ["orders", "team-7", "7"] {
             assert_eq!(check_name(name), Ok(()), "{name}");
         }
@@ -363,7 +363,7 @@ mod tests {
     }
 
     #[test]
-    fn domains_and_ports_are_read_as_people_write_them() {
+    fn domains_and_ports_are_parsed_leniently() {
         assert_eq!(domain(""), Ok(None));
         assert_eq!(domain(" .Synod.example. "), Ok(Some("synod.example".to_owned())));
         assert!(domain("synod..example").is_err() && domain("https://synod.example").is_err());

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use config::{Config, ConfigError, Map, Source, Value};
 
 use super::aliases::ALIASES;
-use super::fault::Fault;
+use super::fault::SettingError;
 use super::{FileError, document, keys, text};
 
 /// Prefix of environment variables for settings.
@@ -18,38 +18,38 @@ const PREFIX: &str = "SYNOD_";
 pub fn is_setting(variable: &str) -> bool {
     variable
         .strip_prefix(PREFIX)
-        .is_some_and(|name| keys::of_variable(name).is_some())
+        .is_some_and(|name| keys::key_for_variable(name).is_some())
 }
 
 /// The layers of one node's settings, lowest first: file, environment, flags.
 #[derive(Clone, Debug, Default)]
-pub struct Layers {
+pub struct SettingsLayers {
     file: Option<(String, PathBuf, String)>,
     environment: Vec<(String, OsString)>,
     flags: Vec<(String, String)>,
 }
 
-impl Layers {
+impl SettingsLayers {
     /// Creates an empty set of layers, which yields only defaults.
     #[must_use]
-    pub fn new() -> Layers {
-        Layers::default()
+    pub fn new() -> SettingsLayers {
+        SettingsLayers::default()
     }
 
     /// Adds a settings file. Paths in it are relative to its directory.
-    pub fn with_file(self, path: &Path) -> Result<Layers, FileError> {
+    pub fn with_file(self, path: &Path) -> Result<SettingsLayers, FileError> {
         let text = text::read(path).map_err(|cause| FileError::Settings {
             path: path.to_owned(),
             cause,
         })?;
-        let folder = path.parent().map(Path::to_owned).unwrap_or_default();
-        Ok(self.with_text(&path.display().to_string(), folder, text))
+        let directory = path.parent().map(Path::to_owned).unwrap_or_default();
+        Ok(self.with_text(&path.display().to_string(), directory, text))
     }
 
     /// Adds the content of a settings file from a string.
     #[must_use]
-    pub fn with_text(mut self, name: &str, folder: PathBuf, text: String) -> Layers {
-        self.file = Some((name.to_owned(), folder, text));
+    pub fn with_text(mut self, name: &str, directory: PathBuf, text: String) -> SettingsLayers {
+        self.file = Some((name.to_owned(), directory, text));
         self
     }
 
@@ -59,7 +59,7 @@ impl Layers {
     pub fn with_environment<N: Into<OsString>, V: Into<OsString>>(
         mut self,
         variables: impl IntoIterator<Item = (N, V)>,
-    ) -> Layers {
+    ) -> SettingsLayers {
         // A name that is not UTF-8 cannot be a setting.
         let named = variables
             .into_iter()
@@ -72,21 +72,21 @@ impl Layers {
     /// Returns the unknown variables that have the prefix. They are not errors, because other software may use them.
     pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
         let names = self.environment.iter().map(|(name, _)| name.as_str());
-        names.filter(|name| keys::of_variable(&name[PREFIX.len()..]).is_none() && keys::meant_by(name).is_none())
+        names.filter(|name| keys::key_for_variable(&name[PREFIX.len()..]).is_none() && keys::suggest_variable(name).is_none())
     }
 
     /// Adds a flag's value for a key.
     #[must_use]
-    pub fn with_flag(mut self, key: &str, value: &str) -> Layers {
+    pub fn with_flag(mut self, key: &str, value: &str) -> SettingsLayers {
         self.flags.push((key.to_owned(), value.to_owned()));
         self
     }
 
     /// Returns the name of the file and the directory that its relative paths start from.
-    pub(super) fn folder(&self) -> Option<(String, PathBuf)> {
+    pub(super) fn directory(&self) -> Option<(String, PathBuf)> {
         self.file
             .as_ref()
-            .map(|(name, folder, _)| (name.clone(), folder.clone()))
+            .map(|(name, directory, _)| (name.clone(), directory.clone()))
     }
 
     /// Merges the layers. The result uses only the current names of settings.
@@ -100,16 +100,16 @@ impl Layers {
         }
         let mut environment = BTreeMap::new();
         for (name, value) in &self.environment {
-            let Some(key) = keys::of_variable(&name[PREFIX.len()..]) else {
-                if let Some(meant) = keys::meant_by(name) {
+            let Some(key) = keys::key_for_variable(&name[PREFIX.len()..]) else {
+                if let Some(meant) = keys::suggest_variable(name) {
                     let reason = keys::unknown("variable", Some(meant.as_str()));
-                    merged.errors.push(Fault::new("the environment", name, reason));
+                    merged.errors.push(SettingError::new("the environment", name, reason));
                 }
                 continue;
             };
             match value.to_str() {
                 Some(value) => _ = environment.insert(key, Value::new(Some(name), value)),
-                None => merged.errors.push(Fault::new(name, &key, "is not text in UTF-8")),
+                None => merged.errors.push(SettingError::new(name, &key, "is not text in UTF-8")),
             }
         }
         let flags = self.flags.iter().map(|(key, value)| {
@@ -121,23 +121,23 @@ impl Layers {
         let mut builder = Config::builder();
         for mut layer in [file, environment, flags.collect()] {
             merged.resolve_aliases(&mut layer);
-            builder = builder.add_source(Layer(layer.into_iter().collect()));
+            builder = builder.add_source(ParsedLayer(layer.into_iter().collect()));
         }
         match builder.build().and_then(|config| config.cache.into_table()) {
             Ok(values) => merged.values = values,
             Err(error) => merged
                 .errors
-                .push(Fault::new("", "", format!("cannot merge the settings: {error}"))),
+                .push(SettingError::new("", "", format!("cannot merge the settings: {error}"))),
         }
         merged
     }
 }
 
-/// The result of [`Layers::merge`].
+/// The result of [`SettingsLayers::merge`].
 #[derive(Default)]
 pub(super) struct MergedLayers {
     pub(super) values: Map<String, Value>,
-    pub(super) errors: Vec<Fault>,
+    pub(super) errors: Vec<SettingError>,
     /// The origin and the old name of each value that was given under an old name.
     pub(super) old_names: Vec<(String, &'static str)>,
 }
@@ -158,7 +158,7 @@ impl MergedLayers {
                     let other = other.origin().unwrap_or("");
                     let reason =
                         format!("is the old name of {new}, which has a different value ({other}); remove one of them");
-                    self.errors.push(Fault::new(&origin, old, reason));
+                    self.errors.push(SettingError::new(&origin, old, reason));
                 }
             }
         }
@@ -177,9 +177,9 @@ fn is_service_link(name: &str) -> bool {
 
 /// A source for the `config` crate whose values are already parsed.
 #[derive(Clone, Debug)]
-struct Layer(Map<String, Value>);
+struct ParsedLayer(Map<String, Value>);
 
-impl Source for Layer {
+impl Source for ParsedLayer {
     fn clone_into_box(&self) -> Box<dyn Source + Send + Sync> {
         Box::new(self.clone())
     }

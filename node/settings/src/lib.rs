@@ -63,29 +63,29 @@ use paxos::LeaseOptions;
 use quorum::everywhere::DEFAULT_MAX_ROUND_TRIP;
 use quorum::{Configuration, NodeId};
 
-pub use compaction::{Compaction, Keep};
-pub use copies::Folder;
+pub use compaction::{CompactionSettings, Retention};
+pub use copies::CredentialDirectory;
 pub use error::FileError;
-pub use fault::{Fault, Faults};
-pub use founding::KEPT as FOUNDED;
-pub use layers::{Layers, is_setting};
+pub use fault::{SettingError, SettingsErrors};
+pub use founding::FILE_NAME as FOUNDED;
+pub use layers::{SettingsLayers, is_setting};
 pub use limits::Limits;
 pub use log_level::{LogLevelError, parse as parse_log_level};
-pub use origins::Origins;
-pub use self_join::SelfJoin;
-pub use timing::{TOKEN_LIFE, Timing};
-pub use tls::{Authority, Files, TlsVersion};
+pub use origins::AllowedOrigins;
+pub use self_join::SelfJoinSettings;
+pub use timing::{DEFAULT_AUTH_TOKEN_TTL, TimingSettings};
+pub use tls::{ClientCa, PortTlsSettings, TlsVersion};
 pub use units::{ParseUnitError, parse_bytes, parse_duration};
 
 use base::rate_limit::RateLimit;
 use transport::CongestionControl;
 
-use keys::Keys;
+use keys::SettingsReader;
 use layers::MergedLayers;
 
 /// The default disk reserve. It leaves space for the work in progress when a node stops accepting writes: memtable
 /// flushes of journal and state, their log files, and a compaction.
-const RESERVE_BYTES: usize = 512 << 20;
+const DEFAULT_RESERVE_BYTES: usize = 512 << 20;
 
 /// The settings of the scrub.
 #[derive(Clone, Debug)]
@@ -93,7 +93,7 @@ pub struct ScrubSettings {
     /// The read rate limit, shared by the scrubs of all keyspaces; `None` disables the scrub.
     pub rate_limit: Option<RateLimit>,
     /// Pause between two passes.
-    pub rest: Duration,
+    pub pause: Duration,
 }
 
 /// The validated settings of a node.
@@ -106,59 +106,59 @@ pub struct Settings {
     /// The data directory, which holds the journal and the state.
     pub data_dir: PathBuf,
     /// Where the node listens.
-    pub listen: Listen,
+    pub listen: ListenAddresses,
     /// The origins of web pages that may call the client API.
-    pub cors: Origins,
+    pub cors: AllowedOrigins,
     /// The DNS domain whose subdomains name keyspaces.
     pub domain: Option<String>,
     /// The dedicated client ports of keyspaces.
     pub keyspace_ports: Vec<(String, SocketAddr)>,
     /// The admin token file. Without one, changes are accepted only from this machine.
-    pub operator_token: Option<PathBuf>,
+    pub admin_token_file: Option<PathBuf>,
     /// The node's certificate for its peers.
-    pub certificates: Certificates,
+    pub certificates: PeerCertificateFiles,
     /// TLS for the client port; `None` means plaintext.
-    pub client_tls: Option<Files>,
+    pub client_tls: Option<PortTlsSettings>,
     /// TLS for the admin port; `None` means plaintext.
-    pub http_tls: Option<Files>,
+    pub http_tls: Option<PortTlsSettings>,
     /// The members and the quorum system of the first slot.
     pub genesis: Configuration,
     /// The members and quorum system in the settings, if they differ from those recorded at the first start and so have
     /// no effect.
-    ineffective: Option<Configuration>,
+    overridden: Option<Configuration>,
     /// The unknown environment variables that begin with `SYNOD_`.
-    ignored: Vec<String>,
+    ignored_variables: Vec<String>,
     /// The keyspace of these settings; `None` for `default`.
-    pub keyspace: Option<keyspace::Own>,
+    pub keyspace: Option<keyspace::KeyspaceIdentity>,
     /// For a node that joined after the bootstrap: the configuration that made it a member.
     pub introduced: Option<Configuration>,
     /// The join document that the administrator provided, if it still exists.
-    pub invitation: Option<PathBuf>,
+    pub join_document: Option<PathBuf>,
     /// The self-join settings; `None` if self-join is disabled.
-    pub self_join: Option<SelfJoin>,
+    pub self_join: Option<SelfJoinSettings>,
     /// Overrides of the members' peer addresses, as `host:port`.
     pub dial: BTreeMap<NodeId, String>,
     /// Intervals and timeouts.
-    pub timing: Timing,
+    pub timing: TimingSettings,
     /// The inverse leader priority: a node with a higher value waits longer before it campaigns.
     pub reluctance: u32,
     /// How long a node with a lower reluctance must be able to lead before this node transfers leadership to it; `None`
     /// means never.
-    pub hand_back: Option<Duration>,
+    pub failback_delay: Option<Duration>,
     /// The options of read leases. Without leases, a quorum round trip confirms each read.
     pub lease: Option<LeaseOptions>,
     /// The maximum clock drift, in parts per million.
     pub clock_drift_ppm: u32,
     /// The maximum round trip from the leader to a node that serves local reads.
-    pub farthest_reader: Duration,
+    pub max_reader_round_trip: Duration,
     /// Congestion control for connections to peers.
     pub congestion: CongestionControl,
     /// The limits on requests, queues and the journal.
     pub limits: Limits,
     /// Automatic compaction.
-    pub compaction: Compaction,
+    pub compaction: CompactionSettings,
     /// The settings for sending snapshots to lagging peers.
-    pub catch_up: CatchUp,
+    pub catch_up: CatchUpSettings,
     /// The settings of the scrub.
     pub scrub: ScrubSettings,
     /// Space that must be free on the disk of the data folder for the node to accept writes.
@@ -168,7 +168,7 @@ pub struct Settings {
     /// The interval of test writes that change nothing; zero disables them.
     pub canary: Duration,
     /// The log settings.
-    pub log: Log,
+    pub log: LogSettings,
     /// For tests: a delay for every sync of the journal, to simulate a slow disk.
     pub sync_delay: Duration,
     /// For tests: makes the node's clock run fast (or slow, if negative) by this many parts per million.
@@ -177,7 +177,7 @@ pub struct Settings {
 
 /// The addresses on which a node listens.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Listen {
+pub struct ListenAddresses {
     /// QUIC for peers, UDP.
     pub peers: SocketAddr,
     /// The etcd API for clients, TCP.
@@ -188,9 +188,9 @@ pub struct Listen {
 
 /// The files of a node's certificate for peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Certificates {
+pub struct PeerCertificateFiles {
     /// The CA certificates that peers are verified against, in PEM.
-    pub authority: PathBuf,
+    pub ca: PathBuf,
     /// This node's certificate, which carries its identity, in PEM.
     pub certificate: PathBuf,
     /// The certificate's private key, in PEM.
@@ -199,17 +199,17 @@ pub struct Certificates {
 
 /// The settings for sending snapshots to lagging peers.
 #[derive(Clone, Debug)]
-pub struct CatchUp {
+pub struct CatchUpSettings {
     /// The rate limit for all snapshots that this node sends, shared by all its keyspaces.
     pub rate_limit: RateLimit,
 }
 
 /// The default of `log.slow_request`. It exceeds the latency of a write between two continents.
-const SLOW_REQUEST: Duration = Duration::from_millis(500);
+const DEFAULT_SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// The log settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Log {
+pub struct LogSettings {
     /// The format of lines.
     pub format: LogFormat,
     /// A level, or directives such as `info,synod::transport=debug`.
@@ -229,74 +229,74 @@ pub enum LogFormat {
 
 impl Settings {
     /// Merges the layers and validates the result. The error lists every invalid key with the origin of its value.
-    pub fn resolve(layers: &Layers) -> Result<Settings, Faults> {
+    pub fn resolve(layers: &SettingsLayers) -> Result<Settings, SettingsErrors> {
         let MergedLayers {
             values,
             errors: mut faults,
             old_names,
         } = layers.merge();
-        let mut keys = Keys::new(values, layers.folder());
+        let mut keys = SettingsReader::new(values, layers.directory());
         let read = Settings::read(&mut keys);
         faults.extend(keys.finish());
         match read {
             Some(mut settings) if faults.is_empty() => {
-                settings.ignored = layers.ignored().map(str::to_owned).collect();
+                settings.ignored_variables = layers.ignored().map(str::to_owned).collect();
                 Ok(settings)
             }
             _ => {
                 // An error names the key as it was written.
                 for (origin, old) in old_names {
                     let is_renamed =
-                        |fault: &&mut Fault| fault.origin == origin && fault.key == aliases::current_name(old);
+                        |fault: &&mut SettingError| fault.origin == origin && fault.key == aliases::current_name(old);
                     for fault in faults.iter_mut().filter(is_renamed) {
                         old.clone_into(&mut fault.key);
                     }
                 }
                 faults.sort();
-                Err(Faults(faults))
+                Err(SettingsErrors(faults))
             }
         }
     }
 
     /// Reads every key. Returns `None` after recording an error in `keys` if a key is missing or invalid.
-    fn read(keys: &mut Keys) -> Option<Settings> {
+    fn read(keys: &mut SettingsReader) -> Option<Settings> {
         // Every key is read before the first early return, so that all errors are reported together.
         let data_dir = keys.path("data_dir");
-        keys.know_copies();
+        keys.read_credentials_directory();
         let invited = join::read(keys, data_dir.as_deref());
-        let (join, invitation) = match invited.clone().flatten() {
-            Some(join::Invitation { joining, given }) => (Some(joining), given),
+        let (join, join_document) = match invited.clone().flatten() {
+            Some(join::JoinSource { joining, given }) => (Some(joining), given),
             None => (None, None),
         };
         let cluster = match &join {
             Some(join) => keys.or("cluster", join.cluster.clone(), keys::cluster),
             None => keys.required("cluster", keys::cluster),
         };
-        let listen = Listen::read(keys);
-        let cors = keys.or("listen.cors", Origins::none(), Origins::parse);
+        let listen = ListenAddresses::read(keys);
+        let cors = keys.or("listen.cors", AllowedOrigins::none(), AllowedOrigins::parse);
         let domain = keys.or("listen.domain", None, keyspace::domain);
         let keyspace_ports = keys.or("listen.keyspaces", Vec::new(), keyspace::ports);
-        let operator_token = read_operator_token(keys);
-        let certificates = Certificates::read(keys);
+        let admin_token_file = read_admin_token(keys);
+        let certificates = PeerCertificateFiles::read(keys);
         let served = tls::read(keys);
-        let timing = Timing::read(keys);
+        let timing = TimingSettings::read(keys);
         let reluctance = keys.or("reluctance", 0, |text| keys::integer(text, 0..=1000));
-        let hand_back = keys.or("failback_delay", Duration::from_secs(30), units::duration);
+        let failback_delay = keys.or("failback_delay", Duration::from_secs(30), units::duration);
         let lease = read_lease(keys);
-        let farthest_reader = keys.or("reads.max_round_trip", DEFAULT_MAX_ROUND_TRIP, units::positive_duration);
+        let max_reader_round_trip = keys.or("reads.max_round_trip", DEFAULT_MAX_ROUND_TRIP, units::positive_duration);
         let congestion = keys.or("peers.congestion_control", CongestionControl::Rate, |text| match text {
             "rate" => Ok(CongestionControl::Rate),
             "cubic" => Ok(CongestionControl::Cubic),
             _ => Err("is neither rate nor cubic".to_owned()),
         });
         let limits = Limits::read(keys);
-        let compaction = Compaction::read(keys);
-        let catch_up = CatchUp::read(keys);
+        let compaction = CompactionSettings::read(keys);
+        let catch_up = CatchUpSettings::read(keys);
         let scrub = read_scrub(keys);
-        let reserve_bytes = keys.or("storage.reserve_bytes", RESERVE_BYTES, units::bytes);
-        let quota_bytes = keys.or("storage.quota_bytes", 0, units::bytes_or_none);
+        let reserve_bytes = keys.or("storage.reserve_bytes", DEFAULT_RESERVE_BYTES, units::bytes);
+        let quota_bytes = keys.or("storage.quota_bytes", 0, units::bytes_or_zero);
         let canary = keys.or("canary.interval", Duration::ZERO, units::duration);
-        let log = Log::read(keys);
+        let log = LogSettings::read(keys);
         let sync_delay = keys.or("sync_delay", Duration::ZERO, units::duration);
         let clock_rate_ppm = keys.or("clock_rate_ppm", 0, clock_rate);
         let node = match &join {
@@ -310,15 +310,15 @@ impl Settings {
             .as_ref()
             .or(genesis.as_ref().map(|genesis| &genesis.configuration));
         let dial = genesis::read_dial(keys);
-        let mut self_join = SelfJoin::read(keys);
+        let mut self_join = SelfJoinSettings::read(keys);
         let is_blank = join.is_none() && data_dir.as_ref().is_some_and(|dir| !dir.join("journal").exists());
-        let wish = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
-        let newcomer = wish.and_then(|wish| wish.introduce(node.as_ref()?, certificates.as_ref()?, members?));
-        let node = newcomer.or_else(|| genesis::this_node(keys, node, members));
+        let enabled = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
+        let newcomer = enabled.and_then(|enabled| enabled.identify_new_node(node.as_ref()?, certificates.as_ref()?, members?));
+        let node = newcomer.or_else(|| genesis::find_own_member(keys, node, members));
         if let (Some(join), Some(cluster), Some(node)) = (&join, &cluster, &node)
             && (&join.cluster, join.node) != (cluster, *node)
         {
-            keys.fault(
+            keys.add_error(
                 "join",
                 &format!(
                     "is for node {} of cluster {}, not for this one",
@@ -338,24 +338,24 @@ impl Settings {
             cors: cors?,
             domain: domain?,
             keyspace_ports: keyspace_ports?,
-            operator_token: operator_token?,
+            admin_token_file: admin_token_file?,
             certificates: certificates?,
             client_tls: served.clients,
             http_tls: served.http,
             genesis: genesis.configuration,
-            ineffective: genesis.ineffective,
-            ignored: Vec::new(),
+            overridden: genesis.overridden,
+            ignored_variables: Vec::new(),
             keyspace: None,
             introduced,
-            invitation,
+            join_document,
             self_join: self_join?,
             dial,
             timing: timing?,
             reluctance: u32::try_from(reluctance?).ok()?,
-            hand_back: hand_back.map(|span| (!span.is_zero()).then_some(span))?,
+            failback_delay: failback_delay.map(|span| (!span.is_zero()).then_some(span))?,
             lease,
             clock_drift_ppm,
-            farthest_reader: farthest_reader?,
+            max_reader_round_trip: max_reader_round_trip?,
             congestion: congestion?,
             limits: limits?,
             compaction: compaction?,
@@ -373,17 +373,17 @@ impl Settings {
     /// Records the first configuration in the data directory. A joining node saves its join document, so that the
     /// original is no longer needed. An initial member saves the initial configuration, so that later edits of the
     /// settings cannot change it.
-    pub fn keep_beginning(&self) -> std::io::Result<()> {
+    pub fn save_initial_configuration(&self) -> std::io::Result<()> {
         let Some(introduced) = &self.introduced else {
-            return founding::keep(&self.data_dir, &self.cluster, &self.genesis);
+            return founding::save(&self.data_dir, &self.cluster, &self.genesis);
         };
-        let joining = join::Joining {
+        let joining = join::ValidatedJoin {
             cluster: self.cluster.clone(),
             node: self.node,
             genesis: self.genesis.clone(),
             introduced: introduced.clone(),
         };
-        joining.keep(&self.data_dir)
+        joining.save(&self.data_dir)
     }
 
     /// Returns this node's member entry in the newest configuration of its settings.
@@ -403,11 +403,11 @@ impl Settings {
 
     /// Replaces the initial configuration by the one recorded in the data directory `dir`, because the settings on this
     /// machine may differ from it.
-    pub fn begin_as(&mut self, dir: &Path) -> Result<(), FileError> {
+    pub fn load_initial_configuration(&mut self, dir: &Path) -> Result<(), FileError> {
         self.genesis = match (join::load_saved(dir)?, founding::load(dir)?) {
             (Some(join), _) => join.genesis,
             (None, Some(founded)) => founding::effective(&founded, &self.genesis),
-            (None, None) => restored::begun(dir, self.genesis.clone())?,
+            (None, None) => restored::apply_recorded_epoch(dir, self.genesis.clone())?,
         };
         Ok(())
     }
@@ -415,14 +415,14 @@ impl Settings {
 
 /// Reads the admin token once, so that a node does not start with an unusable file. Each admin request reads the file
 /// again, because it may be replaced.
-fn read_operator_token(keys: &mut Keys) -> Option<Option<PathBuf>> {
+fn read_admin_token(keys: &mut SettingsReader) -> Option<Option<PathBuf>> {
     let Some(path) = keys.optional_file("admin.token_file") else {
         return Some(None);
     };
     match token::read(&path) {
         Ok(_) => Some(Some(path)),
         Err(error) => {
-            keys.fault("admin.token_file", &error.to_string());
+            keys.add_error("admin.token_file", &error.to_string());
             None
         }
     }
@@ -437,7 +437,7 @@ fn clock_rate(text: &str) -> Result<i32, String> {
 
 /// Returns the read lease options and the clock drift. Read leases are off by default, because they depend on clocks.
 /// The drift is returned separately, because client leases always need it.
-fn read_lease(keys: &mut Keys) -> Option<(Option<LeaseOptions>, u32)> {
+fn read_lease(keys: &mut SettingsReader) -> Option<(Option<LeaseOptions>, u32)> {
     let duration = keys.or("reads.lease", Duration::ZERO, units::duration);
     let drift = keys.or("reads.clock_drift_ppm", 1_000, |text| keys::integer(text, 0..=200_000));
     let lease = LeaseOptions {
@@ -447,39 +447,39 @@ fn read_lease(keys: &mut Keys) -> Option<(Option<LeaseOptions>, u32)> {
     Some(((!lease.duration.is_zero()).then_some(lease), lease.drift_ppm))
 }
 
-impl Listen {
-    fn read(keys: &mut Keys) -> Option<Listen> {
+impl ListenAddresses {
+    fn read(keys: &mut SettingsReader) -> Option<ListenAddresses> {
         let peers = keys.or("listen.peers", SocketAddr::from(([0, 0, 0, 0], 7400)), keys::socket);
         let clients = keys.or("listen.clients", SocketAddr::from(([127, 0, 0, 1], 2379)), keys::socket);
         let http = keys.or("listen.http", SocketAddr::from(([127, 0, 0, 1], 7480)), keys::socket);
-        let listen = Listen {
+        let listen = ListenAddresses {
             peers: peers?,
             clients: clients?,
             http: http?,
         };
         // Peers use UDP, so only the other two ports can conflict.
         if listen.clients == listen.http && listen.http.port() != 0 {
-            keys.fault("listen.http", &format!("{} is taken by listen.clients", listen.http));
+            keys.add_error("listen.http", &format!("{} is taken by listen.clients", listen.http));
         }
         Some(listen)
     }
 }
 
-impl Certificates {
-    fn read(keys: &mut Keys) -> Option<Certificates> {
-        let authority = keys.file("certificates.ca_file");
+impl PeerCertificateFiles {
+    fn read(keys: &mut SettingsReader) -> Option<PeerCertificateFiles> {
+        let ca = keys.file("certificates.ca_file");
         let certificate = keys.file("certificates.cert_file");
         let key = keys.file("certificates.key_file");
-        Some(Certificates {
-            authority: authority?,
+        Some(PeerCertificateFiles {
+            ca: ca?,
             certificate: certificate?,
             key: key?,
         })
     }
 }
 
-impl CatchUp {
-    fn read(keys: &mut Keys) -> Option<CatchUp> {
+impl CatchUpSettings {
+    fn read(keys: &mut SettingsReader) -> Option<CatchUpSettings> {
         let max_bytes_per_second = keys.or("catch_up.max_bytes_per_second", 32 << 20, |text| {
             // A snapshot piece is about 1 MiB, and its receiver times out after a few seconds.
             units::bytes(text).and_then(|bytes| match bytes {
@@ -487,34 +487,34 @@ impl CatchUp {
                 _ => Ok(bytes),
             })
         });
-        Some(CatchUp {
+        Some(CatchUpSettings {
             rate_limit: RateLimit::new(max_bytes_per_second? as u64),
         })
     }
 }
 
-fn read_scrub(keys: &mut Keys) -> Option<ScrubSettings> {
-    let bytes_per_second = keys.or("scrub.bytes_per_second", 4 << 20, units::bytes_or_none);
-    let rest = keys.or("scrub.pause", Duration::from_secs(24 * 3600), units::positive_duration);
+fn read_scrub(keys: &mut SettingsReader) -> Option<ScrubSettings> {
+    let bytes_per_second = keys.or("scrub.bytes_per_second", 4 << 20, units::bytes_or_zero);
+    let pause = keys.or("scrub.pause", Duration::from_secs(24 * 3600), units::positive_duration);
     let bytes_per_second = bytes_per_second? as u64;
     Some(ScrubSettings {
         rate_limit: (bytes_per_second > 0).then(|| RateLimit::new(bytes_per_second)),
-        rest: rest?,
+        pause: pause?,
     })
 }
 
-impl Log {
-    fn read(keys: &mut Keys) -> Option<Log> {
+impl LogSettings {
+    fn read(keys: &mut SettingsReader) -> Option<LogSettings> {
         let format = keys.or("log.format", LogFormat::Text, |text| match text {
             "text" => Ok(LogFormat::Text),
             "json" => Ok(LogFormat::Json),
             _ => Err("is neither \"text\" nor \"json\"".to_owned()),
         });
-        let level = keys.or("log.level", log_level::USUAL.to_owned(), |text| {
+        let level = keys.or("log.level", log_level::DEFAULT_LEVEL.to_owned(), |text| {
             log_level::parse(text).map_err(|error| error.to_string())
         });
-        let slow_request = keys.or("log.slow_request", SLOW_REQUEST, units::duration);
-        Some(Log {
+        let slow_request = keys.or("log.slow_request", DEFAULT_SLOW_REQUEST_THRESHOLD, units::duration);
+        Some(LogSettings {
             slow_request: slow_request?,
             format: format?,
             level: level?,

@@ -2,7 +2,7 @@
 
 use transport::frames::MAX_FRAME;
 
-use super::keys::{self, Keys};
+use super::keys::{self, SettingsReader};
 use super::units;
 
 /// Limits on requests, queues and the journal. Sizes are in bytes.
@@ -37,26 +37,26 @@ pub struct Limits {
     /// Maximum lag in slots of a node that is ready for clients.
     pub ready_lag: u64,
     /// Whether a busy keyspace is throttled in favour of quiet ones.
-    pub fair_shares: bool,
+    pub fair_scheduling: bool,
 }
 
 /// The maximum size of a slot's value. Two mebibytes of a peer frame are reserved for the rest of the message.
-const LARGEST_BATCH: usize = MAX_FRAME - (2 << 20);
+const MAX_BATCH_BYTES: usize = MAX_FRAME - (2 << 20);
 
 impl Limits {
     /// Returns `max_request_bytes`, capped at what a peer frame can carry.
     #[must_use]
     pub fn largest_request(&self) -> usize {
-        self.max_request_bytes.min(LARGEST_BATCH / 5 * 4)
+        self.max_request_bytes.min(MAX_BATCH_BYTES / 5 * 4)
     }
 
     /// Returns `max_batch_bytes`, capped at what a peer frame can carry.
     #[must_use]
     pub fn largest_batch(&self) -> usize {
-        self.max_batch_bytes.min(LARGEST_BATCH)
+        self.max_batch_bytes.min(MAX_BATCH_BYTES)
     }
 
-    pub(super) fn read(keys: &mut Keys) -> Option<Limits> {
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<Limits> {
         let mut bytes = |key: &'static str, default: usize| keys.or(key, default, units::bytes);
         let max_request_bytes = bytes("limits.max_request_bytes", 3 << 19);
         let max_batch_bytes = bytes("limits.max_batch_bytes", 2 << 20);
@@ -77,7 +77,7 @@ impl Limits {
         let keep_slots = count("limits.keep_slots", 1_000, 0);
         let max_log_slots = count("limits.max_log_slots", 10_000_000, 1_000);
         let ready_lag = count("limits.ready_lag", 10_000, 0);
-        let fair_shares = keys.or("limits.keyspace_scheduling", true, |text| match text {
+        let fair_scheduling = keys.or("limits.keyspace_scheduling", true, |text| match text {
             "fair" => Ok(true),
             "off" => Ok(false),
             _ => Err(format!("\"{text}\" is neither fair nor off")),
@@ -97,7 +97,7 @@ impl Limits {
             max_log_bytes: max_log_bytes?,
             max_log_slots: max_log_slots?,
             ready_lag: ready_lag?,
-            fair_shares: fair_shares?,
+            fair_scheduling: fair_scheduling?,
         };
         for (key, value) in [
             ("limits.max_batch_bytes", limits.max_batch_bytes),
@@ -107,7 +107,7 @@ impl Limits {
             // Encoding a request as a command adds a header and key lengths, which take at most a quarter more.
             let least = limits.max_request_bytes + limits.max_request_bytes / 4;
             if value < least {
-                keys.fault(
+                keys.add_error(
                     key,
                     &format!("is {value} bytes; a request of limits.max_request_bytes needs {least}"),
                 );

@@ -10,17 +10,17 @@ use tracing_subscriber::filter::LevelFilter;
 use super::keys::nearest;
 
 /// The level of all modules that the filter does not mention.
-pub(super) const USUAL: &str = "info";
+pub(super) const DEFAULT_LEVEL: &str = "info";
 
 const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 
 /// The common prefix of the names of this binary's library crates. A directive covers every module whose name begins
 /// with its target.
-const PROGRAM: &str = "node";
+const CRATE_PREFIX: &str = "node";
 
 /// Maps short module paths in directives, such as `synod::driver` and `synod::api::watch`, to the real ones. Each entry
 /// holds the parent as written, the real parent, and the modules below it.
-const PLACES: [(&str, &str, &str); 7] = [
+const MODULE_ALIASES: [(&str, &str, &str); 7] = [
     ("", "base::", "clock renewed worker"),
     (
         "",
@@ -69,7 +69,7 @@ pub fn parse(text: &str) -> Result<String, LogLevelError> {
     let given = text.split(',').map(str::trim).filter(|given| !given.is_empty());
     let mut directives = given.map(directive).collect::<Result<Vec<_>, _>>()?;
     if !directives.iter().any(|directive| is_level(directive)) {
-        directives.insert(0, USUAL.to_owned());
+        directives.insert(0, DEFAULT_LEVEL.to_owned());
     }
     let filter = directives.join(",");
     match filter.parse::<EnvFilter>() {
@@ -83,9 +83,9 @@ fn is_level(text: &str) -> bool {
 }
 
 fn directive(given: &str) -> Result<String, LogLevelError> {
-    let directive = in_its_crate(given);
+    let directive = expand_module_path(given);
     if is_level(given)
-        || directive.split('_').next() == Some(PROGRAM)
+        || directive.split('_').next() == Some(CRATE_PREFIX)
         || given.contains("::")
         || given.contains(['=', '[', ']'])
     {
@@ -101,20 +101,20 @@ fn directive(given: &str) -> Result<String, LogLevelError> {
 
 /// Expands a short module path: `synod::driver` and `node::driver` both mean `node_engine::driver`. Administrators know
 /// the name of the binary, not the names of its crates.
-fn in_its_crate(given: &str) -> String {
+fn expand_module_path(given: &str) -> String {
     let (target, rest) = given.split_at(given.find(['=', '[']).unwrap_or(given.len()));
     match target.split_once("::") {
-        Some(("synod" | PROGRAM, path)) => {
-            let placed = PLACES.iter().find_map(|(written, parent, modules)| {
+        Some(("synod" | CRATE_PREFIX, path)) => {
+            let placed = MODULE_ALIASES.iter().find_map(|(written, parent, modules)| {
                 let below = path.strip_prefix(written)?;
                 let is_there = modules
                     .split(' ')
                     .any(|module| below.split("::").next() == Some(module));
                 is_there.then(|| format!("{parent}{below}"))
             });
-            format!("{PROGRAM}_{}{rest}", placed.as_deref().unwrap_or(path))
+            format!("{CRATE_PREFIX}_{}{rest}", placed.as_deref().unwrap_or(path))
         }
-        None if target == "synod" => format!("{PROGRAM}{rest}"),
+        None if target == "synod" => format!("{CRATE_PREFIX}{rest}"),
         _ => given.to_owned(),
     }
 }

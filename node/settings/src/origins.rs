@@ -2,22 +2,22 @@
 
 /// The origins whose web pages may call the gateway, in addition to the port's own origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origins {
+pub enum AllowedOrigins {
     /// Only these origins, in the form that browsers send.
     Listed(Vec<String>),
     /// Any origin.
     Any,
 }
 
-impl Origins {
+impl AllowedOrigins {
     /// Allows only the port's own origin.
     #[must_use]
-    pub fn none() -> Origins {
-        Origins::Listed(Vec::new())
+    pub fn none() -> AllowedOrigins {
+        AllowedOrigins::Listed(Vec::new())
     }
 
     /// Parses a list such as `https://app.example.org,http://localhost:3000`, or `*` for any origin.
-    pub(super) fn parse(text: &str) -> Result<Origins, String> {
+    pub(super) fn parse(text: &str) -> Result<AllowedOrigins, String> {
         let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
         let origins = parts.map(|part| {
             if part == "*" {
@@ -28,7 +28,7 @@ impl Origins {
         });
         // A `*` allows any origin, regardless of the other entries.
         let origins: Option<Vec<String>> = origins.collect::<Result<Vec<_>, _>>()?.into_iter().collect();
-        Ok(origins.map_or(Origins::Any, Origins::Listed))
+        Ok(origins.map_or(AllowedOrigins::Any, AllowedOrigins::Listed))
     }
 }
 
@@ -55,17 +55,17 @@ mod tests {
 
     #[test]
     fn origins_are_compared_as_browsers_write_them() {
-        let listed = |origins: &[&str]| Ok(Origins::Listed(origins.iter().map(|one| (*one).to_owned()).collect()));
+        let listed = |origins: &[&str]| Ok(AllowedOrigins::Listed(origins.iter().map(|one| (*one).to_owned()).collect()));
         for (text, origins) in [
             ("", listed(&[])),
-            ("*", Ok(Origins::Any)),
-            ("https://a.example, *", Ok(Origins::Any)),
+            ("*", Ok(AllowedOrigins::Any)),
+            ("https://a.example, *", Ok(AllowedOrigins::Any)),
             (
                 " https://App.example:443/,http://localhost:3000",
                 listed(&["https://app.example", "http://localhost:3000"]),
             ),
         ] {
-            assert_eq!(Origins::parse(text), origins, "{text}");
+            assert_eq!(AllowedOrigins::parse(text), origins, "{text}");
         }
         for wrong in [
             "app.example",
@@ -74,7 +74,7 @@ mod tests {
             "https://app.example/page",
             "null",
         ] {
-            assert!(Origins::parse(wrong).is_err(), "{wrong}");
+            assert!(AllowedOrigins::parse(wrong).is_err(), "{wrong}");
         }
     }
 }

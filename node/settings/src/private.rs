@@ -17,10 +17,10 @@ use storage::{DirectoryStatus, Store};
 const GROUP: u32 = 0o070;
 const OTHERS: u32 = 0o007;
 /// The setgid bit: new files in such a directory belong to its group.
-const TO_THE_GROUP: u32 = 0o2000;
+const SETGID: u32 = 0o2000;
 
 /// The node's files in a data folder.
-const OWN: [&str; 10] = [
+const NODE_FILES: [&str; 10] = [
     "journal",
     "state",
     "state.damaged",
@@ -35,49 +35,49 @@ const OWN: [&str; 10] = [
 
 /// Restricts the permissions of the data directory `dir` and its content, where this user owns them, and sets the umask
 /// accordingly. Must be called before any other thread starts.
-pub fn close(dir: &Path) {
-    withhold(close_folder(dir));
+pub fn restrict(dir: &Path) {
+    extend_umask(restrict_directory(dir));
 }
 
 /// Restricts the directory and its content, and returns the permission bits that new files must not have.
-fn close_folder(dir: &Path) -> u32 {
+fn restrict_directory(dir: &Path) -> u32 {
     let Ok(metadata) = fs::metadata(dir) else {
-        return closed_at(dir);
+        return forbidden_bits_at(dir);
     };
-    let closed = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
+    let forbidden = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
     // The node will refuse a directory with unrelated content, so its permissions must stay unchanged.
     if Store::directory_status(dir) != DirectoryStatus::Strangers {
-        take_away(dir, &metadata, closed);
-        for name in OWN {
-            close_all(&dir.join(name), closed);
+        remove_bits(dir, &metadata, forbidden);
+        for name in NODE_FILES {
+            restrict_recursively(&dir.join(name), forbidden);
         }
     }
-    closed
+    forbidden
 }
 
 /// Sets the umask of this process to suit new files at `place`. Must be called before any other thread starts.
-pub fn close_new(place: &Path) {
-    withhold(closed_at(place));
+pub fn restrict_new_files(place: &Path) {
+    extend_umask(forbidden_bits_at(place));
 }
 
 /// Creates or truncates a file that only its owner may read, and its group if the directory allows that.
 pub fn create(path: &Path) -> std::io::Result<File> {
-    let closed = closed_at(path);
+    let forbidden = forbidden_bits_at(path);
     let mut options = File::options();
-    let file = options.write(true).create(true).truncate(true).mode(0o666 & !closed);
+    let file = options.write(true).create(true).truncate(true).mode(0o666 & !forbidden);
     let file = file.open(path)?;
-    take_away(path, &file.metadata()?, closed);
+    remove_bits(path, &file.metadata()?, forbidden);
     Ok(file)
 }
 
 /// Returns the permission bits that a new file at `place` must not have.
-fn closed_at(place: &Path) -> u32 {
-    let folder = place.ancestors().skip(1).find_map(|folder| {
-        let here = folder == Path::new("");
-        fs::metadata(if here { Path::new(".") } else { folder }).ok()
+fn forbidden_bits_at(place: &Path) -> u32 {
+    let directory = place.ancestors().skip(1).find_map(|directory| {
+        let here = directory == Path::new("");
+        fs::metadata(if here { Path::new(".") } else { directory }).ok()
     });
-    let to_the_group = |folder: Metadata| folder.mode() & TO_THE_GROUP != 0 && folder.mode() & GROUP != 0;
-    if folder.is_some_and(to_the_group) {
+    let to_the_group = |directory: Metadata| directory.mode() & SETGID != 0 && directory.mode() & GROUP != 0;
+    if directory.is_some_and(to_the_group) {
         OTHERS
     } else {
         GROUP | OTHERS
@@ -85,18 +85,18 @@ fn closed_at(place: &Path) -> u32 {
 }
 
 /// Returns whether the directory is deliberately shared with its group.
-fn is_shared(folder: &Metadata) -> bool {
-    let mode = folder.mode();
-    mode & GROUP != 0 && (mode & OTHERS == 0 || mode & TO_THE_GROUP != 0)
+fn is_shared(directory: &Metadata) -> bool {
+    let mode = directory.mode();
+    mode & GROUP != 0 && (mode & OTHERS == 0 || mode & SETGID != 0)
 }
 
 /// Adds these permission bits to the umask of the process.
-fn withhold(bits: u32) {
+fn extend_umask(bits: u32) {
     let present = rustix::process::umask(Mode::from_raw_mode(bits));
     rustix::process::umask(present | Mode::from_raw_mode(bits));
 }
 
-fn close_all(path: &Path, closed: u32) {
+fn restrict_recursively(path: &Path, forbidden: u32) {
     // Symbolic links are not followed, because they may point out of the data directory.
     let Ok(metadata) = fs::symlink_metadata(path) else {
         return;
@@ -104,17 +104,17 @@ fn close_all(path: &Path, closed: u32) {
     if metadata.is_symlink() {
         return;
     }
-    take_away(path, &metadata, closed);
+    remove_bits(path, &metadata, forbidden);
     if metadata.is_dir() {
         for file in fs::read_dir(path).into_iter().flatten().flatten() {
-            close_all(&file.path(), closed);
+            restrict_recursively(&file.path(), forbidden);
         }
     }
 }
 
 /// Removes permission bits. Failure is ignored, because a volume may belong to root while its content belongs to the
 /// node.
-fn take_away(path: &Path, metadata: &Metadata, bits: u32) {
+fn remove_bits(path: &Path, metadata: &Metadata, bits: u32) {
     let mode = metadata.mode() & 0o7777;
     if mode & bits != 0 {
         let _ = fs::set_permissions(path, Permissions::from_mode(mode & !bits));
@@ -130,7 +130,7 @@ mod tests {
     }
 
     /// Creates a data directory with the given mode, whose content has the default modes.
-    fn folder(bits: u32) -> tempfile::TempDir {
+    fn directory(bits: u32) -> tempfile::TempDir {
         let dir = tempfile::tempdir().expect("a folder");
         fs::create_dir(dir.path().join("journal")).expect("made");
         fs::write(dir.path().join("journal/000001.log"), "x").expect("written");
@@ -150,28 +150,28 @@ mod tests {
             (0o750, 0o750, 0o640),
             (0o2775, 0o2770, 0o640),
         ] {
-            let dir = folder(before);
-            close_folder(dir.path());
+            let dir = directory(before);
+            restrict_directory(dir.path());
             let found = (mode(dir.path()), mode(&dir.path().join("journal/000001.log")));
             assert_eq!(found, (after, log), "{before:o}");
         }
         let strange = tempfile::tempdir().expect("a folder");
         fs::write(strange.path().join("letter"), "x").expect("written");
         fs::set_permissions(strange.path(), Permissions::from_mode(0o755)).expect("the test owns the file");
-        close_folder(strange.path());
+        restrict_directory(strange.path());
         assert_eq!(mode(strange.path()), 0o755, "it is not a data directory");
     }
 
     #[test]
-    fn a_new_file_is_closed_unless_its_folder_is_a_groups() {
-        for (folder, file) in [(0o755, 0o600), (0o750, 0o600), (0o2770, 0o640)] {
+    fn a_new_file_is_private_unless_its_directory_is_setgid() {
+        for (directory, file) in [(0o755, 0o600), (0o750, 0o600), (0o2770, 0o640)] {
             let dir = tempfile::tempdir().expect("a folder");
-            fs::set_permissions(dir.path(), Permissions::from_mode(folder)).expect("the test owns the file");
+            fs::set_permissions(dir.path(), Permissions::from_mode(directory)).expect("the test owns the file");
             let path = dir.path().join("backup");
             fs::write(&path, "an earlier one").expect("written");
             fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("the test owns the file");
             create(&path).expect("a writable folder");
-            assert_eq!(mode(&path), file, "{folder:o}");
+            assert_eq!(mode(&path), file, "{directory:o}");
             assert_eq!(fs::read(&path).ok(), Some(Vec::new()));
         }
     }

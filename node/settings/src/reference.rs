@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::aliases::old_name;
-use super::keys::{SCALARS, variable};
+use super::keys::{SCALAR_KEYS, variable};
 
 const SAMPLE: &str = include_str!("../../../deploy/synod.toml");
 const PAGE: &str = "docs/reference/settings.md";
@@ -140,7 +140,7 @@ fn the_sample_documents_every_key_and_old_name() {
     let documented: BTreeSet<&str> = settings().map(|setting| setting.key.as_str()).collect();
     assert_eq!(
         documented,
-        SCALARS.into_iter().chain(["alpha", "system"]).collect::<BTreeSet<_>>()
+        SCALAR_KEYS.into_iter().chain(["alpha", "system"]).collect::<BTreeSet<_>>()
     );
     for setting in settings() {
         assert_eq!(setting.old_name, old_name(&setting.key), "{}", setting.key);

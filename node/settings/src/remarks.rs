@@ -5,45 +5,45 @@ use std::net::{IpAddr, SocketAddr};
 use quorum::Configuration;
 
 use super::Settings;
-use super::founding::decides_alike;
+use super::founding::has_same_quorums;
 use super::spelling::host_and_port;
 
 impl Settings {
     /// Returns warnings about settings that are valid but cannot have their intended effect.
     #[must_use]
-    pub fn remarks(&self) -> Vec<String> {
-        let mut remarks = Vec::new();
-        if !self.ignored.is_empty() {
-            remarks.push(format!(
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.ignored_variables.is_empty() {
+            warnings.push(format!(
                 "ignoring unknown environment variables: {}",
-                self.ignored.join(", ")
+                self.ignored_variables.join(", ")
             ));
         }
         if let Some(member) = self.member() {
-            remarks.extend(unreachable(
+            warnings.extend(check_advertised_address(
                 "clients",
                 "client_url",
                 &member.client_url,
                 self.listen.clients,
             ));
-            remarks.extend(unreachable("peers", "address", &member.address, self.listen.peers));
+            warnings.extend(check_advertised_address("peers", "address", &member.address, self.listen.peers));
         }
-        let (wished, largest) = (self.limits.max_request_bytes, self.limits.largest_request());
-        if wished > largest {
-            remarks.push(format!(
-                "limits.max_request_bytes is {wished} bytes, but nodes can exchange requests of only up to {largest}: larger requests are rejected"
+        let (configured, largest) = (self.limits.max_request_bytes, self.limits.largest_request());
+        if configured > largest {
+            warnings.push(format!(
+                "limits.max_request_bytes is {configured} bytes, but nodes can exchange requests of only up to {largest}: larger requests are rejected"
             ));
         }
-        remarks
+        warnings
     }
 
     /// Returns a warning if the members or the quorum system in the settings match neither the current nor the initial
     /// configuration.
     #[must_use]
-    pub fn without_effect(&self, in_force: Option<&Configuration>) -> Option<String> {
-        let written = self.ineffective.as_ref()?;
+    pub fn ignored_configuration_warning(&self, in_force: Option<&Configuration>) -> Option<String> {
+        let written = self.overridden.as_ref()?;
         let in_force = in_force.unwrap_or(&self.genesis);
-        if decides_alike(written, in_force) {
+        if has_same_quorums(written, in_force) {
             return None;
         }
         let what = if written.spec() == in_force.spec() {
@@ -63,7 +63,7 @@ impl Settings {
 }
 
 /// Returns a warning if the advertised address cannot reach the listening socket.
-fn unreachable(who: &str, key: &str, advertised: &str, listen: SocketAddr) -> Option<String> {
+fn check_advertised_address(who: &str, key: &str, advertised: &str, listen: SocketAddr) -> Option<String> {
     let (host, port) = host_and_port(advertised).rsplit_once(':')?;
     let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
     let is_local = host == "localhost" || address.is_some_and(|address| address.is_loopback());

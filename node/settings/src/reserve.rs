@@ -9,7 +9,7 @@ use std::path::Path;
 
 use base::space::{DiskReserve, nearest_existing};
 
-use super::{RESERVE_BYTES, parse_bytes};
+use super::{DEFAULT_RESERVE_BYTES, parse_bytes};
 
 /// The environment variable for `storage.reserve_bytes`.
 pub const VARIABLE: &str = "SYNOD_STORAGE_RESERVE_BYTES";
@@ -19,10 +19,10 @@ pub const VARIABLE: &str = "SYNOD_STORAGE_RESERVE_BYTES";
 ///
 /// An invalid value is treated as the default.
 #[must_use]
-pub fn at(dir: &Path) -> DiskReserve {
+pub fn for_directory(dir: &Path) -> DiskReserve {
     let bytes = match std::env::var(VARIABLE) {
-        Ok(text) => parse_bytes(&text).unwrap_or(RESERVE_BYTES),
-        Err(_) if hosts_node(dir) => RESERVE_BYTES,
+        Ok(text) => parse_bytes(&text).unwrap_or(DEFAULT_RESERVE_BYTES),
+        Err(_) if hosts_node(dir) => DEFAULT_RESERVE_BYTES,
         Err(_) => 0,
     };
     DiskReserve::new(dir, bytes as u64)

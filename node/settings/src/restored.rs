@@ -17,25 +17,25 @@ use serde::{Deserialize, Serialize};
 use super::FileError;
 
 /// The name of the file in the data directory.
-pub const KEPT: &str = "restored.toml";
+pub const FILE_NAME: &str = "restored.toml";
 
 /// The first epoch of a restored cluster lies between this value and twice this value. All other clusters start with
 /// epoch 1.
-const FIRST: u64 = 1 << 20;
+const MIN_RESTORED_EPOCH: u64 = 1 << 20;
 
 /// The first epoch of a keyspace that was created for a restore. Every member knows it before the log begins, so
 /// clients are rejected from the start.
-pub const FOR_RESTORE: Epoch = Epoch(FIRST);
+pub const RESTORE_EPOCH: Epoch = Epoch(MIN_RESTORED_EPOCH);
 
 #[derive(Serialize, Deserialize)]
-struct Restored {
+struct RestoreRecord {
     epoch: Epoch,
 }
 
 /// Returns the first epoch of a cluster that starts from a state with this fingerprint.
 #[must_use]
 pub fn epoch(fingerprint: u32) -> Epoch {
-    Epoch(FIRST + u64::from(fingerprint) % FIRST)
+    Epoch(MIN_RESTORED_EPOCH + u64::from(fingerprint) % MIN_RESTORED_EPOCH)
 }
 
 /// Returns the ID of a cluster with this name and first epoch. The ID is never 0.
@@ -44,7 +44,7 @@ pub fn cluster_id(cluster: &str, first: Epoch) -> ClusterId {
     // FNV-1a.
     let hash = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     let mut number = cluster.bytes().fold(0xcbf2_9ce4_8422_2325, hash);
-    if first.0 >= FIRST {
+    if first.0 >= MIN_RESTORED_EPOCH {
         number = first.0.to_le_bytes().into_iter().fold(number, hash);
     }
     ClusterId(number.max(1))
@@ -53,7 +53,7 @@ pub fn cluster_id(cluster: &str, first: Epoch) -> ClusterId {
 /// Returns the content of the file that records the first epoch.
 #[must_use]
 pub fn to_text(epoch: Epoch) -> String {
-    let text = toml::to_string(&Restored { epoch }).expect("a number is plain data");
+    let text = toml::to_string(&RestoreRecord { epoch }).expect("a number is plain data");
     format!(
         "# Written by `synod snapshot restore`: equal on all nodes that began with the same state. No edit changes that.\n\n{text}"
     )
@@ -61,14 +61,14 @@ pub fn to_text(epoch: Epoch) -> String {
 
 /// Returns the configuration `written` with the first epoch that is recorded in the data directory `dir`, if there is
 /// one.
-pub(super) fn begun(dir: &Path, written: Configuration) -> Result<Configuration, FileError> {
-    let path = dir.join(KEPT);
+pub(super) fn apply_recorded_epoch(dir: &Path, written: Configuration) -> Result<Configuration, FileError> {
+    let path = dir.join(FILE_NAME);
     let text = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(written),
         Err(cause) => return Err(FileError::Unreadable { path, cause }),
     };
-    let restored: Restored = toml::from_str(&text).map_err(|error| FileError::Modified {
+    let restored: RestoreRecord = toml::from_str(&text).map_err(|error| FileError::Modified {
         path,
         reason: error.message().to_owned(),
         remedy: "Copy it from another node",
@@ -79,7 +79,7 @@ pub(super) fn begun(dir: &Path, written: Configuration) -> Result<Configuration,
 /// Returns whether `written` is the cluster's first configuration. For a restored cluster the epoch is ignored, because
 /// the settings do not contain it.
 pub(super) fn is_first(written: Configuration, first: &Configuration) -> bool {
-    let epoch = if first.epoch().0 >= FIRST {
+    let epoch = if first.epoch().0 >= MIN_RESTORED_EPOCH {
         first.epoch()
     } else {
         written.epoch()
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_that_began_with_different_states_are_of_different_clusters() {
+    fn different_restored_states_give_different_cluster_ids() {
         let of = |fingerprint| cluster_id("orders", epoch(fingerprint));
         assert_eq!(of(7), of(7));
         assert_ne!(of(7), of(8));
@@ -117,16 +117,16 @@ mod tests {
     }
 
     #[test]
-    fn a_restored_node_begins_in_the_epoch_that_was_written_down() {
+    fn a_restored_node_starts_in_the_recorded_epoch() {
         let dir = tempfile::tempdir().expect("a folder");
-        assert_eq!(begun(dir.path(), configuration(1)).ok(), Some(configuration(1)));
+        assert_eq!(apply_recorded_epoch(dir.path(), configuration(1)).ok(), Some(configuration(1)));
         let first = epoch(u32::MAX);
-        fs::write(dir.path().join(KEPT), to_text(first)).expect("a writable folder");
-        let begun_with = begun(dir.path(), configuration(1)).expect("the file");
+        fs::write(dir.path().join(FILE_NAME), to_text(first)).expect("a writable folder");
+        let begun_with = apply_recorded_epoch(dir.path(), configuration(1)).expect("the file");
         assert_eq!(begun_with, configuration(first.0));
         assert!(is_first(configuration(1), &begun_with));
         assert!(!is_first(configuration(1), &configuration(2)));
-        fs::write(dir.path().join(KEPT), "epoch = \"x\"").expect("a writable folder");
-        assert!(begun(dir.path(), configuration(1)).is_err_and(|error| matches!(error, FileError::Modified { .. })));
+        fs::write(dir.path().join(FILE_NAME), "epoch = \"x\"").expect("a writable folder");
+        assert!(apply_recorded_epoch(dir.path(), configuration(1)).is_err_and(|error| matches!(error, FileError::Modified { .. })));
     }
 }

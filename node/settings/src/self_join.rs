@@ -3,13 +3,13 @@
 use quorum::{Configuration, Incarnation, Member, NodeId, Role};
 use transport::Credentials;
 
-use super::Certificates;
-use super::keys::Keys;
-use super::spelling::tidy;
+use super::PeerCertificateFiles;
+use super::keys::SettingsReader;
+use super::spelling::normalize_member;
 
 /// The settings of a node that joins by itself and admits other such nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SelfJoin {
+pub struct SelfJoinSettings {
     /// Whether a node that is not an initial member promotes itself to a voter once it has caught up.
     pub promotes: bool,
     /// This node's member entry, if it has no data and is not an initial member. The address is empty if it is unknown.
@@ -19,9 +19,9 @@ pub struct SelfJoin {
     client_url: String,
 }
 
-impl SelfJoin {
+impl SelfJoinSettings {
     /// Reads the settings. The inner `None` means that self-join is disabled.
-    pub(super) fn read(keys: &mut Keys) -> Option<Option<SelfJoin>> {
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<Option<SelfJoinSettings>> {
         let promotes = keys.or("self_join.role", None, |text| match text {
             "none" => Ok(None),
             "learner" => Ok(Some(false)),
@@ -31,7 +31,7 @@ impl SelfJoin {
         let [zone, address, client_url] = ["self_join.zone", "self_join.address", "self_join.client_url"]
             .map(|key| keys.or(key, String::new(), |text| Ok(text.to_owned())));
         let (zone, address, client_url) = (zone?, address?, client_url?);
-        Some(promotes?.map(|promotes| SelfJoin {
+        Some(promotes?.map(|promotes| SelfJoinSettings {
             promotes,
             newcomer: None,
             zone,
@@ -42,16 +42,16 @@ impl SelfJoin {
 
     /// Sets up this node as a joining node, and returns the node number from its certificate. Returns `None` if its
     /// name or that number belongs to an initial member.
-    pub(super) fn introduce(&mut self, name: &str, files: &Certificates, founders: &Configuration) -> Option<NodeId> {
-        if name.parse::<u64>().is_ok() || founders.members().iter().any(|founder| founder.name == name) {
+    pub(super) fn identify_new_node(&mut self, name: &str, files: &PeerCertificateFiles, initial_members: &Configuration) -> Option<NodeId> {
+        if name.parse::<u64>().is_ok() || initial_members.members().iter().any(|initial_member| initial_member.name == name) {
             return None;
         }
-        let credentials = Credentials::load(&files.authority, &files.certificate, &files.key).ok()?;
+        let credentials = Credentials::load(&files.ca, &files.certificate, &files.key).ok()?;
         let identity = credentials.identity().ok()?;
-        if founders.member(identity.node).is_some() {
+        if initial_members.member(identity.node).is_some() {
             return None;
         }
-        let usual = founders.members().iter().find_map(|founder| like(founder, name));
+        let usual = initial_members.members().iter().find_map(|initial_member| derive_addresses(initial_member, name));
         let (address, client_url) = usual.unwrap_or_default();
         let or = |set: &String, usual: String| if set.is_empty() { usual } else { set.clone() };
         let mut member = Member {
@@ -64,7 +64,7 @@ impl SelfJoin {
             client_url: or(&self.client_url, client_url),
             role: Role::Learner,
         };
-        tidy(&mut member);
+        normalize_member(&mut member);
         self.newcomer = Some(member);
         Some(identity.node)
     }
@@ -72,13 +72,13 @@ impl SelfJoin {
 
 /// Derives the address and client URL of the node `name` from those of an initial member, if both are named like pods
 /// of one StatefulSet.
-fn like(founder: &Member, name: &str) -> Option<(String, String)> {
-    let ((stem, theirs), (own_stem, own)) = (founder.name.rsplit_once('-')?, name.rsplit_once('-')?);
-    let host = founder.address.split(['.', ':']).next()?;
+fn derive_addresses(initial_member: &Member, name: &str) -> Option<(String, String)> {
+    let ((stem, theirs), (own_stem, own)) = (initial_member.name.rsplit_once('-')?, name.rsplit_once('-')?);
+    let host = initial_member.address.split(['.', ':']).next()?;
     let pod = format!("{}-{own}", host.strip_suffix(theirs)?.strip_suffix('-')?);
     let renumbered = |text: &str| text.replacen(host, &pod, 1);
     (stem == own_stem && own.parse::<u32>().is_ok())
-        .then(|| (renumbered(&founder.address), renumbered(&founder.client_url)))
+        .then(|| (renumbered(&initial_member.address), renumbered(&initial_member.client_url)))
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_pod_is_reached_like_the_first_of_its_region() {
+    fn a_new_pod_derives_its_addresses_from_an_initial_member() {
         let (service, own) = ("http://synod.synod.svc:2379", "http://synod-0.eu.example:2379");
         for (name, address, url, found) in [
             (
@@ -108,9 +108,9 @@ mod tests {
             let text = format!(
                 "node = 1\nname = \"eu-1-0\"\nregion = \"eu-1\"\naddress = \"{address}\"\nclient_url = \"{url}\""
             );
-            let founder: Member = toml::from_str(&text).expect("a member");
+            let initial_member: Member = toml::from_str(&text).expect("a member");
             let found = found.map(|(address, url)| (address.to_owned(), url.to_owned()));
-            assert_eq!(like(&founder, name), found, "{name} beside {address}");
+            assert_eq!(derive_addresses(&initial_member, name), found, "{name} beside {address}");
         }
     }
 }

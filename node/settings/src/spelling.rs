@@ -20,7 +20,7 @@ pub fn host_and_port(text: &str) -> &str {
 }
 
 /// Trims the fields of a member, strips the scheme from its address, and defaults its zone to its region.
-pub fn tidy(member: &mut Member) {
+pub fn normalize_member(member: &mut Member) {
     for text in [
         &mut member.name,
         &mut member.region,
@@ -35,10 +35,10 @@ pub fn tidy(member: &mut Member) {
     }
 }
 
-fn replace(text: &mut String, meant: fn(&str) -> &str) {
-    let meant = meant(text);
-    if meant.len() != text.len() {
-        *text = meant.to_owned();
+fn replace(text: &mut String, normalized: fn(&str) -> &str) {
+    let normalized = normalized(text);
+    if normalized.len() != text.len() {
+        *text = normalized.to_owned();
     }
 }
 
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanks_around_a_text_and_a_scheme_before_an_address_mean_nothing() {
+    fn whitespace_and_schemes_are_stripped() {
         assert_eq!(trimmed("\u{feff} eu-west-1\u{a0}\u{200b}\r\n"), "eu-west-1");
         for text in [
             "10.1.0.1:7400",

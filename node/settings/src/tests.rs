@@ -1,18 +1,18 @@
 use transport::frames::MAX_FRAME;
 use transport::identity::check_label;
 
-use super::join::Join;
+use super::join::JoinDocument;
 use super::*;
 
 const SAMPLE: &str = include_str!("../../../deploy/synod.toml");
 
-fn layers(text: &str) -> Layers {
-    Layers::new().with_text("synod.toml", PathBuf::from("/etc/synod"), text.to_owned())
+fn layers(text: &str) -> SettingsLayers {
+    SettingsLayers::new().with_text("synod.toml", PathBuf::from("/etc/synod"), text.to_owned())
 }
 
-fn faults(text: &str) -> Vec<String> {
-    let faults = Settings::resolve(&layers(text)).expect_err("the settings are invalid");
-    faults.0.iter().map(ToString::to_string).collect()
+fn error_messages(text: &str) -> Vec<String> {
+    let error_messages = Settings::resolve(&layers(text)).expect_err("the settings are invalid");
+    error_messages.0.iter().map(ToString::to_string).collect()
 }
 
 /// The smallest valid settings file.
@@ -20,10 +20,10 @@ pub(crate) const MINIMAL: &str = include_str!("minimal.toml");
 
 #[test]
 fn the_annotated_sample_is_valid_and_spells_out_the_defaults() {
-    let sample = Settings::resolve(&layers(SAMPLE)).unwrap_or_else(|faults| panic!("{faults}"));
+    let sample = Settings::resolve(&layers(SAMPLE)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
     assert_eq!(sample.genesis.members().len(), 5);
     assert_eq!(sample.node, NodeId(1));
-    let minimal = Settings::resolve(&layers(MINIMAL)).unwrap_or_else(|faults| panic!("{faults}"));
+    let minimal = Settings::resolve(&layers(MINIMAL)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
     assert_eq!(sample.timing, minimal.timing);
     assert_eq!(sample.limits, minimal.limits);
     assert_eq!(sample.log, minimal.log);
@@ -36,7 +36,7 @@ fn the_annotated_sample_is_valid_and_spells_out_the_defaults() {
     assert_eq!(sample.genesis.alpha(), minimal.genesis.alpha());
     // The client and admin ports differ from the defaults, because the sample's members must be reachable.
     assert_eq!(sample.listen.peers, minimal.listen.peers);
-    assert_eq!(sample.remarks(), Vec::<String>::new());
+    assert_eq!(sample.warnings(), Vec::<String>::new());
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn a_node_warns_of_an_address_that_does_not_reach_it() {
     let told = |url: &str, listen: &str| {
         let text = format!("{MINIMAL}client_url = \"{url}\"\n").replace("127.0.0.1:7401", "10.1.0.1:7401");
         let settings = Settings::resolve(&layers(&text).with_flag("listen.clients", listen)).expect("valid");
-        settings.remarks()
+        settings.warnings()
     };
     let remarks = told("http://10.1.0.1:2379", "127.0.0.1:2379");
     assert_eq!(remarks.len(), 1, "{remarks:?}");
@@ -72,7 +72,7 @@ fn a_node_warns_of_requests_that_no_frame_could_carry() {
         (
             settings.limits.largest_request(),
             settings.limits.largest_batch(),
-            settings.remarks(),
+            settings.warnings(),
         )
     };
     assert_eq!(told("10MiB", "13MiB"), (10 << 20, 13 << 20, Vec::new()));
@@ -85,7 +85,7 @@ fn a_node_warns_of_requests_that_no_frame_could_carry() {
 }
 
 #[test]
-fn blanks_and_schemes_mean_nothing() {
+fn whitespace_and_schemes_are_ignored() {
     let second = "[[member]]\nnode = 2\nname = \"b\"\nregion = \"r \"\naddress = \" https://127.0.0.1:7402/\"\n";
     let text = format!("{MINIMAL}{second}")
         .replace("\"a\"", "\"a\u{a0}\"")
@@ -100,35 +100,35 @@ fn blanks_and_schemes_mean_nothing() {
 }
 
 #[test]
-fn blanks_and_schemes_mean_nothing_at_later_starts_either() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data = folder.path().to_str().expect("a plain path");
+fn whitespace_and_schemes_are_ignored_after_a_restart() {
+    let directory = tempfile::tempdir().expect("a folder");
+    let data = directory.path().to_str().expect("a plain path");
     let text = MINIMAL
         .replace("\"a\"", "\"a \"")
         .replace("127.0.0.1:7401", "http://127.0.0.1:7401/");
     let read =
-        || Settings::resolve(&layers(&text).with_flag("data_dir", data)).unwrap_or_else(|faults| panic!("{faults}"));
+        || Settings::resolve(&layers(&text).with_flag("data_dir", data)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
     let first = read();
     assert_eq!(first.genesis.members()[0].address, "127.0.0.1:7401");
-    first.keep_beginning().expect("a healthy disk");
-    std::fs::create_dir(folder.path().join("journal")).expect("made");
+    first.save_initial_configuration().expect("a healthy disk");
+    std::fs::create_dir(directory.path().join("journal")).expect("made");
     let later = read();
     assert_eq!(later.genesis, first.genesis);
-    assert_eq!(later.without_effect(None), None);
+    assert_eq!(later.ignored_configuration_warning(None), None);
 
     // A restored node has a journal before its first start.
-    std::fs::remove_file(folder.path().join(FOUNDED)).expect("it was written");
+    std::fs::remove_file(directory.path().join(FOUNDED)).expect("it was written");
     let told = restored::to_text(first.genesis.epoch());
-    std::fs::write(folder.path().join(restored::KEPT), told).expect("written");
+    std::fs::write(directory.path().join(restored::FILE_NAME), told).expect("written");
     assert_eq!(read().genesis, first.genesis);
 }
 
 /// The first builds wrote no `founded.toml`, and kept whitespace in region names.
 #[test]
-fn a_cluster_that_was_founded_with_blanks_keeps_them() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let data = folder.path().to_str().expect("a plain path");
-    std::fs::create_dir(folder.path().join("journal")).expect("made");
+fn a_cluster_bootstrapped_with_whitespace_keeps_it() {
+    let directory = tempfile::tempdir().expect("a folder");
+    let data = directory.path().to_str().expect("a plain path");
+    std::fs::create_dir(directory.path().join("journal")).expect("made");
     let others = [(2, "r "), (3, " r")].map(|(node, region)| {
         format!(
             "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"127.0.0.1:740{node}\"\n"
@@ -136,17 +136,17 @@ fn a_cluster_that_was_founded_with_blanks_keeps_them() {
     });
     let text = format!("system = \"zones 2x1/2x1\"\n{MINIMAL}{}", others.concat());
     let read =
-        || Settings::resolve(&layers(&text).with_flag("data_dir", data)).unwrap_or_else(|faults| panic!("{faults}"));
+        || Settings::resolve(&layers(&text).with_flag("data_dir", data)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
     let first = read();
     assert_eq!(first.genesis.members()[1].region, "r ");
-    first.keep_beginning().expect("a healthy disk");
+    first.save_initial_configuration().expect("a healthy disk");
     assert_eq!(read().genesis, first.genesis);
 }
 
 /// Until the first change through the log, only the data directory records the quorums that the other nodes use.
 #[test]
-fn what_a_cluster_was_founded_with_is_not_changed_by_an_edit() {
-    let folder = tempfile::tempdir().expect("a folder");
+fn an_edit_does_not_change_the_initial_configuration() {
+    let directory = tempfile::tempdir().expect("a folder");
     let others: String = (2..=3)
         .map(|node| {
             format!(
@@ -156,12 +156,12 @@ fn what_a_cluster_was_founded_with_is_not_changed_by_an_edit() {
         .collect();
     let text = format!("system = \"majority\"\n{MINIMAL}{others}");
     let read = |text: &str| {
-        let data = folder.path().to_str().expect("a plain path");
+        let data = directory.path().to_str().expect("a plain path");
         Settings::resolve(&layers(text).with_flag("data_dir", data)).expect("valid")
     };
     let founded = read(&text);
-    founded.keep_beginning().expect("a healthy disk");
-    assert_eq!(read(&text).without_effect(None), None);
+    founded.save_initial_configuration().expect("a healthy disk");
+    assert_eq!(read(&text).ignored_configuration_warning(None), None);
 
     let moved = read(&text.replace("127.0.0.1:7402", "10.0.0.2:7400"));
     assert_eq!(
@@ -169,23 +169,23 @@ fn what_a_cluster_was_founded_with_is_not_changed_by_an_edit() {
         "10.0.0.2:7400",
         "addresses may change"
     );
-    assert_eq!(moved.without_effect(None), None);
+    assert_eq!(moved.ignored_configuration_warning(None), None);
 
     let edited = read(&text.replace("majority", "counts 3/1"));
     assert_eq!(edited.genesis, founded.genesis);
-    let remark = edited.without_effect(None).expect("it has no effect");
+    let remark = edited.ignored_configuration_warning(None).expect("it has no effect");
     assert!(
         remark.starts_with("the settings have system = \"counts 3/1\", but the cluster uses \"majority\""),
         "{remark}"
     );
     // There is no warning if the file was edited to match a change of the cluster.
     let in_force = Settings::resolve(&layers(&text.replace("majority", "counts 3/1"))).expect("valid");
-    assert_eq!(edited.without_effect(Some(&in_force.genesis)), None);
+    assert_eq!(edited.ignored_configuration_warning(Some(&in_force.genesis)), None);
     let fewer = read(&format!("system = \"majority\"\n{MINIMAL}"));
     assert_eq!(fewer.genesis.members().len(), 3);
     assert!(
         fewer
-            .without_effect(None)
+            .ignored_configuration_warning(None)
             .expect("no effect")
             .contains("the members in the settings")
     );
@@ -196,8 +196,8 @@ fn the_keyspaces_of_a_node_share_its_rate_limits() {
     let node = Settings::resolve(&layers(MINIMAL)).expect("valid");
     let member = MINIMAL.rsplit("[[member]]").next().expect("the last part");
     let record = format!("name = \"orders\"\nnumber = 1\nlog = \"7\"\nhome = \"r\"\n[[genesis.member]]{member}");
-    let record: keyspace::Record = toml::from_str(&record).expect("a record");
-    let orders = node.of_keyspace(&record).expect("valid");
+    let record: keyspace::KeyspaceRecord = toml::from_str(&record).expect("a record");
+    let orders = node.for_keyspace(&record).expect("valid");
     let limits = |settings: &Settings| {
         let scrub = settings.scrub.rate_limit.clone();
         [
@@ -213,9 +213,9 @@ fn the_keyspaces_of_a_node_share_its_rate_limits() {
 }
 
 #[test]
-fn paths_of_the_file_are_relative_to_its_folder_and_others_are_not() {
+fn paths_of_the_file_are_relative_to_its_directory_and_others_are_not() {
     let settings = Settings::resolve(&layers(MINIMAL).with_flag("data_dir", "elsewhere")).expect("valid");
-    assert_eq!(settings.certificates.authority, PathBuf::from("/etc/synod/ca.pem"));
+    assert_eq!(settings.certificates.ca, PathBuf::from("/etc/synod/ca.pem"));
     assert_eq!(settings.certificates.certificate, PathBuf::from("/abs/node.pem"));
     assert_eq!(settings.data_dir, PathBuf::from("elsewhere"));
 }
@@ -242,7 +242,7 @@ fn flags_beat_the_environment_which_beats_the_file() {
 }
 
 #[test]
-fn all_faults_are_reported_at_once_with_key_and_line() {
+fn all_errors_are_reported_at_once_with_key_and_line() {
     let text = r#"
 cluster = "no spaces please"
 node = 7
@@ -269,7 +269,7 @@ address = "127.0.0.1:7401"
     let label = check_label("the name", "no spaces please").expect_err("spaces are refused");
     let label = format!("synod.toml line 2: cluster is invalid: {label}");
     assert_eq!(
-        faults(text),
+        error_messages(text),
         [
             "certificates.ca_file is missing; set it in the file, or as SYNOD_CERTIFICATES_CA_FILE",
             "certificates.cert_file is missing; set it in the file, or as SYNOD_CERTIFICATES_CERT_FILE",
@@ -286,12 +286,12 @@ address = "127.0.0.1:7401"
 }
 
 #[test]
-fn faults_between_keys_are_found_once_the_keys_themselves_are_sound() {
+fn conflicts_between_valid_keys_are_reported() {
     let text = format!("{}\n{MINIMAL}", "sync_delay = \"0\"").replace(
         "[certificates]",
         "[timing]\nheartbeat_interval = \"900ms\"\n[limits]\nmax_request_bytes = \"60MiB\"\n[certificates]",
     );
-    let found = faults(&text);
+    let found = error_messages(&text);
     assert!(
         found
             .iter()
@@ -309,14 +309,14 @@ fn faults_between_keys_are_found_once_the_keys_themselves_are_sound() {
 fn members_are_checked_with_their_lines() {
     let broken = MINIMAL.replace("region = \"r\"\n", "regoin = \"r\"\nzone = \"z\"\n");
     assert_eq!(
-        faults(&broken),
+        error_messages(&broken),
         [
             "synod.toml line 9: member.region is missing in [[member]] number 1",
             "synod.toml line 12: member.regoin is not a known key; did you mean region?",
         ]
     );
     let twice = format!("{MINIMAL}[[member]]\nnode = 1\nname = \"b\"\nregion = \"r\"\naddress = \"nope\"\n");
-    let found = faults(&twice);
+    let found = error_messages(&twice);
     assert!(
         found
             .iter()
@@ -335,7 +335,7 @@ fn members_are_checked_with_their_lines() {
 fn an_unsafe_quorum_system_is_refused_with_two_disjoint_quorums() {
     let second = "[[member]]\nnode = 2\nname = \"b\"\nregion = \"r\"\naddress = \"127.0.0.1:7402\"\n";
     let text = format!("system = \"counts 1/1\"\n{MINIMAL}{second}");
-    let found = faults(&text);
+    let found = error_messages(&text);
     assert_eq!(found.len(), 1, "{found:?}");
     assert!(
         found[0].starts_with(
@@ -345,9 +345,9 @@ fn an_unsafe_quorum_system_is_refused_with_two_disjoint_quorums() {
     );
     let text = format!("system = \"mojority\"\n{MINIMAL}");
     assert!(
-        faults(&text)[0].starts_with("synod.toml line 1: system is invalid:"),
+        error_messages(&text)[0].starts_with("synod.toml line 1: system is invalid:"),
         "{:?}",
-        faults(&text)
+        error_messages(&text)
     );
 }
 
@@ -361,13 +361,13 @@ fn dial_overrides_name_nodes_that_are_members_or_may_become_so() {
     assert_eq!(settings.dial, BTreeMap::from([(NodeId(2), "127.0.0.1:9".to_owned())]));
     let nobody = sound.replace("[[dial]]\nnode = 1", "[[dial]]\nnode = 0");
     assert_eq!(
-        faults(&nobody),
+        error_messages(&nobody),
         ["synod.toml line 15: dial.node is not the number of a node"]
     );
 }
 
 #[test]
-fn misspelt_variables_are_faults_and_those_of_others_are_not() {
+fn misspelt_variables_are_errors_and_unrelated_ones_are_ignored() {
     let variables = [
         ("SYNOD_LISTEN_CLIENT", "127.0.0.1:1"),
         ("SYNOD_ELECTION_TIMEOUT", "1s"),
@@ -392,13 +392,13 @@ fn misspelt_variables_are_faults_and_those_of_others_are_not() {
     );
     let settings = resolve(&variables[2..]).expect("none of them is a setting");
     assert_eq!(
-        settings.remarks(),
+        settings.warnings(),
         ["ignoring unknown environment variables: SYNOD_VERSION, SYNOD_HOME"]
     );
 }
 
 #[test]
-fn a_variable_that_is_no_text_is_a_fault_only_if_it_is_a_setting() {
+fn a_non_utf8_variable_is_an_error_only_if_it_is_a_setting() {
     use std::os::unix::ffi::OsStringExt;
     let odd = || std::ffi::OsString::from_vec(vec![b'x', 0xff]);
     let resolve = |name: &str| Settings::resolve(&layers(MINIMAL).with_environment([(name, odd())]));
@@ -413,23 +413,23 @@ fn a_variable_that_is_no_text_is_a_fault_only_if_it_is_a_setting() {
 }
 
 #[test]
-fn clusters_of_different_names_have_different_numbers() {
+fn different_cluster_names_give_different_ids() {
     let one = Settings::resolve(&layers(MINIMAL)).expect("valid");
     let other = Settings::resolve(&layers(&MINIMAL.replace("\"test\"", "\"prod\""))).expect("valid");
     assert_ne!(one.cluster_id(), other.cluster_id());
 }
 
 #[test]
-fn what_is_kept_is_read_as_the_mode_says() {
+fn compaction_keep_is_parsed_according_to_the_mode() {
     let keep = |text: &str| {
         let text = format!("{MINIMAL}\n[compaction]\n{text}");
         Settings::resolve(&layers(&text)).map(|settings| settings.compaction.keep)
     };
-    assert_eq!(keep(""), Ok(Keep::Everything));
-    assert_eq!(keep("mode = \"revisions\"\nkeep = 5"), Ok(Keep::Revisions(5)));
+    assert_eq!(keep(""), Ok(Retention::Everything));
+    assert_eq!(keep("mode = \"revisions\"\nkeep = 5"), Ok(Retention::Revisions(5)));
     assert_eq!(
         keep("mode = \"age\"\nkeep = \"90s\""),
-        Ok(Keep::Age(Duration::from_secs(90)))
+        Ok(Retention::Age(Duration::from_secs(90)))
     );
     for (text, complaint) in [
         ("mode = \"size\"", "is none of"),
@@ -438,8 +438,8 @@ fn what_is_kept_is_read_as_the_mode_says() {
         ("mode = \"revisions\"\nkeep = 0", "is not a whole number between 1"),
         ("interval = \"10ms\"", "is shorter than a second"),
     ] {
-        let faults = keep(text).expect_err(text).to_string();
-        assert!(faults.contains(complaint), "{faults}");
+        let error_messages = keep(text).expect_err(text).to_string();
+        assert!(error_messages.contains(complaint), "{error_messages}");
     }
 }
 
@@ -457,7 +457,7 @@ fn a_node_that_joined_ignores_later_edits_of_members_and_quorum_system() {
     let genesis = (1..=3).map(|node| member(node, 1)).collect::<String>();
     let proposal =
         |epoch: u64, members: &str| toml::from_str(&format!("epoch = {epoch}\n{members}")).expect("a proposal");
-    let document = Join {
+    let document = JoinDocument {
         cluster: "test".to_owned(),
         node: NodeId(3),
         genesis: proposal(1, &genesis),
@@ -478,12 +478,12 @@ fn a_node_that_joined_ignores_later_edits_of_members_and_quorum_system() {
         .to_owned()
         + &genesis;
     assert!(
-        faults(&edited)[0].contains("differ from the cluster's initial members"),
+        error_messages(&edited)[0].contains("differ from the cluster's initial members"),
         "at its first start"
     );
     std::fs::create_dir(dir.join("journal")).expect("made");
-    let settings = Settings::resolve(&layers(&edited)).unwrap_or_else(|faults| panic!("{faults}"));
+    let settings = Settings::resolve(&layers(&edited)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
     assert_eq!(settings.genesis.spec().to_string(), "majority");
-    let remark = settings.without_effect(None).expect("a remark");
+    let remark = settings.ignored_configuration_warning(None).expect("a remark");
     assert!(remark.contains("system = \"counts 3/2\""), "{remark}");
 }

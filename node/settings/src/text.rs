@@ -38,20 +38,20 @@ impl From<TextError> for String {
 /// Reads a UTF-8 file, and strips its byte order mark.
 pub fn read(path: &Path) -> Result<String, TextError> {
     let bytes = std::fs::read(path).map_err(TextError::Io)?;
-    decoded(bytes)
+    decode_utf8(bytes)
 }
 
 /// Reads a table file. UTF-16 with a byte order mark is accepted too, because spreadsheets write it.
 pub fn read_table(path: &Path) -> Result<String, TextError> {
     let bytes = std::fs::read(path).map_err(TextError::Io)?;
-    match unmarked(&bytes) {
+    match decode_utf16(&bytes) {
         Some(text) => text,
-        None => decoded(bytes),
+        None => decode_utf8(bytes),
     }
 }
 
-fn decoded(bytes: Vec<u8>) -> Result<String, TextError> {
-    if is_wide(&bytes) {
+fn decode_utf8(bytes: Vec<u8>) -> Result<String, TextError> {
+    if is_utf16(&bytes) {
         return Err(TextError::Utf16);
     }
     match String::from_utf8(bytes) {
@@ -60,10 +60,10 @@ fn decoded(bytes: Vec<u8>) -> Result<String, TextError> {
             None => text,
         }),
         Err(error) => {
-            let sound = error.utf8_error().valid_up_to();
-            let before = &error.as_bytes()[..sound];
+            let valid_len = error.utf8_error().valid_up_to();
+            let before = &error.as_bytes()[..valid_len];
             let line = 1 + before.iter().filter(|byte| **byte == b'\n').count();
-            let byte = error.as_bytes()[sound];
+            let byte = error.as_bytes()[valid_len];
             Err(TextError::InvalidUtf8 { line, byte })
         }
     }
@@ -71,7 +71,7 @@ fn decoded(bytes: Vec<u8>) -> Result<String, TextError> {
 
 /// Returns whether `bytes` look like UTF-16: they have a byte order mark, or every second one of the first bytes is
 /// zero.
-fn is_wide(bytes: &[u8]) -> bool {
+fn is_utf16(bytes: &[u8]) -> bool {
     matches!(
         bytes,
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [0, 1..=255, 0, 1..=255, ..] | [1..=255, 0, 1..=255, 0, ..]
@@ -79,7 +79,7 @@ fn is_wide(bytes: &[u8]) -> bool {
 }
 
 /// Decodes UTF-16. Returns `None` if `bytes` have no UTF-16 byte order mark.
-fn unmarked(bytes: &[u8]) -> Option<Result<String, TextError>> {
+fn decode_utf16(bytes: &[u8]) -> Option<Result<String, TextError>> {
     let unit: fn([u8; 2]) -> u16 = match bytes {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
         [0xfe, 0xff, ..] => u16::from_be_bytes,
@@ -95,26 +95,26 @@ fn unmarked(bytes: &[u8]) -> Option<Result<String, TextError>> {
 mod tests {
     use super::*;
 
-    fn wide(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
+    fn to_utf16(text: &str, unit: fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(unit).collect()
     }
 
     #[test]
-    fn a_file_that_is_not_utf_8_is_called_what_it_is() {
-        assert_eq!(decoded(b"\xef\xbb\xbfnode = 1".to_vec()).expect("UTF-8"), "node = 1");
+    fn encoding_errors_name_the_encoding() {
+        assert_eq!(decode_utf8(b"\xef\xbb\xbfnode = 1".to_vec()).expect("UTF-8"), "node = 1");
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
             for text in ["\u{feff}node = 1", "node = 1"] {
-                let refused = decoded(wide(text, unit)).expect_err("UTF-16").to_string();
+                let refused = decode_utf8(to_utf16(text, unit)).expect_err("UTF-16").to_string();
                 assert!(refused.contains("UTF-16"), "{refused}");
             }
-            let table = unmarked(&wide("\u{feff}a\tb\t1\r\n", unit)).expect("marked");
+            let table = decode_utf16(&to_utf16("\u{feff}a\tb\t1\r\n", unit)).expect("marked");
             assert_eq!(table.expect("UTF-16"), "a\tb\t1\r\n");
         }
-        assert!(unmarked(b"\xff\xfea\0b").expect("marked").is_err());
-        let refused = decoded(b"# caf\xc3\xa9\n# caf\xe9\n".to_vec())
+        assert!(decode_utf16(b"\xff\xfea\0b").expect("marked").is_err());
+        let refused = decode_utf8(b"# caf\xc3\xa9\n# caf\xe9\n".to_vec())
             .expect_err("Latin-1")
             .to_string();
         assert!(refused.contains("line 2 has the byte 0xe9"), "{refused}");
-        assert_eq!(decoded(Vec::new()).expect("empty"), "");
+        assert_eq!(decode_utf8(Vec::new()).expect("empty"), "");
     }
 }

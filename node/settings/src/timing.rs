@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use super::keys::Keys;
+use super::keys::SettingsReader;
 use super::units;
 
 /// The default lifetime of an auth token.
-pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
+pub const DEFAULT_AUTH_TOKEN_TTL: Duration = Duration::from_secs(24 * 3600);
 
 /// Intervals and timeouts.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Timing {
+pub struct TimingSettings {
     /// Interval of a leader's heartbeats.
     pub heartbeat_interval: Duration,
     /// The minimum time without a message from the leader before a node starts an election.
@@ -20,41 +20,41 @@ pub struct Timing {
     /// The minimum time between two slots while the leader has several in flight.
     pub batch_interval: Duration,
     /// Interval of progress notifications for watches without events, if the client requests them.
-    pub watch_progress: Duration,
+    pub watch_progress_interval: Duration,
     /// The lifetime of auth tokens.
-    pub token_life: Duration,
+    pub auth_token_ttl: Duration,
 }
 
-impl Timing {
-    pub(super) fn read(keys: &mut Keys) -> Option<Timing> {
+impl TimingSettings {
+    pub(super) fn read(keys: &mut SettingsReader) -> Option<TimingSettings> {
         let millis = Duration::from_millis;
         let heartbeat_interval = keys.or("timing.heartbeat_interval", millis(100), units::positive_duration);
         let election_timeout = keys.or("timing.election_timeout", millis(1000), units::positive_duration);
         let request_timeout = keys.or("timing.request_timeout", millis(7000), units::positive_duration);
         let batch_interval = keys.or("timing.batch_interval", Duration::from_millis(1), units::duration);
-        let watch_progress = keys.or(
+        let watch_progress_interval = keys.or(
             "timing.watch_progress_interval",
             millis(600_000),
             units::positive_duration,
         );
-        let token_life = keys.or("timing.auth_token_ttl", TOKEN_LIFE, |text| {
+        let auth_token_ttl = keys.or("timing.auth_token_ttl", DEFAULT_AUTH_TOKEN_TTL, |text| {
             let life = units::duration(text)?;
             if life.as_secs() == 0 {
                 return Err("is shorter than a second: a login would expire before its first use".to_owned());
             }
             Ok(life)
         });
-        let timing = Timing {
+        let timing = TimingSettings {
             heartbeat_interval: heartbeat_interval?,
             election_timeout: election_timeout?,
             request_timeout: request_timeout?,
             batch_interval: batch_interval?,
-            watch_progress: watch_progress?,
-            token_life: token_life?,
+            watch_progress_interval: watch_progress_interval?,
+            auth_token_ttl: auth_token_ttl?,
         };
         if timing.election_timeout < 3 * timing.heartbeat_interval {
             let interval = timing.heartbeat_interval;
-            keys.fault(
+            keys.add_error(
                 "timing.election_timeout",
                 &format!("is shorter than three heartbeats (heartbeat_interval is {interval:?}): a single lost heartbeat would trigger an election"),
             );

@@ -5,21 +5,21 @@
 
 use std::path::PathBuf;
 
-use super::Folder;
-use super::keys::Keys;
+use super::CredentialDirectory;
+use super::keys::SettingsReader;
 
 /// The TLS settings of one port.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Files {
+pub struct PortTlsSettings {
     /// The node's certificate followed by any intermediate certificates, in PEM.
     pub certificate: PathBuf,
     /// The certificate's private key, in PEM.
     pub key: PathBuf,
     /// How client certificates are verified; `None` if clients need no certificate.
-    pub authority: Option<Authority>,
+    pub client_ca: Option<ClientCa>,
     /// A directory of per-keyspace CA certificates, such as `orders.pem`. Clients of `orders` need a certificate issued
     /// by that CA, which is valid for no other keyspace.
-    pub keyspaces: Option<Folder>,
+    pub keyspace_ca_dir: Option<CredentialDirectory>,
     /// The minimum TLS version.
     pub min_version: TlsVersion,
 }
@@ -47,40 +47,40 @@ impl TlsVersion {
 
 /// The settings for verifying client certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Authority {
+pub struct ClientCa {
     /// One or more CA certificates, in PEM.
     pub file: PathBuf,
     /// Whether clients without a certificate are rejected.
     pub required: bool,
     /// Certificate revocation lists, in PEM or DER.
-    pub revoked: Option<PathBuf>,
+    pub crl_file: Option<PathBuf>,
 }
 
 /// The names of the settings of one port.
-struct Names {
+struct TlsKeyNames {
     certificate: &'static str,
     key: &'static str,
-    authority: &'static str,
+    client_ca: &'static str,
     required: &'static str,
     revoked: &'static str,
     keyspaces: Option<&'static str>,
     min_version: &'static str,
 }
 
-const CLIENTS: Names = Names {
+const CLIENT_PORT_KEYS: TlsKeyNames = TlsKeyNames {
     certificate: "client_tls.cert_file",
     key: "client_tls.key_file",
-    authority: "client_tls.trusted_ca_file",
+    client_ca: "client_tls.trusted_ca_file",
     required: "client_tls.client_cert_auth",
     revoked: "client_tls.client_crl_file",
     keyspaces: Some("client_tls.keyspace_ca_dir"),
     min_version: "client_tls.min_version",
 };
 
-const HTTP: Names = Names {
+const ADMIN_PORT_KEYS: TlsKeyNames = TlsKeyNames {
     certificate: "http_tls.cert_file",
     key: "http_tls.key_file",
-    authority: "http_tls.trusted_ca_file",
+    client_ca: "http_tls.trusted_ca_file",
     required: "http_tls.client_cert_auth",
     revoked: "http_tls.client_crl_file",
     keyspaces: None,
@@ -88,25 +88,25 @@ const HTTP: Names = Names {
 };
 
 /// The TLS settings of both ports; `None` means that a port has no TLS.
-pub(super) struct Served {
-    pub(super) clients: Option<Files>,
-    pub(super) http: Option<Files>,
+pub(super) struct TlsSettings {
+    pub(super) clients: Option<PortTlsSettings>,
+    pub(super) http: Option<PortTlsSettings>,
 }
 
-pub(super) fn read(keys: &mut Keys) -> Option<Served> {
-    let (clients, http) = (read_port(keys, &CLIENTS), read_port(keys, &HTTP));
-    Some(Served {
+pub(super) fn read(keys: &mut SettingsReader) -> Option<TlsSettings> {
+    let (clients, http) = (read_port(keys, &CLIENT_PORT_KEYS), read_port(keys, &ADMIN_PORT_KEYS));
+    Some(TlsSettings {
         clients: clients?,
         http: http?,
     })
 }
 
-fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
+fn read_port(keys: &mut SettingsReader, names: &TlsKeyNames) -> Option<Option<PortTlsSettings>> {
     let certificate = keys.optional_file(names.certificate);
     let key = keys.optional_file(names.key);
-    let authority = keys.optional_file(names.authority);
+    let client_ca = keys.optional_file(names.client_ca);
     let revoked = keys.optional_file(names.revoked);
-    let keyspaces = names.keyspaces.and_then(|key| keys.optional_folder(key));
+    let keyspace_ca_dir = names.keyspaces.and_then(|key| keys.optional_directory(key));
     let min_version = keys.or(names.min_version, TlsVersion::default(), TlsVersion::parse);
     let required = keys.or(names.required, None, |text| match text {
         "true" => Ok(Some(true)),
@@ -114,7 +114,7 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
         _ => Err("is neither true nor false".to_owned()),
     })?;
     let min_version = min_version?;
-    let is_unset = (&authority, &revoked, &keyspaces, required) == (&None, &None, &None, None);
+    let is_unset = (&client_ca, &revoked, &keyspace_ca_dir, required) == (&None, &None, &None, None);
     let (certificate, key) = match (certificate, key) {
         (Some(certificate), Some(key)) => (certificate, key),
         (None, None) if is_unset && min_version == TlsVersion::default() => return Some(None),
@@ -124,7 +124,7 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
             } else {
                 names.key
             };
-            keys.fault(missing, "is missing: TLS needs both a certificate and its key");
+            keys.add_error(missing, "is missing: TLS needs both a certificate and its key");
             return None;
         }
     };
@@ -133,20 +133,20 @@ fn read_port(keys: &mut Keys, names: &Names) -> Option<Option<Files>> {
     } else {
         names.required
     };
-    if authority.is_none() && (required == Some(true) || revoked.is_some()) {
+    if client_ca.is_none() && (required == Some(true) || revoked.is_some()) {
         let reason = format!("is missing: {dependent_key} needs a CA certificate to verify clients against");
-        keys.fault(names.authority, &reason);
+        keys.add_error(names.client_ca, &reason);
         return None;
     }
-    Some(Some(Files {
+    Some(Some(PortTlsSettings {
         certificate,
         key,
-        authority: authority.map(|file| Authority {
+        client_ca: client_ca.map(|file| ClientCa {
             file,
             required: required.unwrap_or(true),
-            revoked,
+            crl_file: revoked,
         }),
-        keyspaces,
+        keyspace_ca_dir,
         min_version,
     }))
 }
@@ -156,27 +156,27 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::{Layers, Settings};
+    use crate::{SettingsLayers, Settings};
 
     const NODE: &str = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
         certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\
         member = [{ node = 1, name = \"a\", region = \"r\", address = \"127.0.0.1:7401\" }]\n";
 
-    fn resolved(table: &str) -> Result<Option<Files>, String> {
+    fn resolved(table: &str) -> Result<Option<PortTlsSettings>, String> {
         let text = format!("{NODE}[client_tls]\n{table}");
-        let layers = Layers::new().with_text("n.toml", PathBuf::from("/etc"), text);
+        let layers = SettingsLayers::new().with_text("n.toml", PathBuf::from("/etc"), text);
         let settings = Settings::resolve(&layers).map_err(|faults| faults.to_string())?;
         assert_eq!(settings.http_tls, None);
         Ok(settings.client_tls)
     }
 
     #[test]
-    fn an_authority_for_clients_requires_certificates_unless_told_otherwise() {
+    fn a_client_ca_requires_certificates_by_default() {
         assert_eq!(resolved(""), Ok(None));
         let both = "cert_file = \"c.pem\"\nkey_file = \"c.key\"\n";
         let files = resolved(both).expect("valid").expect("TLS");
         assert_eq!(
-            (files.certificate, files.authority),
+            (files.certificate, files.client_ca),
             (PathBuf::from("/etc/c.pem"), None)
         );
         for (more, required) in [
@@ -185,13 +185,13 @@ mod tests {
             ("client_cert_auth = false", false),
         ] {
             let files = resolved(&format!("{both}trusted_ca_file = \"ca.pem\"\n{more}")).expect("valid");
-            let authority = files.and_then(|files| files.authority).expect("one is named");
+            let authority = files.and_then(|files| files.client_ca).expect("one is named");
             assert_eq!(authority.required, required, "{more}");
         }
     }
 
     #[test]
-    fn half_a_certificate_is_a_fault() {
+    fn incomplete_tls_settings_are_errors() {
         for (table, fault) in [
             ("cert_file = \"c.pem\"", "client_tls.key_file"),
             ("key_file = \"c.key\"", "client_tls.cert_file"),

@@ -57,9 +57,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_is_taken_without_its_line_end_and_anything_else_is_told() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("token");
+    fn a_token_is_trimmed_and_validated() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let path = directory.path().join("token");
         assert!(matches!(read(&path), Err(TokenError::Unreadable { .. })));
         std::fs::write(&path, "0123456789abcdef\n").expect("written");
         assert_eq!(read(&path).expect("a token"), "0123456789abcdef");

@@ -112,7 +112,7 @@ pub(super) fn bytes(text: &str) -> Result<usize, String> {
 }
 
 /// Parses a size for a key that also allows 0.
-pub(super) fn bytes_or_none(text: &str) -> Result<usize, String> {
+pub(super) fn bytes_or_zero(text: &str) -> Result<usize, String> {
     if text.trim() == "0" { Ok(0) } else { bytes(text) }
 }
 

@@ -10,8 +10,8 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use settings::Folder;
-use settings::join::keep_text;
+use settings::CredentialDirectory;
+use settings::join::write_atomically;
 use settings::keyspace::DEFAULT;
 use tracing::warn;
 
@@ -24,7 +24,7 @@ const KEPT: &str = "tenants.txt";
 /// The directory of keyspace CAs, and the record of which keyspaces require one.
 #[derive(Debug)]
 pub(super) struct Tenants {
-    folder: Folder,
+    folder: CredentialDirectory,
     data_dir: PathBuf,
     memory: Mutex<Memory>,
 }
@@ -47,7 +47,7 @@ pub(super) struct Authorities {
 
 impl Tenants {
     /// Loads the list of keyspaces that require a CA from `data_dir`.
-    pub(super) fn open(folder: &Folder, data_dir: &Path) -> Result<Tenants, TlsError> {
+    pub(super) fn open(folder: &CredentialDirectory, data_dir: &Path) -> Result<Tenants, TlsError> {
         let kept = read_tenants_file(data_dir)?;
         Ok(Tenants {
             folder: folder.to_owned(),
@@ -122,7 +122,7 @@ impl Memory {
     fn keep(&mut self, data_dir: &Path) -> Result<(), String> {
         if self.kept != self.locked {
             let text: String = self.locked.iter().flat_map(|name| [name, "\n"]).collect();
-            keep_text(data_dir, KEPT, &text).map_err(|error| {
+            write_atomically(data_dir, KEPT, &text).map_err(|error| {
                 let file = data_dir.join(KEPT);
                 format!(
                     "{}: {error}: a missing keyspace CA would not be detected after a restart",
@@ -142,7 +142,7 @@ fn advice(name: &str, reason: &str) -> String {
 }
 
 /// Returns the files of a directory by name. Hidden files are skipped, because editors and Kubernetes create them.
-fn files(folder: &Folder) -> io::Result<BTreeMap<String, PathBuf>> {
+fn files(folder: &CredentialDirectory) -> io::Result<BTreeMap<String, PathBuf>> {
     let files = folder.files()?.into_iter();
     Ok(files.filter(|(name, _)| !name.starts_with('.')).collect())
 }

@@ -12,7 +12,7 @@ use rustls::server::{Acceptor, NoServerSessionStorage};
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, CertificateError, PeerIncompatible, ServerConfig};
 use rustls_pki_types::CertificateDer;
-use settings::{Files, TlsVersion};
+use settings::{PortTlsSettings, TlsVersion};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::LazyConfigAcceptor;
@@ -108,7 +108,7 @@ struct Content {
 }
 
 impl Content {
-    fn read(files: &Files, tenants: Option<&Tenants>, names: Option<&dyn Names>) -> Result<Content, TlsError> {
+    fn read(files: &PortTlsSettings, tenants: Option<&Tenants>, names: Option<&dyn Names>) -> Result<Content, TlsError> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|error| TlsError::Read {
                 path: path.to_owned(),
@@ -116,12 +116,12 @@ impl Content {
             })
         };
         let read_if = |path: Option<&PathBuf>| path.map_or(Ok(Vec::new()), |path| read(path));
-        let authority = files.authority.as_ref();
+        let authority = files.client_ca.as_ref();
         Ok(Content {
             certificate: read(&files.certificate)?,
             key: read(&files.key)?,
             authority: read_if(authority.map(|authority| &authority.file))?,
-            revoked: read_if(authority.and_then(|authority| authority.revoked.as_ref()))?,
+            revoked: read_if(authority.and_then(|authority| authority.crl_file.as_ref()))?,
             keyspaces: tenants.map_or(Ok(Authorities::default()), |tenants| tenants.read(names))?,
         })
     }
@@ -150,7 +150,7 @@ enum Meaning {
 /// The TLS configuration of a port. Cheap to clone; all clones see reloaded files.
 #[derive(Clone)]
 pub struct Tls {
-    files: Files,
+    files: PortTlsSettings,
     protocols: Protocols,
     meaning: Meaning,
     tenants: Option<Arc<Tenants>>,
@@ -173,15 +173,15 @@ impl Tls {
     ///
     /// # Errors
     /// Fails if a file cannot be read or used.
-    pub fn load_if(files: Option<&Files>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, TlsLoadError> {
+    pub fn load_if(files: Option<&PortTlsSettings>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, TlsLoadError> {
         let loaded = files
             .map(|files| Tls::load(files.clone(), protocols, data_dir))
             .transpose();
         loaded.map_err(TlsLoadError)
     }
 
-    fn load(files: Files, protocols: Protocols, data_dir: &Path) -> Result<Tls, TlsError> {
-        let tenants = files.keyspaces.as_ref().map(|folder| Tenants::open(folder, data_dir));
+    fn load(files: PortTlsSettings, protocols: Protocols, data_dir: &Path) -> Result<Tls, TlsError> {
+        let tenants = files.keyspace_ca_dir.as_ref().map(|folder| Tenants::open(folder, data_dir));
         let tenants = tenants.transpose()?.map(Arc::new);
         let first = Content::read(&files, tenants.as_deref(), None)?;
         let accepted = build_configs(&files, protocols, &first)?;
@@ -306,12 +306,12 @@ impl Tls {
 }
 
 /// Builds the rustls configurations from the file contents.
-fn build_configs(files: &Files, protocols: Protocols, content: &Content) -> Result<Accepted, TlsError> {
+fn build_configs(files: &PortTlsSettings, protocols: Protocols, content: &Content) -> Result<Accepted, TlsError> {
     let chain = pem::certificates("certificate", &content.certificate).map_err(in_file(&files.certificate))?;
     let ends = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
     let configure = |verifier| configuration(files, protocols, chain.clone(), &content.key, verifier);
-    let authority = files.authority.as_ref();
-    let revoked = match authority.and_then(|authority| authority.revoked.as_ref()) {
+    let authority = files.client_ca.as_ref();
+    let revoked = match authority.and_then(|authority| authority.crl_file.as_ref()) {
         Some(file) => clients::parse_crl(&content.revoked).map_err(|error| TlsError::Crl {
             path: file.clone(),
             error,
@@ -359,7 +359,7 @@ fn host_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
 }
 
 fn configuration(
-    files: &Files,
+    files: &PortTlsSettings,
     protocols: Protocols,
     chain: Vec<CertificateDer<'static>>,
     key: &[u8],

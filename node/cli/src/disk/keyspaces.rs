@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorum::NodeId;
 use serde_json::{Value, json};
 use server::keyspaces::Roster;
-use settings::keyspace::{FOLDER, Record};
+use settings::keyspace::{KEYSPACES_DIR, KeyspaceRecord};
 use storage::{InspectError, Inspection, InspectionProgress, DiskHealth};
 
 use super::{faults, word};
@@ -31,7 +31,7 @@ pub(super) fn check(
     let mut all = Vec::new();
     let enrolled = Roster::numbers_in(data_dir);
     for number in &numbers(data_dir)? | &enrolled {
-        let (record, dir) = (Record::find(data_dir, number), Record::dir(data_dir, number));
+        let (record, dir) = (KeyspaceRecord::find(data_dir, number), KeyspaceRecord::dir(data_dir, number));
         let (verdict, faults) = match Inspection::of(&dir, looked) {
             // A missing record is not an error: the node recreates it from an intact directory.
             Ok(inspection) => judge(&inspection, node),
@@ -68,7 +68,7 @@ fn judge(inspection: &Inspection, node: Option<NodeId>) -> (DiskHealth, Vec<Stri
 
 /// Returns the keyspace numbers that appear in the names of directories and records.
 fn numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
-    let path = data_dir.join(FOLDER);
+    let path = data_dir.join(KEYSPACES_DIR);
     match std::fs::read_dir(&path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
         Ok(entries) => {
             let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
@@ -97,7 +97,7 @@ impl Checked {
             DiskHealth::MustNotVote => "the node must not vote in it",
             DiskHealth::NewerBuild => "a newer build wrote it",
         };
-        format!("{} ({FOLDER}/{}): {verdict}", self.title(), self.number)
+        format!("{} ({KEYSPACES_DIR}/{}): {verdict}", self.title(), self.number)
     }
 
     /// Returns the next step, or `None` if the keyspace is healthy.

@@ -22,7 +22,7 @@ use client::reach::{ClientCertificate, Trust};
 use client::survey::get::{Operator, post};
 use engine::drain::Drained;
 use server::http::drain::{DrainRequest, StopIntent};
-use settings::{Layers, Settings, parse_duration};
+use settings::{SettingsLayers, Settings, parse_duration};
 use storage::machine::PermitKind;
 
 use super::environment::environment;
@@ -159,7 +159,7 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&
 
 /// Loads the node's settings. Errors are only printed, because a node with invalid settings must be stoppable too.
 fn of_node(file: &Path) -> Option<Settings> {
-    let layers = Layers::new().with_file(file).map_err(anyhow::Error::from);
+    let layers = SettingsLayers::new().with_file(file).map_err(anyhow::Error::from);
     let settings = layers.and_then(|layers| {
         let layers = layers.with_environment(environment());
         Settings::resolve(&layers).map_err(anyhow::Error::from)
@@ -179,8 +179,8 @@ fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, Operator
         // systemd unit's copy.
         let closed = |file: &PathBuf| File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
         let given = operator.token_file.take();
-        let given = given.filter(|file| settings.operator_token.is_none() || !closed(file));
-        operator.token_file = given.or_else(|| settings.operator_token.clone());
+        let given = given.filter(|file| settings.admin_token_file.is_none() || !closed(file));
+        operator.token_file = given.or_else(|| settings.admin_token_file.clone());
         // The node's peer certificate is also valid as a client certificate.
         operator.shown = Some(ClientCertificate {
             certificate: settings.certificates.certificate.clone(),

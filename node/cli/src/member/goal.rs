@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, anyhow};
 use quorum::{Configuration, ConfigurationError, Incarnation, Member, NodeId, ErrorLocation, Proposal, Role};
-use settings::spelling::{host_and_port, tidy, trimmed};
+use settings::spelling::{host_and_port, normalize_member, trimmed};
 
 /// Derives new configurations from the current one, changing one member at a time.
 pub(super) struct Goal<'a> {
@@ -54,7 +54,7 @@ impl Goal<'_> {
             client_url: new.client_url.to_owned(),
             role: Role::Learner,
         };
-        tidy(&mut member);
+        normalize_member(&mut member);
         proposal.members.push(member);
         self.checked(proposal)
     }

@@ -7,7 +7,7 @@ use client::survey::get::keyspace_of;
 use client::survey::live::{Endpoints, Live};
 use quorum::{Configuration, Member, NodeId, Role};
 use serde_json::json;
-use settings::join::Join;
+use settings::join::JoinDocument;
 use settings::spelling::{host_and_port, trimmed};
 
 use super::activity::{self, Activity};
@@ -175,7 +175,7 @@ fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Form
         return Ok(());
     }
     let genesis = status.genesis.clone();
-    let join = Join {
+    let join = JoinDocument {
         cluster: status.cluster.clone(),
         node,
         genesis: genesis.with_context(|| {

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use clap::Args;
 use quorum::Configuration;
 use serde_json::{Value, json};
-use settings::{Fault, document, genesis, text};
+use settings::{SettingError, document, genesis, text};
 
 use super::describe::{describe, to_json};
 use crate::Format;
@@ -65,10 +65,10 @@ pub(super) fn run(check: &Check) -> ExitCode {
 }
 
 /// Parses the configuration in a file, or returns all of its errors.
-fn read(path: &Path, text: &str) -> Result<Configuration, Vec<Fault>> {
+fn read(path: &Path, text: &str) -> Result<Configuration, Vec<SettingError>> {
     let (values, mut faults) = document::parse(&path.display().to_string(), text);
     let checked = genesis::check(&values);
-    faults.extend(genesis::strangers(&values));
+    faults.extend(genesis::unknown_keys(&values));
     match checked {
         Ok(configuration) if faults.is_empty() => Ok(configuration),
         Ok(_) => Err(faults),

@@ -4,7 +4,7 @@
 use config::{Map, Value, ValueKind};
 use quorum::{Configuration, NodeId};
 use settings::spelling::trimmed;
-use settings::{Fault, document, genesis};
+use settings::{SettingError, document, genesis};
 
 /// The keys that keep their current values if a file omits them.
 const KEYS: [&str; 3] = ["system", "alpha", "member"];
@@ -12,7 +12,7 @@ const KEYS: [&str; 3] = ["system", "alpha", "member"];
 /// Parses `text` into the configuration that follows `now`, taking omitted values from `now`.
 ///
 /// On failure, returns every error with its line number.
-pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Configuration, Vec<Fault>> {
+pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Configuration, Vec<SettingError>> {
     let (mut values, mut faults) = document::parse(name, text);
     let (present, _) = document::parse("the cluster", &as_toml(now));
     for key in KEYS {
@@ -29,7 +29,7 @@ pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Conf
     match genesis::check(&values) {
         Ok(configuration) if faults.is_empty() => {
             let after = now.followed_by(configuration.proposal().clone());
-            after.map_err(|faults| vec![Fault::new("", "", faults.to_string())])
+            after.map_err(|faults| vec![SettingError::new("", "", faults.to_string())])
         }
         Ok(_) => Err(faults),
         Err(more) => {
@@ -65,8 +65,8 @@ fn complete(member: &mut Value, now: &Configuration) {
     }
 }
 
-fn strangers(values: &Map<String, Value>) -> Vec<Fault> {
-    genesis::strangers(values)
+fn strangers(values: &Map<String, Value>) -> Vec<SettingError> {
+    genesis::unknown_keys(values)
 }
 
 /// Serializes a configuration as a file that [`target`] can read.

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupFolder, Facts};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use settings::{Layers, Settings, private, restored};
+use settings::{SettingsLayers, Settings, private, restored};
 use storage::journal::Identity;
 
 use self::keyspace::Target;
@@ -152,7 +152,7 @@ fn restore(told: &RestoreArgs) -> Result<Facts> {
 
 fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<Facts> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
-    let mut layers = Layers::new().with_file(settings)?.with_environment(environment());
+    let mut layers = SettingsLayers::new().with_file(settings)?.with_environment(environment());
     let folder = told.data_dir.as_deref().map(named).transpose()?;
     for (key, value) in [("node", told.node.as_deref()), ("data_dir", folder)] {
         if let Some(value) = value {
@@ -170,7 +170,7 @@ fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<Facts> {
         node: member.node,
         incarnation: member.incarnation,
     };
-    private::close(&settings.data_dir);
+    private::restrict(&settings.data_dir);
     Ok(archive::restore(&told.file, &settings, told.bump_revision, identity)?)
 }
 

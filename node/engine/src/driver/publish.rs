@@ -201,7 +201,7 @@ impl Publisher {
         ReadsStatus {
             everywhere: lending.is_some(),
             write_within_ms: lending.map_or(0, |lending| millis(lending.write_within)),
-            farthest_ms: Some(millis(self.settings.farthest_reader)),
+            farthest_ms: Some(millis(self.settings.max_reader_round_trip)),
             leases: self.settings.lease.is_some(),
             lent_ms: lending.and_then(|lending| lending.lent).map(millis),
             borrowed_ms: lending.and_then(|lending| lending.borrowed).map(millis),

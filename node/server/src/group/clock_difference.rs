@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use settings::Settings;
-use settings::join::keep_text;
+use settings::join::write_atomically;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::warn;
@@ -35,7 +35,7 @@ pub(super) async fn persist(dir: PathBuf, mut differences: watch::Receiver<Optio
 
 fn store(dir: &Path, difference: Option<i64>) -> io::Result<()> {
     match difference {
-        Some(parts) => keep_text(dir, FILE_NAME, &format!("{parts}\n")),
+        Some(parts) => write_atomically(dir, FILE_NAME, &format!("{parts}\n")),
         None => match fs::remove_file(dir.join(FILE_NAME)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed,

@@ -10,7 +10,7 @@ use base::clock::Clock;
 use engine::requests::Requests;
 use engine::shares::Share;
 use paxos::Time;
-use settings::{Compaction, Keep};
+use settings::{CompactionSettings, Retention};
 use status::Role;
 use storage::machine::{CommandResult, Command, Compact, Reader};
 use storage::tables::RocksTables;
@@ -23,13 +23,13 @@ const MOMENTS: u32 = 1000;
 
 /// Decides at which revision the store may be compacted.
 struct Schedule {
-    keep: Keep,
+    keep: Retention,
     /// Samples of the store's revision over time, oldest first. Samples that are no longer needed are dropped.
     moments: VecDeque<(Time, i64)>,
 }
 
 impl Schedule {
-    fn new(keep: Keep) -> Schedule {
+    fn new(keep: Retention) -> Schedule {
         Schedule {
             keep,
             moments: VecDeque::new(),
@@ -39,9 +39,9 @@ impl Schedule {
     /// Records the current revision. Returns the revision at which the store may be compacted, if any.
     fn look(&mut self, now: Time, revision: i64) -> Option<i64> {
         let due = match self.keep {
-            Keep::Everything => None,
-            Keep::Revisions(count) => Some(revision.saturating_sub(count)),
-            Keep::Age(age) => {
+            Retention::Everything => None,
+            Retention::Revisions(count) => Some(revision.saturating_sub(count)),
+            Retention::Age(age) => {
                 self.note(now, revision, age);
                 let old = |(at, _): &(Time, i64)| *at + age <= now;
                 let count = self.moments.iter().take_while(|moment| old(moment)).count();
@@ -66,7 +66,7 @@ impl Schedule {
 
 /// Runs until `stop` becomes true.
 pub(super) async fn run(
-    settings: Compaction,
+    settings: CompactionSettings,
     clock: Clock,
     reader: Reader<RocksTables>,
     requests: Requests,
@@ -74,7 +74,7 @@ pub(super) async fn run(
     patience: Duration,
     mut stop: watch::Receiver<bool>,
 ) {
-    if settings.keep == Keep::Everything {
+    if settings.keep == Retention::Everything {
         return;
     }
     let mut schedule = Schedule::new(settings.keep);
@@ -115,17 +115,17 @@ mod tests {
 
     #[test]
     fn so_many_revisions_are_kept() {
-        let mut schedule = Schedule::new(Keep::Revisions(100));
+        let mut schedule = Schedule::new(Retention::Revisions(100));
         assert_eq!(schedule.look(at(0), 50), None);
         assert_eq!(schedule.look(at(1), 100), None);
         assert_eq!(schedule.look(at(2), 101), Some(1));
         assert_eq!(schedule.look(at(2), 1101), Some(1001));
-        assert_eq!(Schedule::new(Keep::Everything).look(at(3), 1000), None);
+        assert_eq!(Schedule::new(Retention::Everything).look(at(3), 1000), None);
     }
 
     #[test]
     fn what_was_there_so_long_ago_is_kept() {
-        let mut schedule = Schedule::new(Keep::Age(Duration::from_secs(60)));
+        let mut schedule = Schedule::new(Retention::Age(Duration::from_secs(60)));
         assert_eq!(schedule.look(at(0), 10), None);
         assert_eq!(schedule.look(at(30), 20), None);
         assert_eq!(
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn moments_are_bounded_however_often_it_looks() {
-        let mut schedule = Schedule::new(Keep::Age(Duration::from_secs(100)));
+        let mut schedule = Schedule::new(Retention::Age(Duration::from_secs(100)));
         let mut compacted = 0;
         for round in 0..1_000_000u64 {
             let now = Time(round * 1_000_000);

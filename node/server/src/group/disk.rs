@@ -37,7 +37,7 @@ pub(crate) fn open(
     check_access(dir)?;
     admits_start()?;
     let found = Store::directory_status(dir);
-    if let (DirectoryStatus::Something, Some(document)) = (found, &settings.invitation) {
+    if let (DirectoryStatus::Something, Some(document)) = (found, &settings.join_document) {
         warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it would reuse this incarnation, and the node would vote after forgetting its promises");
     }
     match (found, bootstrap || settings.introduced.is_some()) {
@@ -74,10 +74,10 @@ pub(crate) fn open(
     // This must come after the directory is created, so that the files in it belong to a node, and before the node
     // promises anything.
     settings
-        .keep_beginning()
+        .save_initial_configuration()
         .map_err(during("cannot store the initial configuration in the data directory"))?;
     let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
-    if let Some(remark) = settings.without_effect(newest) {
+    if let Some(remark) = settings.ignored_configuration_warning(newest) {
         warn!("{remark}");
     }
     Ok(store)

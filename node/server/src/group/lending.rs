@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use paxos::{Input, LeaseOptions, ReadLeaseOptions};
 use settings::Settings;
-use settings::join::keep_text;
+use settings::join::write_atomically;
 use storage::machine::Reader;
 use storage::tables::RocksTables;
 use tokio::sync::mpsc;
@@ -30,7 +30,7 @@ pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
             drift_ppm: settings.clock_drift_ppm,
             ..usual.lease
         },
-        farthest: settings.farthest_reader,
+        farthest: settings.max_reader_round_trip,
         // If the file cannot be checked, assume that leases were granted.
         has_lent: settings.data_dir.join(MARK).try_exists().unwrap_or(true),
         ..usual
@@ -71,5 +71,5 @@ pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, co
 async fn mark(settings: &Settings) -> std::io::Result<()> {
     let text = "This log has been read everywhere, so this node waits for its earlier leases when it starts. Written by the node.\n";
     let folder = settings.data_dir.clone();
-    spawn_blocking(move || keep_text(&folder, MARK, text)).await?
+    spawn_blocking(move || write_atomically(&folder, MARK, text)).await?
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base::clock::unix_time;
 use paxos::{MemberId, Options};
 use settings::Settings;
-use settings::restored::FOR_RESTORE;
+use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
 use storage::journal::Identity;
 
@@ -50,10 +50,10 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
         heartbeats_together: true,
         election_timeout: timing.election_timeout,
         reluctance: settings.reluctance_at(home),
-        founds: settings.founds(home),
+        founds: settings.is_first_leader(home),
         lease: settings.lease,
         lending: super::lending::options(settings),
-        hand_back: settings.hand_back,
+        hand_back: settings.failback_delay,
         max_batch_bytes: limits.largest_batch(),
         max_inflight_bytes: limits.max_inflight_bytes,
         batch_interval: timing.batch_interval,
@@ -91,7 +91,7 @@ pub(super) fn fixed_status(settings: &Settings) -> NodeStatus {
     let member = settings.member();
     NodeStatus {
         genesis: Some(settings.genesis.proposal().clone()),
-        restoring: settings.keyspace.is_some() && settings.genesis.epoch() == FOR_RESTORE,
+        restoring: settings.keyspace.is_some() && settings.genesis.epoch() == RESTORE_EPOCH,
         cluster: settings.cluster.clone(),
         cluster_id: settings.cluster_id().0,
         node: settings.node.0,

@@ -60,7 +60,7 @@ impl Group {
         let members = newest.unwrap_or(&settings.genesis).members().len();
         let shut = node.shut.clone();
         let handles = Handles::new(&settings, node.clock, members, shut, failed.clone(), registry);
-        if settings.limits.fair_shares {
+        if settings.limits.fair_scheduling {
             node.neighbours.shares.join(settings.cluster_id(), &handles.share);
         }
         let (sender, space) = watch::channel(Space::default());

@@ -58,7 +58,7 @@ use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use settings::Listen;
+use settings::ListenAddresses;
 use status::{NodeStatus, Summary};
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
@@ -89,7 +89,7 @@ pub struct Pages {
     /// The timeout for requests to the core, such as a configuration change.
     pub request_timeout: Duration,
     /// The node's listen addresses, for the error about a request to the wrong port.
-    pub listen: Listen,
+    pub listen: ListenAddresses,
     /// The file with the admin token. With `None`, every client on this machine is an administrator.
     pub operator_token: Option<PathBuf>,
     /// The voters of the last commit.
@@ -358,7 +358,7 @@ mod tests {
             ready_lag: 0,
             checks: Router::new(),
             request_timeout: Duration::from_secs(1),
-            listen: Listen {
+            listen: ListenAddresses {
                 peers: nowhere,
                 clients: nowhere,
                 http: nowhere,

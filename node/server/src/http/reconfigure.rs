@@ -17,7 +17,7 @@ use engine::requests::{Failure, Reconfigured};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Deserializer, Serialize};
-use settings::spelling::tidy;
+use settings::spelling::normalize_member;
 use status::{ConfigurationStatus, NodeStatus};
 use tracing::info;
 
@@ -38,7 +38,7 @@ pub struct ChangeRequest {
 
 fn deserialize_trimmed<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
     let mut proposal = Proposal::deserialize(text)?;
-    proposal.members.iter_mut().for_each(tidy);
+    proposal.members.iter_mut().for_each(normalize_member);
     Ok(proposal)
 }
 

@@ -9,7 +9,7 @@ use engine::capacity::KEYSPACE_BYTES;
 use paxos::MemberId;
 use quorum::NodeId;
 use settings::Settings;
-use settings::keyspace::Record;
+use settings::keyspace::KeyspaceRecord;
 use storage::machine::{KeyspaceDiskState, Keyspace, Participation};
 use storage::{DirectoryStatus, Store};
 use tracing::{info, warn};
@@ -27,12 +27,12 @@ pub(super) fn find(
     keyspace: &Keyspace,
     disk: MemberId,
     trusted: bool,
-) -> Result<Record, Unserved> {
+) -> Result<KeyspaceRecord, Unserved> {
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
-    let dir = Record::dir(data_dir, keyspace.number);
+    let dir = KeyspaceRecord::dir(data_dir, keyspace.number);
     let enrolled = roster.member(keyspace.number);
     // Ignore a record that is damaged or belongs to an earlier incarnation: it says nothing about the directory.
-    let record = Record::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
+    let record = KeyspaceRecord::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
     let recorded = record.as_ref().and_then(|record| record.member(node));
     let owner = match (Store::directory_status(&dir), recorded) {
         (DirectoryStatus::Something, Some(member)) => Some(member),
@@ -94,17 +94,17 @@ fn readmission(node: NodeId, name: &str) -> String {
 }
 
 /// Returns the record of this node as `member` of the keyspace.
-fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<Record, FatalError> {
-    let record = Record::of(keyspace, node).filter(|record| record.member(node) == member);
+fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<KeyspaceRecord, FatalError> {
+    let record = KeyspaceRecord::new(keyspace, node).filter(|record| record.member(node) == member);
     record.ok_or_else(|| FatalError("the log of default does not know its newest members yet".to_owned()))
 }
 
 /// S2: durably records that this disk has joined the keyspace.
-fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Result<Record, FatalError> {
+fn write_down(settings: &Settings, roster: &mut Roster, record: KeyspaceRecord) -> Result<KeyspaceRecord, FatalError> {
     let member = record.member(settings.node);
     let enrolled = member.map_or(Ok(()), |member| roster.enrol(record.number(), member));
     enrolled
-        .and_then(|()| record.keep(&settings.data_dir))
+        .and_then(|()| record.save(&settings.data_dir))
         .map_err(during(format!(
             "cannot record that this node has joined keyspace {}",
             record.name()
@@ -113,9 +113,9 @@ fn write_down(settings: &Settings, roster: &mut Roster, record: Record) -> Resul
 }
 
 /// Creates an empty directory, replacing anything that an earlier incarnation of this node left there.
-fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> Result<(), FatalError> {
+fn make(settings: &Settings, record: &KeyspaceRecord, dir: &Path, member: MemberId) -> Result<(), FatalError> {
     let own = settings
-        .of_keyspace(record)
+        .for_keyspace(record)
         .map_err(|error| FatalError(error.to_string()))?;
     if Store::directory_status(dir) == DirectoryStatus::Something {
         warn!(keyspace = record.name(), dir = %dir.display(), "rejoining keyspace under a new incarnation, removing the old data");
@@ -130,7 +130,7 @@ fn make(settings: &Settings, record: &Record, dir: &Path, member: MemberId) -> R
 mod tests {
     use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
     use quorum::Configuration;
-    use settings::Layers;
+    use settings::SettingsLayers;
     use storage::machine::{Command, KeyspaceChange, StateMachine};
     use storage::tables::MemoryTables;
 
@@ -167,7 +167,7 @@ mod tests {
     impl Node {
         fn new() -> Node {
             let dir = tempfile::tempdir().expect("a folder");
-            let layers = Layers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
+            let layers = SettingsLayers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
             let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
             let mut node = Node {
                 _dir: dir,
@@ -179,7 +179,7 @@ mod tests {
             node
         }
 
-        fn find(&mut self) -> Result<Record, Unserved> {
+        fn find(&mut self) -> Result<KeyspaceRecord, Unserved> {
             let me = self.settings.member().map(MemberId::of).expect("it is a member");
             find(&self.settings, &mut self.roster, &self.keyspace, me, true)
         }
@@ -202,7 +202,7 @@ mod tests {
         std::fs::remove_file(node.path("keyspaces/1.toml")).expect("it was written");
         assert_eq!(node.find(), record);
         assert!(mark.exists(), "the directory was recreated");
-        assert_eq!(Record::find(&node.settings.data_dir, 1), record.ok());
+        assert_eq!(KeyspaceRecord::find(&node.settings.data_dir, 1), record.ok());
     }
 
     #[test]

@@ -13,7 +13,7 @@ use engine::allowance::OPENED_AT_ONCE;
 use engine::probes::has_started;
 use paxos::MemberId;
 use settings::Settings;
-use settings::keyspace::Record;
+use settings::keyspace::KeyspaceRecord;
 use status::Role;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces};
 use tokio::sync::{Semaphore, watch};
@@ -42,7 +42,7 @@ pub struct Keeper {
     /// The keyspaces that are running or being closed, by number.
     tasks: BTreeMap<u64, Task>,
     /// The keyspaces that are no longer served but still have a directory.
-    closed: BTreeMap<u64, Record>,
+    closed: BTreeMap<u64, KeyspaceRecord>,
     /// The keyspaces that this node has not joined, by number, each with its catalogue entry at the last check and the
     /// time of that check.
     without: BTreeMap<u64, (Keyspace, Instant)>,
@@ -56,7 +56,7 @@ pub struct Keeper {
 
 /// The task that serves a keyspace until `halt` becomes true, or until its log no longer needs this node.
 struct Task {
-    record: Record,
+    record: KeyspaceRecord,
     halt: watch::Sender<bool>,
     /// Whether this node is missing from the keyspace's newest configuration in the catalogue.
     left_out: watch::Sender<bool>,
@@ -102,7 +102,7 @@ impl Keeper {
 
     fn open_folders(&mut self) {
         let known = self.shared.default.present.keyspaces().unwrap_or_default();
-        for record in Record::all(&self.shared.settings.data_dir) {
+        for record in KeyspaceRecord::load_all(&self.shared.settings.data_dir) {
             let record = match record {
                 Ok(record) => record,
                 Err(reason) => {
@@ -295,7 +295,7 @@ impl Keeper {
         }));
     }
 
-    fn begin(&mut self, record: Record) {
+    fn begin(&mut self, record: KeyspaceRecord) {
         self.shared.directory.refuse(record.name(), Unserved::Opening);
         let (halt, halting) = watch::channel(false);
         let (left_out, is_left_out) = watch::channel(false);
@@ -341,7 +341,7 @@ impl Keeper {
             // Update the roster first, so that a failed removal is retried at the next start instead of in every
             // iteration.
             self.roster.strike(number)?;
-            Record::erase(data_dir, number)
+            KeyspaceRecord::remove(data_dir, number)
         });
         match erased {
             Ok(()) => info!(number, "erased data of deleted keyspace"),

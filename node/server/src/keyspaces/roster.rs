@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use paxos::{MemberId, Slot};
 use quorum::{Incarnation, NodeId};
-use settings::join::keep_text;
+use settings::join::write_atomically;
 use storage::Store;
 use storage::journal::last_without_gap;
 use storage::machine::Keyspaces;
@@ -129,7 +129,7 @@ impl Roster {
     }
 
     fn write(&self, begun: &Begun) -> io::Result<()> {
-        keep_text(&self.folder, FILE, &encode(begun))
+        write_atomically(&self.folder, FILE, &encode(begun))
     }
 }
 

@@ -11,7 +11,7 @@ use engine::requests::Requests;
 use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
-use settings::keyspace::Record;
+use settings::keyspace::KeyspaceRecord;
 use storage::{DirectoryStatus, Store};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::block_in_place;
@@ -51,7 +51,7 @@ pub(super) struct SharedParts {
 /// needs this node. `left_out` tells whether this node is missing from the newest configuration in the catalogue.
 pub(super) async fn serve(
     shared: Arc<SharedParts>,
-    record: Record,
+    record: KeyspaceRecord,
     mut halt: watch::Receiver<bool>,
     left_out: watch::Receiver<bool>,
 ) {
@@ -152,11 +152,11 @@ struct Serving {
     stop: watch::Sender<bool>,
 }
 
-fn open(shared: &SharedParts, record: &Record) -> Result<Serving, FatalError> {
+fn open(shared: &SharedParts, record: &KeyspaceRecord) -> Result<Serving, FatalError> {
     let settings = Arc::new(
         shared
             .settings
-            .of_keyspace(record)
+            .for_keyspace(record)
             .map_err(|error| FatalError(error.to_string()))?,
     );
     let me = settings.member().map(MemberId::of);

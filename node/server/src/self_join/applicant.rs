@@ -68,7 +68,7 @@ pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool
         return Ok(may_bootstrap);
     };
     if settings.introduced.is_some() {
-        if settings.invitation.is_none() {
+        if settings.join_document.is_none() {
             // An earlier process was admitted, and died before its data directory was complete. It never ran.
             create_data_directory(settings, false)?;
         }
@@ -132,12 +132,12 @@ fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result
         if is_to_be_promoted {
             promotion::write_marker(dir).map_err(|error| error.to_string())?;
         }
-        settings.keep_beginning().map_err(|error| error.to_string())
+        settings.save_initial_configuration().map_err(|error| error.to_string())
     };
     let created = Store::create_with(dir, &identity(settings, options::me(settings)?), write_files);
     if created.is_err() && !dir.join("journal").exists() {
         // Without a journal these files would make the directory look like one that has lost it.
-        for name in [settings::join::KEPT, promotion::MARKER] {
+        for name in [settings::join::FILE_NAME, promotion::MARKER] {
             let _ = fs::remove_file(dir.join(name));
             let _ = fs::remove_file(dir.join(format!("{name}.new")));
         }

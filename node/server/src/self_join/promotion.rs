@@ -10,7 +10,7 @@ use paxos::RiskWaivers;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, ConfigurationErrors, NodeId, Phase, QuorumSystem as _, Role, Voters};
 use settings::Settings;
-use settings::join::keep_text;
+use settings::join::write_atomically;
 use storage::machine::LogAvailability;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -81,7 +81,7 @@ pub(super) fn target_role(settings: &Settings) -> Role {
 pub(super) fn write_marker(data_dir: &Path) -> std::io::Result<()> {
     let text =
         "This node has joined by itself. With self_join.role = \"voter\" it becomes one, and removes this file.\n";
-    keep_text(data_dir, MARKER, text)
+    write_atomically(data_dir, MARKER, text)
 }
 
 /// Retries the promotion until this node is a voter. Returns at once if there is no marker file.

@@ -26,7 +26,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header};
 use prost::Message;
 use prost_reflect::{DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor, SerializeOptions};
 use serde::Serialize;
-use settings::Origins;
+use settings::AllowedOrigins;
 use tonic::{Code, Status};
 
 use super::dispatch::Dispatch;
@@ -44,7 +44,7 @@ const VERSIONS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
 const METADATA: &str = "grpc-metadata-";
 
 /// Returns the gateway for the client port. It accepts non-browser clients, same-origin pages and pages from `origins`.
-pub(crate) fn for_clients(calls: Dispatch, origins: Arc<Origins>) -> Router {
+pub(crate) fn for_clients(calls: Dispatch, origins: Arc<AllowedOrigins>) -> Router {
     router(calls).layer(middleware::from_fn_with_state(origins, origin::admit))
 }
 

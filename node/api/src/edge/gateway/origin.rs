@@ -12,7 +12,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
-use settings::Origins;
+use settings::AllowedOrigins;
 use tonic::Status;
 
 use super::refusal;
@@ -23,11 +23,11 @@ use crate::edge::entrance::Entrance;
 const FOREIGN: &str = "synod: cross-origin requests are not allowed. Add the origin to listen.cors, or proxy the request through the page's own server without the Origin header";
 
 /// Returns the value of `Access-Control-Allow-Origin` if the request's origin is allowed.
-fn permit(origins: &Origins, headers: &HeaderMap) -> Option<HeaderValue> {
+fn permit(origins: &AllowedOrigins, headers: &HeaderMap) -> Option<HeaderValue> {
     let origin = headers.get(header::ORIGIN)?;
     match origins {
-        Origins::Any => Some(HeaderValue::from_static("*")),
-        Origins::Listed(known) => {
+        AllowedOrigins::Any => Some(HeaderValue::from_static("*")),
+        AllowedOrigins::Listed(known) => {
             let is_known = known.iter().any(|known| known.as_bytes() == origin.as_bytes());
             is_known.then(|| origin.clone())
         }
@@ -35,7 +35,7 @@ fn permit(origins: &Origins, headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Middleware that adds CORS headers to responses and handles preflight requests.
-pub(crate) async fn share(State(origins): State<Arc<Origins>>, request: Request, next: Next) -> Response {
+pub(crate) async fn share(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
     let Some(permitted) = permit(&origins, request.headers()) else {
         return next.run(request).await;
     };
@@ -61,7 +61,7 @@ pub(crate) async fn share(State(origins): State<Arc<Origins>>, request: Request,
 
 /// Middleware that rejects cross-origin calls from origins that are not allowed. Non-browser clients send either no
 /// origin or the address that they call.
-pub(super) async fn admit(State(origins): State<Arc<Origins>>, request: Request, next: Next) -> Response {
+pub(super) async fn admit(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
     if permit(&origins, request.headers()).is_some() || !is_foreign(&request) {
         return next.run(request).await;
     }

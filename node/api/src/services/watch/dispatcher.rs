@@ -5,7 +5,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use engine::metrics::WatchMetrics;
-use settings::Timing;
+use settings::TimingSettings;
 use storage::machine::watch::{CloseReason, WatchHub, Mailbox, OpenWatches, HistoryScan, WatchSpec};
 use storage::tables::{Tables, TablesError};
 use tokio::runtime::Handle;
@@ -35,9 +35,9 @@ pub struct Intervals {
 impl Intervals {
     /// Derives the intervals from the node's settings.
     #[must_use]
-    pub fn new(timing: &Timing) -> Intervals {
+    pub fn new(timing: &TimingSettings) -> Intervals {
         Intervals {
-            progress: timing.watch_progress,
+            progress: timing.watch_progress_interval,
             leaderless: 3 * timing.election_timeout,
         }
     }

@@ -7,7 +7,7 @@ use engine::builds;
 use engine::capacity::admit_keyspace;
 use quorum::{Configuration, Epoch, Member, Proposal};
 use settings::keyspace::{DEFAULT, check_name};
-use settings::restored::FOR_RESTORE;
+use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
 use storage::machine::{Keyspace, KeyspaceChange, Keyspaces};
 use transport::wire::KEYSPACES_SINCE;
@@ -38,7 +38,7 @@ impl Desk {
         for_restore: bool,
     ) -> Result<Option<Keyspace>, Refused> {
         check_name(&name).map_err(Refused::for_good)?;
-        proposal.epoch = if for_restore { FOR_RESTORE } else { Epoch(1) };
+        proposal.epoch = if for_restore { RESTORE_EPOCH } else { Epoch(1) };
         // These URLs belong to `default`. Each node gives clients the current URL of this keyspace itself.
         proposal.members.iter_mut().for_each(|member| member.client_url.clear());
         let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;
