@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use base::space::ByteSize;
 use quorum::{Configuration, Member, Phase, QuorumSystem};
 use serde::{Deserialize, Serialize};
-use status::{Abstention, NodeStatus, members_that, short_of_votes};
+use status::{Abstention, NodeStatus, members_where, short_of_votes};
 
 /// Disk space that an idle keyspace takes at each member.
 pub const KEYSPACE_BYTES: u64 = 13 << 20;
@@ -154,7 +154,7 @@ pub fn admit_keyspace(status: &NodeStatus, configuration: &Configuration) -> Res
             needed: ByteSize(KEYSPACE_BYTES),
         })
     };
-    let able = members_that(configuration, |member| lack(member).is_none());
+    let able = members_where(configuration, |member| lack(member).is_none());
     if configuration.is_quorum(Phase::One, able) && configuration.is_quorum(Phase::Two, able) {
         return Ok(());
     }
@@ -173,7 +173,7 @@ pub fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
     let answers = |member: &Member| {
         status.votes(member.node.0) || is_full(member) || reason(member) == Some(Abstention::Untrusted)
     };
-    let mut configurations = status.governing().into_iter();
+    let mut configurations = status.active_configurations().into_iter();
     configurations.any(|configuration| short_of_votes(&configuration, phase, answers, is_full))
 }
 

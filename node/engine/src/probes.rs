@@ -14,7 +14,7 @@ pub use awaited::Awaited;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use status::{NodeStatus, Space};
+use status::{NodeStatus, DiskStatus};
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
@@ -51,14 +51,14 @@ pub enum ProbeError {
         .0.free_bytes,
         .0.reserve_bytes
     )]
-    DiskFull(Space),
+    DiskFull(DiskStatus),
     /// The node is being drained.
     #[error("this node is about to stop: it is being drained")]
     Draining,
     /// The configuration with this epoch has removed the node.
     #[error("this node was removed in epoch {0} and can be shut down")]
     Removed(u64),
-    /// The keyspace rejects clients during a restore or a migration; the text is [`NodeStatus::why_closed`].
+    /// The keyspace rejects clients during a restore or a migration; the text is [`NodeStatus::closed_reason`].
     #[error("{0}")]
     KeyspaceClosed(String),
     /// Some keyspaces are still being opened.
@@ -175,7 +175,7 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
         Some(epoch) => Err(ProbeError::Removed(epoch)),
         None => Ok(()),
     };
-    let open = status.why_closed().map(ProbeError::KeyspaceClosed).map_or(Ok(()), Err);
+    let open = status.closed_reason().map(ProbeError::KeyspaceClosed).map_or(Ok(()), Err);
     vec![
         ("recovered", recovered(status)),
         ("caught_up", caught_up(status, ready_lag).and_then(|()| joined(status))),
@@ -221,7 +221,7 @@ fn caught_up(status: &NodeStatus, ready_lag: u64) -> Result<(), ProbeError> {
 mod tests {
     use std::time::Instant;
 
-    use status::CatchingUp;
+    use status::SnapshotTransferStatus;
 
     use super::*;
 
@@ -238,16 +238,16 @@ mod tests {
         let behind = ready_checks(&status, 94);
         assert_eq!(behind[1].1, Err(ProbeError::Lagging { lag: 95, limit: 94 }));
         let fetching = NodeStatus {
-            catching_up: Some(CatchingUp {
+            catching_up: Some(SnapshotTransferStatus {
                 percent: 37,
-                ..CatchingUp::default()
+                ..SnapshotTransferStatus::default()
             }),
             ..status.clone()
         };
         assert_eq!(ready_checks(&fetching, 95)[1].1, Err(ProbeError::FetchingSnapshot(37)));
         assert!(ready_checks(&NodeStatus::default(), 10)[0].1.is_err());
         let full = NodeStatus {
-            disk: status::Space {
+            disk: status::DiskStatus {
                 enough: false,
                 ..Default::default()
             },

@@ -241,7 +241,7 @@ impl<'r> RequestTimer<'r> {
             waited_for,
             fsync_ms = took(fsync).map(millis),
             apply_ms = took(apply).map(millis),
-            has_quorum = status.commits(),
+            has_quorum = status.can_commit(),
             suppressed,
             "slow request"
         );

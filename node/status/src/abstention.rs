@@ -9,7 +9,7 @@ use std::fmt;
 use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem as _};
 use serde::{Deserialize, Serialize};
 
-use super::{NodeStatus, Space};
+use super::{NodeStatus, DiskStatus};
 
 /// An acceptor votes only in slots within this many windows of its chosen prefix (`MAX_WINDOWS_AHEAD` in `paxos`).
 pub const VOTING_WINDOWS: u64 = 2;
@@ -43,7 +43,7 @@ pub enum Abstention {
 impl Abstention {
     /// Returns the reason why a node with this core status and disk does not vote, or `None` if it votes.
     #[must_use]
-    pub fn own(core: &paxos::Status, disk: Space) -> Option<Abstention> {
+    pub fn own(core: &paxos::Status, disk: DiskStatus) -> Option<Abstention> {
         let lacks_state = core.applied < core.trimmed;
         let voting_limit = core.chosen.plus(VOTING_WINDOWS * core.configurations.alpha());
         let is_catching_up = core.known > voting_limit || (core.snapshot.is_some() && !lacks_state);
@@ -120,7 +120,7 @@ impl fmt::Display for Abstention {
 impl NodeStatus {
     /// Returns why a change has to wait for this member, and what to do about it.
     #[must_use]
-    pub fn awaiting(&self, node: u64) -> String {
+    pub fn wait_advice(&self, node: u64) -> String {
         let Some(member) = self.member(node) else {
             return format!("Add node {node} as a learner first");
         };
@@ -157,13 +157,13 @@ impl NodeStatus {
 
     /// Returns whether there is a leader that gets enough votes to commit, as far as this node knows.
     #[must_use]
-    pub fn commits(&self) -> bool {
+    pub fn can_commit(&self) -> bool {
         self.leader.is_some() && self.healthy && !self.short_of_votes
     }
 }
 
 /// Returns the members of `configuration` for which `counts` returns true.
-pub fn members_that(configuration: &Configuration, counts: impl Fn(&Member) -> bool) -> NodeSet {
+pub fn members_where(configuration: &Configuration, counts: impl Fn(&Member) -> bool) -> NodeSet {
     let members = configuration.members().iter().zip(0_u8..);
     let counted = members.filter(|(member, _)| counts(member));
     counted.map(|(_, index)| index).collect()
@@ -176,7 +176,7 @@ pub fn short_of_votes(
     answers: impl Fn(&Member) -> bool,
     abstains: impl Fn(&Member) -> bool,
 ) -> bool {
-    let answering = members_that(configuration, &answers);
-    let voting = members_that(configuration, |member| answers(member) && !abstains(member));
+    let answering = members_where(configuration, &answers);
+    let voting = members_where(configuration, |member| answers(member) && !abstains(member));
     voting != answering && configuration.is_quorum(phase, answering) && !configuration.is_quorum(phase, voting)
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{NodeStatus, TakeOver};
+use super::{NodeStatus, MigrationStatus};
 
 /// The status of a keyspace, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub struct KeyspaceStatus {
     pub restoring: bool,
     /// The progress of a migration from a live etcd, while one is running.
     #[serde(default)]
-    pub take_over: Option<TakeOver>,
+    pub take_over: Option<MigrationStatus>,
     /// Whether the keyspace's migration was rolled back, which sends its clients back to etcd.
     #[serde(default)]
     pub handed_back: bool,
@@ -68,7 +68,7 @@ pub struct KeyspaceStatus {
 impl KeyspaceStatus {
     /// Returns whether this node knows a leader that can commit.
     #[must_use]
-    pub fn is_led(&self) -> bool {
+    pub fn has_working_leader(&self) -> bool {
         self.leader.is_some() && !self.leader_lacks_quorum
     }
 
@@ -80,7 +80,7 @@ impl KeyspaceStatus {
             home: status.home.clone(),
             led_from: leader.map(|leader| leader.region.clone()),
             leader: status.leader,
-            leader_lacks_quorum: status.leader.is_some() && !status.commits(),
+            leader_lacks_quorum: status.leader.is_some() && !status.can_commit(),
             revision: status.revision,
             snapshot_trouble: status.snapshot_trouble.clone(),
             // A node that is fetching a snapshot does not know yet whether a restore has finished.

@@ -15,11 +15,11 @@ use std::time::Instant;
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Serialize};
 
-pub use abstention::{Abstention, VOTING_WINDOWS, members_that, short_of_votes};
+pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
 pub use keyspace::KeyspaceStatus;
-pub use reads::{Asking, ReadsStatus};
-pub use summary::{Quantiles, Summary};
-pub use take_over::TakeOver;
+pub use reads::{NoReadLeaseReason, ReadsStatus};
+pub use summary::{LatencyQuantiles, RequestSummary};
+pub use take_over::MigrationStatus;
 
 /// The alarm that blocks writes that add data. It is raised when a store reaches `storage.quota_bytes`, or by an
 /// administrator.
@@ -124,7 +124,7 @@ pub struct NodeStatus {
     /// The snapshot that this node is fetching, because its peers have trimmed the entries that it needs or it has lost
     /// its state.
     #[serde(default)]
-    pub catching_up: Option<CatchingUp>,
+    pub catching_up: Option<SnapshotTransferStatus>,
     /// The reason why a snapshot transfer that this node needs is not advancing.
     #[serde(default)]
     pub snapshot_trouble: Option<String>,
@@ -133,7 +133,7 @@ pub struct NodeStatus {
     pub restoring: bool,
     /// The progress of a migration from a live etcd, while one is running.
     #[serde(default)]
-    pub take_over: Option<TakeOver>,
+    pub take_over: Option<MigrationStatus>,
     /// Whether the keyspace's migration was rolled back, which sends its clients back to etcd.
     #[serde(default)]
     pub handed_back: bool,
@@ -159,10 +159,10 @@ pub struct NodeStatus {
     #[serde(default)]
     pub scrub: ScrubStatus,
     /// The lengths of the queues.
-    pub queues: Queues,
+    pub queues: QueueLengths,
     /// The disk usage. Older versions do not report it.
     #[serde(default)]
-    pub disk: Space,
+    pub disk: DiskStatus,
     /// The alarms raised for the whole log, by etcd's names: [`NO_SPACE`], [`CORRUPT`]. For this node's own disk, see
     /// `disk.enough`.
     #[serde(default)]
@@ -277,7 +277,7 @@ pub struct ConfigurationStatus {
 
 /// The progress of the snapshot that a node is fetching.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct CatchingUp {
+pub struct SnapshotTransferStatus {
     /// The number of the node that sends the snapshot.
     pub from: u64,
     /// The applied slot of the snapshot.
@@ -307,7 +307,7 @@ pub struct ScrubStatus {
 
 /// The lengths of the node's queues.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Queues {
+pub struct QueueLengths {
     /// The client requests that have no response yet.
     pub waiting_requests: u64,
     /// Commands that wait in the core to be proposed or forwarded.
@@ -320,7 +320,7 @@ pub struct Queues {
 
 /// The usage of the file system that holds a node's data directory.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Space {
+pub struct DiskStatus {
     /// The bytes that the node can still write.
     pub free_bytes: u64,
     /// The size of the file system in bytes.
@@ -331,10 +331,10 @@ pub struct Space {
     pub enough: bool,
 }
 
-impl Default for Space {
+impl Default for DiskStatus {
     /// Returns the value for unknown disk usage, which raises no alarm.
-    fn default() -> Space {
-        Space {
+    fn default() -> DiskStatus {
+        DiskStatus {
             free_bytes: 0,
             total_bytes: 0,
             reserve_bytes: 0,
@@ -352,7 +352,7 @@ impl NodeStatus {
 
     /// Returns the configurations that are not retired, validated.
     #[must_use]
-    pub fn governing(&self) -> Vec<Configuration> {
+    pub fn active_configurations(&self) -> Vec<Configuration> {
         let proposals = self.configurations.iter().map(|known| known.configuration.clone());
         proposals
             .filter_map(|proposal| Configuration::new(proposal).ok())
@@ -361,7 +361,7 @@ impl NodeStatus {
 
     /// Returns whether this member has a maintenance permit.
     #[must_use]
-    pub fn is_on_leave(&self, node: u64) -> bool {
+    pub fn is_in_maintenance(&self, node: u64) -> bool {
         self.member(node).is_some_and(|member| member.on_leave)
     }
 
@@ -386,7 +386,7 @@ impl NodeStatus {
 
     /// At the leader: returns the number of chosen slots that a member lacks, or `None` if it would not vote.
     #[must_use]
-    pub fn ahead_of(&self, node: u64) -> Option<u64> {
+    pub fn lag_of(&self, node: u64) -> Option<u64> {
         if node == self.node {
             return Some(0);
         }
@@ -403,7 +403,7 @@ impl NodeStatus {
     /// Returns whether there is a leader with a quorum, as far as this node knows. `leader` alone is not enough,
     /// because a partitioned leader does not step down.
     #[must_use]
-    pub fn is_led(&self) -> bool {
+    pub fn has_healthy_leader(&self) -> bool {
         self.leader.is_some() && self.healthy
     }
 
@@ -422,7 +422,7 @@ impl NodeStatus {
 
     /// Returns the reason why this keyspace rejects clients, if it does.
     #[must_use]
-    pub fn why_closed(&self) -> Option<String> {
+    pub fn closed_reason(&self) -> Option<String> {
         self.restoring.then(|| match &self.take_over {
             Some(take_over) => format!("this keyspace is not open: {take_over}"),
             None => "this keyspace is being restored from a backup".to_owned(),
@@ -433,12 +433,12 @@ impl NodeStatus {
     /// none.
     #[must_use]
     pub fn errors(&self) -> Vec<String> {
-        let mut errors = match (self.leader, self.commits()) {
+        let mut errors = match (self.leader, self.can_commit()) {
             (None, _) => vec!["etcdserver: no leader".to_owned()],
             (Some(_), false) => vec!["etcdserver: no quorum".to_owned()],
             (Some(_), true) => Vec::new(),
         };
-        errors.extend(self.why_closed());
+        errors.extend(self.closed_reason());
         if !self.disk.enough {
             // This is etcd's format for an alarm, including the trailing space.
             errors.push(format!("memberID:{} alarm:NOSPACE ", self.node));

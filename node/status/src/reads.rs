@@ -27,13 +27,13 @@ pub struct ReadsStatus {
     /// At another node: the remaining time of its read lease.
     pub borrowed_ms: Option<u64>,
     /// At the leader: the members that have no read lease and read through the leader, by number and with the reason.
-    pub asking: BTreeMap<u64, Asking>,
+    pub asking: BTreeMap<u64, NoReadLeaseReason>,
 }
 
 /// The reason why a node reads through the leader although local reads are enabled.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Asking {
+pub enum NoReadLeaseReason {
     /// The leader holds no leader lease.
     NoLease,
     /// A leader change or a membership change is in progress.
@@ -53,30 +53,30 @@ pub enum Asking {
     Other,
 }
 
-impl From<ReadLeaseDenial> for Asking {
-    fn from(reason: ReadLeaseDenial) -> Asking {
+impl From<ReadLeaseDenial> for NoReadLeaseReason {
+    fn from(reason: ReadLeaseDenial) -> NoReadLeaseReason {
         match reason {
-            ReadLeaseDenial::NoLease => Asking::NoLease,
-            ReadLeaseDenial::Changing => Asking::Changing,
-            ReadLeaseDenial::Silent => Asking::Silent,
-            ReadLeaseDenial::Clock => Asking::Clock,
-            ReadLeaseDenial::Distance => Asking::Distance,
-            ReadLeaseDenial::Behind => Asking::Behind,
+            ReadLeaseDenial::NoLease => NoReadLeaseReason::NoLease,
+            ReadLeaseDenial::Changing => NoReadLeaseReason::Changing,
+            ReadLeaseDenial::Silent => NoReadLeaseReason::Silent,
+            ReadLeaseDenial::Clock => NoReadLeaseReason::Clock,
+            ReadLeaseDenial::Distance => NoReadLeaseReason::Distance,
+            ReadLeaseDenial::Behind => NoReadLeaseReason::Behind,
         }
     }
 }
 
-impl fmt::Display for Asking {
+impl fmt::Display for NoReadLeaseReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Asking::NoLease => "the leader holds no lease",
-            Asking::Changing => "leader or members are changing",
-            Asking::Silent => "silent",
-            Asking::Build => "older build",
-            Asking::Clock => "wrong clock",
-            Asking::Distance => "too far, see reads.max_round_trip",
-            Asking::Behind => "behind",
-            Asking::Other => "for a reason that this build does not know",
+            NoReadLeaseReason::NoLease => "the leader holds no lease",
+            NoReadLeaseReason::Changing => "leader or members are changing",
+            NoReadLeaseReason::Silent => "silent",
+            NoReadLeaseReason::Build => "older build",
+            NoReadLeaseReason::Clock => "wrong clock",
+            NoReadLeaseReason::Distance => "too far, see reads.max_round_trip",
+            NoReadLeaseReason::Behind => "behind",
+            NoReadLeaseReason::Other => "for a reason that this build does not know",
         })
     }
 }
@@ -102,7 +102,7 @@ impl NodeStatus {
             let longest = max_visibility_delay(lent, within).as_millis();
             parts.push(format!("a write waits up to {longest} ms for that"));
         }
-        let mut by_reason: BTreeMap<Asking, Vec<&str>> = BTreeMap::new();
+        let mut by_reason: BTreeMap<NoReadLeaseReason, Vec<&str>> = BTreeMap::new();
         for member in &self.members {
             if let Some(reason) = reads.asking.get(&member.node) {
                 by_reason.entry(*reason).or_default().push(&member.name);

@@ -6,11 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 /// The number of seconds without a step after which the migration command counts as stopped.
-const SILENCE: u64 = 60;
+const STALL_SECONDS: u64 = 60;
 
 /// The progress of a migration. Times are Unix times in seconds, by the clock of the machine that runs the command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TakeOver {
+pub struct MigrationStatus {
     /// The address of the source etcd.
     pub source: String,
     /// Whether this is a trial, in which the keyspace opens while the source etcd keeps serving.
@@ -29,7 +29,7 @@ pub struct TakeOver {
     pub equal: Option<u64>,
 }
 
-impl TakeOver {
+impl MigrationStatus {
     /// Returns the current Unix time in seconds.
     #[must_use]
     pub fn now() -> u64 {
@@ -40,7 +40,7 @@ impl TakeOver {
     /// Formats the age of a Unix time, as in "2 min".
     #[must_use]
     pub fn age(time: u64) -> String {
-        match TakeOver::now().saturating_sub(time) {
+        match MigrationStatus::now().saturating_sub(time) {
             seconds @ ..120 => format!("{seconds} s"),
             seconds @ ..7200 => format!("{} min", seconds / 60),
             seconds => format!("{} h", seconds / 3600),
@@ -48,9 +48,9 @@ impl TakeOver {
     }
 }
 
-impl fmt::Display for TakeOver {
+impl fmt::Display for MigrationStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let TakeOver { source, keys, .. } = self;
+        let MigrationStatus { source, keys, .. } = self;
         if self.abandoned {
             return write!(
                 f,
@@ -58,11 +58,11 @@ impl fmt::Display for TakeOver {
             );
         }
         write!(f, "follows {source}{}: ", if self.trial { " for a trial" } else { "" })?;
-        if TakeOver::now().saturating_sub(self.seen) > SILENCE {
+        if MigrationStatus::now().saturating_sub(self.seen) > STALL_SECONDS {
             return write!(
                 f,
                 "no step for {}, is `synod migrate` running?",
-                TakeOver::age(self.seen)
+                MigrationStatus::age(self.seen)
             );
         }
         match self.behind {
@@ -70,7 +70,7 @@ impl fmt::Display for TakeOver {
             behind => write!(f, "{behind} revisions behind, ")?,
         }
         match self.equal {
-            Some(time) => write!(f, "{keys} keys equal {} ago", TakeOver::age(time)),
+            Some(time) => write!(f, "{keys} keys equal {} ago", MigrationStatus::age(time)),
             None if self.copied => write!(f, "{keys} keys are being compared"),
             None => write!(f, "{keys} keys copied so far"),
         }

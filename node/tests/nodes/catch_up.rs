@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
-use status::{CatchingUp, NodeStatus};
+use status::{SnapshotTransferStatus, NodeStatus};
 
 use crate::support::{Cluster, PATIENCE, put, read_prefix};
 
@@ -69,7 +69,7 @@ pub(crate) async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
 }
 
 /// Waits until a member is in the middle of a snapshot transfer.
-async fn halfway(cluster: &Cluster, member: usize) -> CatchingUp {
+async fn halfway(cluster: &Cluster, member: usize) -> SnapshotTransferStatus {
     eventually!(cluster, "a snapshot transfer is in progress", {
         let status = cluster.members[member].status().await;
         let copy = status.and_then(|status| status.catching_up);

@@ -32,7 +32,7 @@ async fn a_node_serves_without_its_log_and_a_command_fails_without_its_result() 
         let mut node = command(&format!("start --settings n1.toml --exit-with-stdin{more}"));
         let mut node = node.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
         let begin = Instant::now();
-        while !member.status().await.is_some_and(|status| status.is_led()) {
+        while !member.status().await.is_some_and(|status| status.has_healthy_leader()) {
             let ended = node.try_wait().expect("a child");
             assert!(ended.is_none() && begin.elapsed() < PATIENCE, "{ended:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;

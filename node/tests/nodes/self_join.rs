@@ -72,7 +72,7 @@ async fn votes_everywhere(cluster: &Cluster, node: u64, life: u64) {
         eventually(cluster, &format!("node {node} votes in {prefix}/"), async || {
             let status = status_in(&cluster.members[node as usize - 1], prefix).await;
             let is_voter = status.member(node).is_some_and(|me| me.voter && me.incarnation >= life);
-            is_voter && status.votes(node) && status.commits() && !status.is_changing()
+            is_voter && status.votes(node) && status.can_commit() && !status.is_changing()
         })
         .await;
     }

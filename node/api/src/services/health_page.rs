@@ -134,10 +134,10 @@ fn fault(api: &Api, asked: &[(String, String)]) -> Option<String> {
     }
     let status = api.status();
     match status.leader {
-        _ if status.restoring => status.why_closed(),
+        _ if status.restoring => status.closed_reason(),
         _ if asks("serializable", "true") => None,
         None => Some("RAFT NO LEADER".to_owned()),
-        Some(_) if !status.commits() => Some("etcdserver: no quorum".to_owned()),
+        Some(_) if !status.can_commit() => Some("etcdserver: no quorum".to_owned()),
         Some(_) => None,
     }
 }

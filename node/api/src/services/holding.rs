@@ -56,7 +56,7 @@ impl Api {
         needs_leader: bool,
     ) -> Option<impl Future<Output = Result<(), Status>> + Send + use<>> {
         let status = self.status();
-        let lacks_leader = (needs_leader || path == LOGIN) && !status.is_led();
+        let lacks_leader = (needs_leader || path == LOGIN) && !status.has_healthy_leader();
         let needs_open = path != STATUS;
         let redirects = (needs_open && status.take_over.is_some())
             || (status.handed_back && path != LOGIN && !path.starts_with(MAINTENANCE));
@@ -147,7 +147,7 @@ impl Api {
             .as_ref()
             .map(|watches| watches.intervals().leaderless + LOOK);
         let left = longest.map_or(Duration::ZERO, |longest| longest.saturating_sub(since.elapsed()));
-        let led = self.inner.requests.status_with(NodeStatus::is_led);
+        let led = self.inner.requests.status_with(NodeStatus::has_healthy_leader);
         timeout(left, led).await.is_ok()
     }
 

@@ -180,7 +180,7 @@ impl Api {
             // A removed etcd member returns the same error, which makes clients use other nodes.
             return Err(Status::unavailable("etcdserver: server stopped"));
         }
-        if needs_leader(metadata) && !self.status().is_led() {
+        if needs_leader(metadata) && !self.status().has_healthy_leader() {
             return Err(Status::unavailable("etcdserver: no leader"));
         }
         Ok((deadline, request.into_inner()))

@@ -352,7 +352,7 @@ impl Drills {
         let all_vote = |statuses: &[NodeStatus]| {
             let votes = |status: &NodeStatus| status.votes(status.node) && status.is_current();
             let is_whole = leader(statuses).is_some_and(|leader| {
-                let is_back = |node| leader.votes(node) && !leader.is_on_leave(node);
+                let is_back = |node| leader.votes(node) && !leader.is_in_maintenance(node);
                 !leader.is_changing() && leader.members.iter().all(|member| is_back(member.node))
             });
             is_whole && statuses.len() as u64 == cluster.plan.founders && statuses.iter().all(votes)

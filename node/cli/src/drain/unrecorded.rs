@@ -56,8 +56,8 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind
         let heard = members.filter(|node| view.votes(*node) && !away.contains(node));
         hearings.push(LogAvailability {
             log: log.to_owned(),
-            configurations: view.governing(),
-            heard: view.commits().then(|| heard.map(NodeId).collect()),
+            configurations: view.active_configurations(),
+            heard: view.can_commit().then(|| heard.map(NodeId).collect()),
         });
     }
     Ok(match MaintenancePermits::default().check(NodeId(me), &hearings) {

@@ -150,7 +150,7 @@ impl Lists {
                 Some((*node, view))
             })
         };
-        if !views().any(|(_, view)| view.is_led()) {
+        if !views().any(|(_, view)| view.has_working_leader()) {
             return Hindrance::NoLeader;
         }
         if shown.blocked {

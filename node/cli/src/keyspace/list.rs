@@ -73,7 +73,7 @@ fn remark(shown: &KeyspaceStatus) -> String {
     }
     let fault = shown.unserved.clone().or_else(|| {
         let text = format!("no quorum: see synod status --keyspace {}", shown.name);
-        (!shown.is_led()).then_some(text)
+        (!shown.has_working_leader()).then_some(text)
     });
     let changes = shown.following.iter().map(|left| format!("membership change: {left}"));
     let restoring = shown.restoring.then(|| match &shown.take_over {

@@ -94,10 +94,10 @@ impl<'a> Nodes<'a> {
         let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
         let led = loop {
             if started_at.elapsed() > FIRST_LEADER {
-                break self.views(name).flatten().find(KeyspaceStatus::is_led);
+                break self.views(name).flatten().find(KeyspaceStatus::has_working_leader);
             }
             match self.find(name) {
-                Some(shown) if shown.is_led() && is_at_home(&shown) => break Some(shown),
+                Some(shown) if shown.has_working_leader() && is_at_home(&shown) => break Some(shown),
                 _ => std::thread::sleep(POLL),
             }
         };

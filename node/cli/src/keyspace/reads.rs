@@ -9,7 +9,7 @@ use client::survey::reads::{trades, writes_per_second};
 use quorum::everywhere::{LocalReadModel, ReadModeComparison, MeanLatency};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::parse_duration;
-use status::{Asking, NodeStatus};
+use status::{NoReadLeaseReason, NodeStatus};
 use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
@@ -114,7 +114,7 @@ pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration
     let is_settled = |status: &NodeStatus| {
         let reads = &status.reads;
         let current = reads.everywhere.then_some(u128::from(reads.write_within_ms));
-        current == write_within.map(|wait| wait.as_millis()) && reads.asking.values().all(|why| *why != Asking::NoLease)
+        current == write_within.map(|wait| wait.as_millis()) && reads.asking.values().all(|why| *why != NoReadLeaseReason::NoLease)
     };
     let started_at = Instant::now();
     loop {

@@ -386,9 +386,9 @@ fn next(live: &Live, goal: &Configuration) -> Result<Next> {
 fn lag(leader: &NodeStatus, newest: &Configuration, member: &Member) -> Option<String> {
     newest.index_of(member.node, member.incarnation)?;
     leader.member(member.node.0)?;
-    match leader.ahead_of(member.node.0) {
+    match leader.lag_of(member.node.0) {
         Some(behind) if behind <= newest.alpha() => None,
         Some(behind) => Some(format!("{} is {behind} slots behind", member.name)),
-        None => Some(leader.awaiting(member.node.0)),
+        None => Some(leader.wait_advice(member.node.0)),
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
 use archive::shown;
-use status::TakeOver;
+use status::MigrationStatus;
 use storage::machine::{CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorStep, MirrorRejection, MirrorOrigin, SourceObservation};
 use storage::snapshot::PIECE_BYTES;
 
@@ -84,7 +84,7 @@ impl<'a> Follower<'a> {
 
     /// Proposes a step in this turn.
     pub(super) fn send(&mut self, step: MirrorStep) -> Result<(), Trouble> {
-        let (time, revision, turn) = (TakeOver::now(), self.seen, self.mirror.turn);
+        let (time, revision, turn) = (MigrationStatus::now(), self.seen, self.mirror.turn);
         let sighting = SourceObservation { time, revision };
         let step = CopyStep::Mirror(Box::new(MirrorChange { turn, sighting, step }));
         let copied = self.sender.send(self.etcd.cluster, step, self.timeout)?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use archive::Accounts;
 use indicatif::HumanCount;
 use server::http::copy::PAGE;
-use status::TakeOver;
+use status::MigrationStatus;
 use storage::machine::{CopyProgress, CopyTotals, Mirror, MirrorPage, MirrorStep, MirrorRejection};
 
 use super::Move;
@@ -112,7 +112,7 @@ impl Move<'_> {
             "{} has revision {}, and last had contact with the old etcd {} ago",
             self.name,
             HumanCount(copied.revision.cast_unsigned()),
-            TakeOver::age(mirror.sighting.time)
+            MigrationStatus::age(mirror.sighting.time)
         );
         if mirror.equal.is_none() || mirror.part > 0 {
             state += ". It was being repaired or updated, so earlier changes may be missing, too";

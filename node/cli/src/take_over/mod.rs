@@ -92,7 +92,7 @@ impl<'a> Move<'a> {
         let mut live = Live::ask_all(&nodes)?;
         // A partitioned node has stale state, so ask the most current node first.
         live.nodes
-            .sort_by_key(|(_, node)| std::cmp::Reverse((node.is_led(), node.applied)));
+            .sort_by_key(|(_, node)| std::cmp::Reverse((node.has_healthy_leader(), node.applied)));
         Ok(Move {
             keyspaces: seen_by(&live.nodes[0].0, nodes.timeout)?,
             quorum_risks: arguments.quorum_risks(),

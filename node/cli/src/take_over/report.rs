@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
-use status::TakeOver;
+use status::MigrationStatus;
 
 use super::Aim;
 use super::follower::Follower;
@@ -115,7 +115,7 @@ fn progress(follower: &Follower<'_>) -> String {
     };
     let (keys, passed) = (HumanCount(mirror.keys), HumanCount(mirror.round.keys));
     match mirror.equal {
-        Some(time) => format!("{place}; all {keys} keys compared {} ago: equal", TakeOver::age(time)),
+        Some(time) => format!("{place}; all {keys} keys compared {} ago: equal", MigrationStatus::age(time)),
         None if mirror.unfilled.is_none() => format!("{place}; {passed} of {keys} keys compared"),
         None => format!(
             "{place}; {keys} of {} keys copied",

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
-use status::TakeOver;
+use status::MigrationStatus;
 use storage::machine::{CopiedVersion, MirrorRange, Fingerprint, MirrorStep, MirrorRejection};
 
 use super::bound::Bound;
@@ -128,7 +128,7 @@ impl Rounds {
 impl Follower<'_> {
     /// Returns whether the last scan found no differences and the next one is not due yet.
     pub(super) fn is_compared(&self) -> bool {
-        let is_fresh = |equal: u64| TakeOver::now().abs_diff(equal) < BETWEEN;
+        let is_fresh = |equal: u64| MigrationStatus::now().abs_diff(equal) < BETWEEN;
         !self.rounds.is_wanted && self.mirror.round.next.is_empty() && self.mirror.equal.is_some_and(is_fresh)
     }
 

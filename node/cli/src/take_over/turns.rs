@@ -107,7 +107,7 @@ impl Move<'_> {
             .iter()
             .filter_map(|(node, _)| seen_by(node, self.arguments.timeout()).ok());
         // A node that has just started knows only `default`, and no leader.
-        let Some(all) = lists.find(|all| all.first().is_some_and(KeyspaceStatus::is_led)) else {
+        let Some(all) = lists.find(|all| all.first().is_some_and(KeyspaceStatus::has_working_leader)) else {
             return Ok(());
         };
         if all.iter().any(|one| one.name == self.name && one.deleted.is_none()) {

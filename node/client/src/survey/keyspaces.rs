@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use settings::keyspace::DEFAULT;
-use status::{Abstention, KeyspaceStatus, NodeStatus, Summary};
+use status::{Abstention, KeyspaceStatus, NodeStatus, RequestSummary};
 
 use super::get::{get, parted};
 use super::live::Live;
@@ -111,7 +111,7 @@ fn summarize(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
         };
         let text = get(&endpoint, "/v1/status", timeout).ok()?;
         let status = serde_json::from_str::<NodeStatus>(&text).ok()?;
-        Some((status, serde_json::from_str::<Summary>(&text).ok()?))
+        Some((status, serde_json::from_str::<RequestSummary>(&text).ok()?))
     });
     let Some((mut status, recent)) = told else {
         let reason = words.iter().find_map(|word| word.shown.unserved.clone());
@@ -144,7 +144,7 @@ fn summarize(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
 }
 
 /// Builds the summary from one node's status. `closed` lists the nodes that do not serve the keyspace.
-fn of(name: &str, mut status: NodeStatus, recent: &Summary, closed: &[&NodeStatus]) -> Line {
+fn of(name: &str, mut status: NodeStatus, recent: &RequestSummary, closed: &[&NodeStatus]) -> Line {
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
     let line = Line {
@@ -223,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_line_says_whether_writes_work_and_what_the_keyspace_does_not_survive() {
-        let told = |status, closed: &[&NodeStatus]| of("orders", status, &Summary::default(), closed);
+        let told = |status, closed: &[&NodeStatus]| of("orders", status, &RequestSummary::default(), closed);
         let line = told(status("counts 5/2"), &[]);
         let said = (line.state.as_str(), line.survives.as_str(), line.decided_at_home);
         assert_eq!(said, ("writes work", "any 1 node", true));
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_line_names_the_home_and_the_leader() {
-        let line = of("orders", status("majority"), &Summary::default(), &[]);
+        let line = of("orders", status("majority"), &RequestSummary::default(), &[]);
         assert_eq!(line.home, "us");
         assert_eq!(line.leader, Some(("n1".to_owned(), "us".to_owned())));
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use serde_json::{Value, json};
-use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, TakeOver, short_of_votes};
+use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, MigrationStatus, short_of_votes};
 
 use super::live::Live;
 
@@ -30,7 +30,7 @@ pub struct Now {
     /// `no_writes`, so they must not change.
     pub no_writes: Option<&'static str>,
     /// The state of the migration, while the keyspace follows an etcd cluster that still serves the clients.
-    take_over: Option<TakeOver>,
+    take_over: Option<MigrationStatus>,
 }
 
 impl Now {
@@ -57,7 +57,7 @@ impl Now {
         let unheard = unheard.collect();
         let on_leave = members.iter().map(|member| member.node);
         let on_leave = on_leave
-            .filter(|node| view.is_some_and(|view| view.is_on_leave(node.0)))
+            .filter(|node| view.is_some_and(|view| view.is_in_maintenance(node.0)))
             .collect();
         let is_unstarted = |node: &NodeId| {
             let mut reports = statuses().filter_map(|status| status.member(node.0));
@@ -68,7 +68,7 @@ impl Now {
             is_replacement && reports.all(|report| report.voter && report.started == Some(false))
         };
         let unstarted = down.iter().copied().filter(is_unstarted).collect();
-        let mut configurations = view.map(NodeStatus::governing).unwrap_or_default();
+        let mut configurations = view.map(NodeStatus::active_configurations).unwrap_or_default();
         if configurations.is_empty() {
             configurations.push(live.newest().clone());
         }
@@ -179,7 +179,7 @@ impl Now {
 
     fn writes(&self) -> String {
         match self.no_writes {
-            None => (self.take_over.as_ref()).map_or_else(|| "writes work".to_owned(), TakeOver::to_string),
+            None => (self.take_over.as_ref()).map_or_else(|| "writes work".to_owned(), MigrationStatus::to_string),
             Some(why) => format!("WRITES DO NOT WORK ({why})"),
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorum::everywhere::{LocalReadModel, ReadModeComparison};
 use quorum::latency::RoundTrips;
 use quorum::{Configuration, NodeId};
-use status::{NodeStatus, Summary};
+use status::{NodeStatus, RequestSummary};
 
 use super::get::get;
 use super::live::Live;
@@ -22,7 +22,7 @@ pub fn trades(status: &NodeStatus, planned: &LocalReadModel, round_trips: &Round
 #[must_use]
 pub fn writes_per_second(live: &Live, timeout: Duration) -> Option<f64> {
     live.nodes.iter().find_map(|(endpoint, _)| {
-        let summary: Summary = serde_json::from_str(&get(endpoint, "/v1/status", timeout).ok()?).ok()?;
+        let summary: RequestSummary = serde_json::from_str(&get(endpoint, "/v1/status", timeout).ok()?).ok()?;
         Some(summary.writes_per_second)
     })
 }

@@ -9,8 +9,8 @@ use paxos::{MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, Asking, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, Queues, ReadsStatus, Role,
-    Space, TakeOver, short_of_votes,
+    Abstention, NoReadLeaseReason, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, QueueLengths, ReadsStatus, Role,
+    DiskStatus, MigrationStatus, short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::tables::RocksTables;
@@ -48,7 +48,7 @@ pub struct Publisher {
     /// Progress and faults of the scrub.
     pub scrub: Arc<ScrubProgress>,
     /// The disk usage.
-    pub space: watch::Receiver<Space>,
+    pub space: watch::Receiver<DiskStatus>,
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.
@@ -138,7 +138,7 @@ impl Publisher {
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
             scrub: self.scrub.now(),
-            queues: Queues {
+            queues: QueueLengths {
                 queued_commands: status.queued as u64,
                 unapplied_entries: status.chosen.0 - status.applied.0,
                 waiting_requests: self.waiters.len() as u64,
@@ -195,7 +195,7 @@ impl Publisher {
         let asking = status.members.iter().filter_map(|progress| {
             let version = transport.wire_version(progress.member.node);
             let is_old = version.is_some_and(|version| version < LOCAL_READS_SINCE);
-            let reason = is_old.then_some(Asking::Build).or(progress.unlent.map(Asking::from));
+            let reason = is_old.then_some(NoReadLeaseReason::Build).or(progress.unlent.map(NoReadLeaseReason::from));
             Some((progress.member.node.0, reason.filter(|_| lending.is_some())?))
         });
         ReadsStatus {
@@ -329,9 +329,9 @@ fn millis(span: Duration) -> u64 {
 }
 
 /// Returns the progress of a migration that has not been switched over yet.
-fn take_over(copied: &CopyProgress) -> Option<TakeOver> {
+fn take_over(copied: &CopyProgress) -> Option<MigrationStatus> {
     let mirror = copied.mirror.as_ref().filter(|_| !copied.open)?;
-    Some(TakeOver {
+    Some(MigrationStatus {
         source: mirror.origin.address.clone(),
         trial: mirror.origin.trial,
         abandoned: mirror.abandoned,

@@ -156,7 +156,7 @@ impl NodeGauges {
         // A leader reports whether it has a phase 2 quorum. Phase 1 is known only during an election.
         self.quorum_available
             .with_label_values(&["2"])
-            .set(i64::from(status.commits()));
+            .set(i64::from(status.can_commit()));
         self.log_last.set(signed(status.known_chosen.max(status.chosen)));
         self.committed.set(signed(status.chosen));
         self.applied.set(signed(status.applied));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use status::{Quantiles, Summary};
+use status::{LatencyQuantiles, RequestSummary};
 
 use super::GEO_BUCKETS;
 use super::api::{ApiMetrics, Totals};
@@ -66,13 +66,13 @@ impl Recent {
 
     /// Returns the summary of the last minute, or of the time since the start if that is shorter.
     #[must_use]
-    pub fn summary(&self) -> Summary {
+    pub fn summary(&self) -> RequestSummary {
         let totals = self.totals();
         let samples = self.samples();
         let Some((since, before)) = samples.front() else {
-            return Summary::default();
+            return RequestSummary::default();
         };
-        Summary {
+        RequestSummary {
             writes_per_second: written(&samples, totals.revision, Instant::now()),
             ..between(before, &totals, since.elapsed())
         }
@@ -88,7 +88,7 @@ fn written(samples: &VecDeque<(Instant, Totals)>, revision: i64, now: Instant) -
     })
 }
 
-fn between(before: &Totals, after: &Totals, span: Duration) -> Summary {
+fn between(before: &Totals, after: &Totals, span: Duration) -> RequestSummary {
     let (ok, failed) = (after.ok - before.ok, after.failed - before.failed);
     let (proposals, rejected) = (after.proposals - before.proposals, after.rejected - before.rejected);
     let share = |part: u64, all: u64| if all == 0 { 0.0 } else { part as f64 / all as f64 };
@@ -98,11 +98,11 @@ fn between(before: &Totals, after: &Totals, span: Duration) -> Summary {
         .zip(&before.consensus)
         .map(|(after, before)| after - before)
         .collect();
-    Summary {
+    RequestSummary {
         throughput_rps: ok as f64 / span.as_secs_f64().max(1e-3),
         consensus_latency_ms: quantile(&counts, 0.5)
             .zip(quantile(&counts, 0.99))
-            .map(|(p50, p99)| Quantiles { p50, p99 }),
+            .map(|(p50, p99)| LatencyQuantiles { p50, p99 }),
         proposal_rejection_rate: share(rejected, proposals),
         availability_pct: if ok + failed == 0 {
             100.0

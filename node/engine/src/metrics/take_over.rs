@@ -1,7 +1,7 @@
 //! The gauges of a keyspace that is being migrated from a live etcd. Other keyspaces have no such series.
 
 use prometheus::{IntGaugeVec, Registry};
-use status::TakeOver;
+use status::MigrationStatus;
 
 use super::gauges;
 
@@ -26,7 +26,7 @@ impl TakeOverGauges {
         TakeOverGauges(families.map(|(name, help)| gauges(registry, name, help, &["source"])))
     }
 
-    pub(super) fn update(&self, take_over: Option<&TakeOver>) {
+    pub(super) fn update(&self, take_over: Option<&MigrationStatus>) {
         let Some(take_over) = take_over.filter(|take_over| !take_over.abandoned) else {
             return self.0.iter().for_each(IntGaugeVec::reset);
         };

@@ -10,7 +10,7 @@ impl Failure {
     #[must_use]
     pub fn advised(self, status: &NodeStatus) -> String {
         let next = match self {
-            Failure::Unready(node) => return format!("{self}. {}", status.awaiting(node.0)),
+            Failure::Unready(node) => return format!("{self}. {}", status.wait_advice(node.0)),
             Failure::FollowsCluster(_) => "Make the change without --keyspace, and all keyspaces follow",
             Failure::Refused(RejectionReason::Change(objection)) => overcoming(objection),
             Failure::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {

@@ -214,7 +214,7 @@ impl Requests {
         deadline: Duration,
     ) -> Result<Reconfigured, Failure> {
         if let Some(filter) = self.shared.change_filter.get()
-            && let Some(newest) = self.status().governing().pop()
+            && let Some(newest) = self.status().active_configurations().pop()
             && let Some(node) = filter(&newest, &configuration)
         {
             return Err(Failure::FollowsCluster(node));

@@ -57,7 +57,7 @@ impl Requests {
         let behind = self.ask_how_far(&asked, deadline.min(PATIENCE)).await;
         for (index, (node, behind)) in asked.into_iter().zip(behind).enumerate() {
             let most = if index < promoted.len() { next.alpha() } else { u64::MAX };
-            if behind.is_none_or(|behind| behind > most) || status.is_on_leave(node.0) {
+            if behind.is_none_or(|behind| behind > most) || status.is_in_maintenance(node.0) {
                 return Err(Failure::Unready(node));
             }
         }
@@ -97,13 +97,13 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
             .any(|known| MemberId::of(known) == MemberId::of(member))
     };
     let abstains = |member: &Member| {
-        stays(member) && (status.abstention(member.node.0).is_some() || status.is_on_leave(member.node.0))
+        stays(member) && (status.abstention(member.node.0).is_some() || status.is_in_maintenance(member.node.0))
     };
     let mut voters = next.members().iter().filter(|member| member.role.votes());
     let abstainer = voters.find(|member| abstains(member))?;
     let answers = |member: &Member| stays(member) && (status.votes(member.node.0) || abstains(member));
     let elects = |present: Configuration| {
-        let stays = |node: NodeId| status.votes(node.0) && !status.is_on_leave(node.0);
+        let stays = |node: NodeId| status.votes(node.0) && !status.is_in_maintenance(node.0);
         Voters::new(&[present], stays).has_quorum(Phase::One)
     };
     // As in the core, a new disk counts for elections: it may start only after the change.
@@ -167,7 +167,7 @@ mod tests {
             match input {
                 Input::Ask { id, question, .. } => {
                     let members = members_asked_about(&question).expect("a question of this build");
-                    let behind = Vec::from_iter(members.iter().map(|node| status.ahead_of(node.0)));
+                    let behind = Vec::from_iter(members.iter().map(|node| status.lag_of(node.0)));
                     let answer = serde_json::to_vec(&behind).expect("numbers are JSON");
                     inbox.waiters.outcome(id, Outcome::Told(answer.into()));
                 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use base::space::NoSpaceError;
 use paxos::{SnapshotAbortReason, Slot};
 use quorum::NodeId;
-use status::CatchingUp;
+use status::SnapshotTransferStatus;
 use storage::snapshot::SnapshotError;
 
 /// A transfer counts as stalled after this long without a piece.
@@ -151,7 +151,7 @@ impl Progress {
 
     /// Returns the progress, or `None` if no snapshot is being fetched.
     #[must_use]
-    pub fn now(&self) -> Option<CatchingUp> {
+    pub fn now(&self) -> Option<SnapshotTransferStatus> {
         let fetching = (*self.lock())?;
         Some(fetching.say(fetching.begun.elapsed()))
     }
@@ -166,11 +166,11 @@ impl Progress {
 }
 
 impl Fetching {
-    fn say(&self, after: Duration) -> CatchingUp {
+    fn say(&self, after: Duration) -> SnapshotTransferStatus {
         // Cap at 99 %, because the estimated size may be too low.
         let part = (self.rows as f64 / self.estimated_rows.max(1) as f64).min(0.99);
         let estimated = if part > 0.0 { self.bytes as f64 / part } else { 0.0 };
-        CatchingUp {
+        SnapshotTransferStatus {
             from: self.from,
             slot: self.slot.0,
             bytes: self.bytes,

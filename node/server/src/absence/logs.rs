@@ -203,5 +203,5 @@ fn unanswered(log: String, configurations: Vec<Configuration>) -> LogAvailabilit
 }
 
 fn configurations(log: &Requests) -> Vec<Configuration> {
-    log.status().governing()
+    log.status().active_configurations()
 }

@@ -43,7 +43,7 @@ impl Absence {
     /// for the whole transfer. A permit granted meanwhile is for a future stop, and must not be ended as used.
     fn note_start_before_snapshot(&self) {
         let status = self.logs.default.status();
-        if status.catching_up.is_some() && status.is_led() {
+        if status.catching_up.is_some() && status.has_healthy_leader() {
             self.begun.get_or_init(|| Slot(status.known_chosen));
         }
     }

@@ -11,7 +11,7 @@ use engine::scrub::ScrubProgress;
 use paxos::{DiskSpace, MemberId, RecoveredState};
 use prometheus::{Histogram, Registry};
 use settings::Settings;
-use status::Space;
+use status::DiskStatus;
 use storage::journal::Journal;
 use storage::machine::StateMachine;
 use storage::tables::RocksTables;
@@ -38,7 +38,7 @@ pub(super) struct Log {
     /// The scrub's progress and faults.
     pub(super) scrub: Arc<ScrubProgress>,
     /// The disk usage in bytes.
-    pub(super) space: watch::Receiver<Space>,
+    pub(super) space: watch::Receiver<DiskStatus>,
     /// The level of free disk space, for the core.
     pub(super) space_level: watch::Receiver<DiskSpace>,
     pub(super) metrics: Metrics,

@@ -10,7 +10,7 @@ use engine::capacity::needs_full_disks;
 use engine::requests::Requests;
 use paxos::{DiskSpace, Input};
 use quorum::Phase;
-use status::{NodeStatus, Space};
+use status::{NodeStatus, DiskStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Runs until the core ends.
 pub(super) async fn run(
     mut level: watch::Receiver<DiskSpace>,
-    space: watch::Receiver<Space>,
+    space: watch::Receiver<DiskStatus>,
     requests: Requests,
     core: mpsc::Sender<Input>,
 ) {

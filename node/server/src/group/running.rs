@@ -11,7 +11,7 @@ use engine::scrub::{self, Scrub, ScrubProgress};
 use paxos::{ClusterId, Configurations, DiskSpace, MemberId};
 use prometheus::Registry;
 use settings::Settings;
-use status::Space;
+use status::DiskStatus;
 use storage::Store;
 use storage::journal::JournalHooks;
 use storage::machine::watch::OpenWatches;
@@ -63,7 +63,7 @@ impl Group {
         if settings.limits.fair_scheduling {
             node.neighbours.shares.join(settings.cluster_id(), &handles.share);
         }
-        let (sender, space) = watch::channel(Space::default());
+        let (sender, space) = watch::channel(DiskStatus::default());
         let (levels, space_level) = watch::channel(DiskSpace::Ample);
         let watchman = watchman(&settings, &handles, sender, levels)?;
         let journal = Arc::new(store.journal);
@@ -149,7 +149,7 @@ impl Group {
 fn watchman(
     settings: &Settings,
     handles: &Handles,
-    space: watch::Sender<Space>,
+    space: watch::Sender<DiskStatus>,
     levels: watch::Sender<DiskSpace>,
 ) -> Result<Watchman, FatalError> {
     let (present, guard) = (handles.present.clone(), handles.guard.clone());

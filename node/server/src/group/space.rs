@@ -16,7 +16,7 @@ use base::failure::{FatalError, during};
 use base::space::free_and_total;
 use base::worker::Worker;
 use paxos::DiskSpace;
-use status::Space;
+use status::DiskStatus;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -40,7 +40,7 @@ pub(super) struct Watchman {
 pub(super) fn start(
     dir: &Path,
     reserve: u64,
-    space: watch::Sender<Space>,
+    space: watch::Sender<DiskStatus>,
     told: impl Fn(DiskSpace) -> bool + Send + 'static,
     sound: impl Fn() -> bool + Send + 'static,
 ) -> Result<Watchman, FatalError> {
@@ -70,7 +70,7 @@ pub(super) fn start(
 struct Watch {
     dir: PathBuf,
     reserve: u64,
-    space: watch::Sender<Space>,
+    space: watch::Sender<DiskStatus>,
     unreadable: bool,
 }
 
@@ -98,7 +98,7 @@ impl Watch {
         self.unreadable = false;
         let now = judge(free, self.reserve, before);
         let (enough, enough_before) = (now != DiskSpace::Exhausted, before != DiskSpace::Exhausted);
-        self.space.send_replace(Space {
+        self.space.send_replace(DiskStatus {
             free_bytes: free,
             total_bytes: total,
             reserve_bytes: self.reserve,
@@ -162,7 +162,7 @@ mod tests {
     fn a_real_disk_is_asked_at_once() {
         let dir = tempfile::tempdir().expect("a folder");
         for (reserve, enough) in [(1, true), (1 << 60, false)] {
-            let (sender, space) = watch::channel(Space::default());
+            let (sender, space) = watch::channel(DiskStatus::default());
             let said = Arc::new(AtomicU64::new(0));
             let count = Arc::clone(&said);
             let told = move |level: DiskSpace| {

@@ -59,7 +59,7 @@ use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use settings::ListenAddresses;
-use status::{NodeStatus, Summary};
+use status::{NodeStatus, RequestSummary};
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
@@ -198,7 +198,7 @@ struct StatusPage<'a> {
     #[serde(flatten)]
     node: &'a NodeStatus,
     #[serde(flatten)]
-    recent: Summary,
+    recent: RequestSummary,
     /// The health of the quorums, as seen from this node.
     outlook: Option<Outlook>,
     /// At the leader: the last commit, and the quorum that it used.

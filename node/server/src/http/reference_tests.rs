@@ -6,7 +6,7 @@ use std::path::Path;
 use engine::metrics::{LastCommit, Quorums};
 use quorum::Proposal;
 use serde_json::Value;
-use status::{CatchingUp, ConfigurationStatus, KeyspaceStatus, MemberStatus, NodeStatus, Quantiles, Summary, TakeOver};
+use status::{SnapshotTransferStatus, ConfigurationStatus, KeyspaceStatus, MemberStatus, NodeStatus, LatencyQuantiles, RequestSummary, MigrationStatus};
 
 use super::StatusPage;
 
@@ -86,15 +86,15 @@ fn every_status_field_is_documented() {
             configuration,
         }],
         members: vec![MemberStatus::default()],
-        catching_up: Some(CatchingUp::default()),
-        take_over: Some(TakeOver::default()),
+        catching_up: Some(SnapshotTransferStatus::default()),
+        take_over: Some(MigrationStatus::default()),
         ..NodeStatus::default()
     };
     let response = StatusPage {
         node: &node,
-        recent: Summary {
-            consensus_latency_ms: Some(Quantiles { p50: 1.0, p99: 2.0 }),
-            ..Summary::default()
+        recent: RequestSummary {
+            consensus_latency_ms: Some(LatencyQuantiles { p50: 1.0, p99: 2.0 }),
+            ..RequestSummary::default()
         },
         outlook: Quorums::new(Box::new(|_| None)).outlook(&node),
         last_commit: Some(LastCommit {

@@ -60,7 +60,7 @@ impl Follower {
     pub(super) fn filter_manual_changes(&self) {
         let (number, present, default) = (self.number, self.default.present.clone(), self.default.requests.clone());
         self.requests.filter_changes(Box::new(move |newest, next| {
-            let (known, cluster) = (present.keyspaces()?, default.status().governing().pop()?);
+            let (known, cluster) = (present.keyspaces()?, default.status().active_configurations().pop()?);
             let row = known.catalogue.values().find(|row| row.number == number)?;
             undone_member(row, newest, next, &cluster)
         }));

@@ -111,7 +111,7 @@ pub(super) async fn run(logs: Logs, data_dir: PathBuf, role: Role) {
 /// Tries the promotion once. Succeeds if this node is a voter now.
 async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
     let status = logs.default.status();
-    let present = status.governing().pop().filter(|_| !status.is_joining());
+    let present = status.active_configurations().pop().filter(|_| !status.is_joining());
     let present = present.ok_or(PromotionError::NotMember)?;
     if present.member(logs.me).ok_or(PromotionError::NotMember)?.role.votes() {
         return Ok(());

@@ -59,7 +59,7 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     );
     let follower = &cluster.members[1];
     eventually(&cluster, "a follower knows of the stall", async || {
-        !status_in(follower, "").await.commits()
+        !status_in(follower, "").await.can_commit()
     })
     .await;
 
@@ -122,7 +122,7 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         metrics.contains("synod_quorum_slack{phase=\"2\",scope=\"node\"} 0"),
         "{metrics}"
     );
-    let present = status_in(&cluster.members[0], "").await.governing().remove(0);
+    let present = status_in(&cluster.members[0], "").await.active_configurations().remove(0);
     let mut without_second = present.proposal().clone();
     without_second.members.remove(1);
     let without_second = present.followed_by(without_second).expect("safe");

@@ -80,7 +80,7 @@ impl Api {
         let Some(watches) = &self.watches else { return };
         // Record the first leader immediately, even if its term is shorter than the check interval.
         let first = async {
-            self.inner.requests.status_with(NodeStatus::is_led).await;
+            self.inner.requests.status_with(NodeStatus::has_healthy_leader).await;
             self.note_leader();
             pending().await
         };
@@ -103,7 +103,7 @@ impl Api {
                 watches.dismiss(CloseReason::Stopping);
                 self.inner.handed_back.notify_waiters();
             }
-            if status.is_led() {
+            if status.has_healthy_leader() {
                 self.note_leader();
             } else if self.last_led().elapsed() > watches.intervals().leaderless {
                 watches.dismiss(CloseReason::NoLeader);

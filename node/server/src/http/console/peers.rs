@@ -12,7 +12,7 @@ use client::survey::around::guesses;
 use client::survey::get::get;
 use engine::metrics::LastCommit;
 use quorum::{Member, NodeId};
-use status::{NodeStatus, Summary};
+use status::{NodeStatus, RequestSummary};
 
 /// How long the responses are cached.
 const FRESH: Duration = Duration::from_secs(1);
@@ -30,7 +30,7 @@ pub(super) struct Page {
     /// The address of the node's admin port, as `host:port`.
     pub(super) endpoint: String,
     pub(super) status: NodeStatus,
-    pub(super) recent: Summary,
+    pub(super) recent: RequestSummary,
     pub(super) last_commit: Option<LastCommit>,
 }
 

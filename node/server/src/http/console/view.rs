@@ -13,7 +13,7 @@ use quorum::everywhere::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
-use status::{CatchingUp, NodeStatus, Quantiles, Role, Space};
+use status::{SnapshotTransferStatus, NodeStatus, LatencyQuantiles, Role, DiskStatus};
 
 use super::keyspaces::{self, Keyspace};
 use super::peers::Page;
@@ -76,13 +76,13 @@ struct OwnStatus {
     uptime_seconds: u64,
     /// The number of chosen slots that the node has not applied.
     lag: u64,
-    catching_up: Option<CatchingUp>,
+    catching_up: Option<SnapshotTransferStatus>,
     draining: bool,
     handing_over: Option<u64>,
-    disk: Space,
+    disk: DiskStatus,
     store_bytes: u64,
     requests_per_second: f64,
-    commit_ms: Option<Quantiles>,
+    commit_ms: Option<LatencyQuantiles>,
 }
 
 /// The status of all reachable nodes, starting with this one.
@@ -186,7 +186,7 @@ impl Scene {
             cluster: own.cluster.clone(),
             node: own.node,
             no_writes: now.no_writes,
-            blocking_alarms: if own.commits() && !own.restoring && !own.handed_back {
+            blocking_alarms: if own.can_commit() && !own.restoring && !own.handed_back {
                 own.alarms.clone()
             } else {
                 Vec::new()
