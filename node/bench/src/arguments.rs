@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base::format::Format;
 use clap::{Args, Subcommand, ValueEnum};
-use client::reach::{Login, Trust};
+use client::reach::{LoginOptions, TlsOptions};
 use settings::parse_duration;
 use settings::spelling::host_and_port;
 
@@ -170,9 +170,9 @@ struct Common {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    trust: Trust,
+    trust: TlsOptions,
     #[command(flatten)]
-    login: Login,
+    login: LoginOptions,
 }
 
 impl Arguments {
@@ -187,11 +187,11 @@ impl Arguments {
         }
     }
 
-    pub(super) fn trust(&self) -> &Trust {
+    pub(super) fn trust(&self) -> &TlsOptions {
         &self.common().trust
     }
 
-    pub(super) fn login(&self) -> &Login {
+    pub(super) fn login(&self) -> &LoginOptions {
         &self.common().login
     }
 

@@ -178,7 +178,7 @@ impl Client<'_> {
         {
             // The token has expired. If the login fails, the next call detects and counts it.
             let endpoint = self.connection.endpoint.borrow().clone();
-            let _ = login::again(&endpoint, &token, timeout).await;
+            let _ = login::refresh_token(&endpoint, &token, timeout).await;
         }
         // A timeout also triggers a reconnection, because a machine that loses power does not close its connections.
         if let Err(CallError::Broken(_) | CallError::TimedOut) = &result {

@@ -69,7 +69,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn measure(arguments: &Arguments) -> Result<Report, BenchError> {
-    arguments.trust().rule();
-    arguments.login().rule()?;
+    arguments.trust().install();
+    arguments.login().install()?;
     load::run(&arguments.plan()?)
 }

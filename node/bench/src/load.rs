@@ -123,7 +123,7 @@ async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), BenchError
     let mut answering = Vec::new();
     let mut faults = Vec::new();
     for endpoint in &plan.endpoints {
-        if let Err(fault) = login::at(endpoint, plan.timeout).await {
+        if let Err(fault) = login::log_in_at(endpoint, plan.timeout).await {
             faults.push(fault.to_string());
             continue;
         }

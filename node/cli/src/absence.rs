@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand};
-use client::survey::get::{Operator, parted, request};
+use client::survey::get::{AdminCredentials, split_keyspace, request};
 use client::survey::live::Endpoints;
 use serde_json::Value;
 use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
@@ -71,7 +71,7 @@ struct About {
     #[command(flatten)]
     admin: Endpoints,
     #[command(flatten)]
-    operator: Operator,
+    operator: AdminCredentials,
 }
 
 /// Validates a node name, which becomes part of a URL path.
@@ -93,7 +93,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 fn list(arguments: &Arguments) -> Result<String> {
-    let page = call(&arguments.admin, &Operator::default(), "GET", PATH, "")?;
+    let page = call(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
     if arguments.json || arguments.output == Format::Json {
         return Ok(format!("{page:#}"));
     }
@@ -139,8 +139,8 @@ fn end(about: &About) -> Result<String> {
 
 /// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
 /// because another node may reach more leaders.
-fn call(admin: &Endpoints, operator: &Operator, method: &str, path: &str, json: &str) -> Result<Value> {
-    admin.trust.rule();
+fn call(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
+    admin.trust.install();
     let patience = admin.timeout
         + if method == "GET" {
             Duration::ZERO
@@ -148,7 +148,7 @@ fn call(admin: &Endpoints, operator: &Operator, method: &str, path: &str, json: 
             ANSWERED_WITHIN
         };
     let (mut refusal, mut silences) = (None, Vec::new());
-    for endpoint in admin.endpoints.iter().map(|endpoint| parted(endpoint).0) {
+    for endpoint in admin.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0) {
         let (code, body) = match request(method, endpoint, path, json, operator, patience) {
             Ok(response) => response,
             Err(reason) => {

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use client::survey::get::{Operator, fetch, in_keyspace, post};
+use client::survey::get::{AdminCredentials, fetch, in_keyspace, post};
 use serde::de::DeserializeOwned;
 use server::http::copy::{PATH, Proposed, Reached, Terms};
 use storage::machine::{CopyProgress, CopyChange, CopyStep, MirrorRejection};
@@ -79,7 +79,7 @@ pub(crate) struct Sender<'s> {
     pub(crate) name: &'s str,
     /// The endpoints to try, starting with the one that responded last.
     pub(crate) endpoints: Vec<String>,
-    operator: &'s Operator,
+    operator: &'s AdminCredentials,
 }
 
 impl<'s> Sender<'s> {

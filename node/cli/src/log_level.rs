@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use client::survey::get::{Operator, parted, request};
+use client::survey::get::{AdminCredentials, split_keyspace, request};
 use client::survey::live::Endpoints;
 use server::http::log_level::{LogLevel, LogLevelRequest, PATH};
 use settings::parse_log_level;
@@ -30,12 +30,12 @@ pub(super) struct Arguments {
     #[command(flatten)]
     nodes: Endpoints,
     #[command(flatten)]
-    operator: Operator,
+    operator: AdminCredentials,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let Arguments { nodes, operator, .. } = arguments;
-    nodes.trust.rule();
+    nodes.trust.install();
     let level = arguments.level.clone();
     let (method, body) = if level.is_some() || arguments.reset {
         let json = serde_json::to_string(&LogLevelRequest { level });
@@ -44,7 +44,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         ("GET", String::new())
     };
     let mut code = ExitCode::SUCCESS;
-    for (node, _) in nodes.endpoints.iter().map(|endpoint| parted(endpoint)) {
+    for (node, _) in nodes.endpoints.iter().map(|endpoint| split_keyspace(endpoint)) {
         let failure = match request(method, node, PATH, &body, operator, nodes.timeout) {
             Ok((200, text)) => match serde_json::from_str(&text) {
                 Ok(LogLevel { level, configured }) => {

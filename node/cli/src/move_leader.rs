@@ -43,16 +43,16 @@ pub(super) struct Arguments {
     #[arg(long, value_parser = parse_duration, default_value = "5s")]
     timeout: Duration,
     #[command(flatten)]
-    trust: reach::Trust,
+    trust: reach::TlsOptions,
     #[command(flatten)]
-    login: reach::Login,
+    login: reach::LoginOptions,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    arguments.trust.rule();
+    arguments.trust.install();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime.context("cannot start the runtime").and_then(|runtime| {
-        arguments.login.rule()?;
+        arguments.login.install()?;
         let (from, to) = runtime.block_on(move_leader(arguments))?;
         println!("leadership transferred from node {from} to node {to}");
         Ok(())
@@ -118,7 +118,7 @@ async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64,
 }
 
 /// Resolves a member's name or number to its number.
-async fn number_of(node: &str, channel: reach::Caller) -> Result<u64> {
+async fn number_of(node: &str, channel: reach::AuthenticatedChannel) -> Result<u64> {
     if let Ok(number) = node.parse() {
         return Ok(number);
     }

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use clap::Args;
 use client::survey::get::RequestError;
-use client::survey::keyspaces::{self, Condition, Line};
-use client::survey::one_log::OneLog;
+use client::survey::keyspaces::{self, KeyspaceHealth, KeyspaceSummary};
+use client::survey::one_log::KeyspaceEndpoints;
 use status::{Abstention, NodeStatus, Role};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 use tabled::{Table, Tabled};
 
 use super::Format;
-use super::quorum::live::Live;
-use super::quorum::now::Now;
+use super::quorum::live::ClusterStatus;
+use super::quorum::now::Availability;
 
 /// Shows the state of the cluster and of each node
 ///
@@ -35,11 +35,11 @@ pub(super) struct Arguments {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    admin: OneLog,
+    admin: KeyspaceEndpoints,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let asked = arguments.admin.ask();
+    let asked = arguments.admin.fetch_statuses();
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     match arguments.output {
         Format::Table => {
@@ -85,7 +85,7 @@ fn overview(
     asked: &[(&str, Result<String, RequestError>)],
     timeout: Duration,
     rows: &mut Vec<Row>,
-) -> (String, Vec<Line>) {
+) -> (String, Vec<KeyspaceSummary>) {
     let nodes = asked
         .iter()
         .filter_map(|(endpoint, response)| Some(((*endpoint).to_owned(), parse_status(response)?)));
@@ -95,16 +95,16 @@ fn overview(
         return (nothing.to_owned(), Vec::new());
     }
     let named = nodes.len();
-    match Live::of(nodes, Vec::new()) {
+    match ClusterStatus::from_statuses(nodes, Vec::new()) {
         Ok(mut live) => {
-            live.look_around(timeout);
+            live.discover_members(timeout);
             let found = live.nodes[named..].iter();
             rows.extend(found.map(|(endpoint, status)| Row::of(endpoint, status)));
-            let now = Now::of(&live);
+            let now = Availability::evaluate(&live);
             // An unreachable endpoint already has a row and may be any of the missing members, so list them only if all
             // endpoints responded.
             let all_answered = named == asked.len();
-            let unheard = live.unheard().into_iter().filter(|_| all_answered);
+            let unheard = live.missing_members().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
                 let health = match now.abstention(member.node) {
                     Some(reason) => abstains(reason),
@@ -117,9 +117,9 @@ fn overview(
                     ..Row::without("-", &health)
                 }
             }));
-            let keyspaces = keyspaces::lines(&live, timeout);
+            let keyspaces = keyspaces::summarize_all(&live, timeout);
             (
-                now.sentence() + &worse_off(&keyspaces) + &reads(&live, &keyspaces),
+                now.summary() + &worse_off(&keyspaces) + &reads(&live, &keyspaces),
                 keyspaces,
             )
         }
@@ -128,29 +128,29 @@ fn overview(
 }
 
 /// Returns one extra line for each keyspace with local reads.
-fn reads(live: &Live, keyspaces: &[Line]) -> String {
+fn reads(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
     if keyspaces.is_empty() {
         let text = live.leader().unwrap_or(&live.nodes[0].1).reads_everywhere();
         return text.map_or(String::new(), |text| format!("\nreads: {text}"));
     }
-    let line = |line: &Line| Some(format!("\nreads of {}: {}", line.name, line.reads.as_ref()?));
+    let line = |line: &KeyspaceSummary| Some(format!("\nreads of {}: {}", line.name, line.reads.as_ref()?));
     keyspaces.iter().filter_map(line).collect()
 }
 
 /// Returns a suffix for the summary, which describes `default`, if other keyspaces are in a worse condition.
-fn worse_off(keyspaces: &[Line]) -> String {
+fn worse_off(keyspaces: &[KeyspaceSummary]) -> String {
     let Some((default, others)) = keyspaces.split_first() else {
         return String::new();
     };
     let faults = [
-        (Condition::Stopped, "WRITES DO NOT WORK"),
-        (Condition::Weakened, "NOT EVERY NODE VOTES"),
+        (KeyspaceHealth::Unavailable, "WRITES DO NOT WORK"),
+        (KeyspaceHealth::Degraded, "NOT EVERY NODE VOTES"),
     ];
     let worse = faults
         .into_iter()
-        .filter(|(condition, _)| *condition > default.condition);
+        .filter(|(condition, _)| *condition > default.health);
     let text = worse.map(
-        |(condition, fault)| match others.iter().filter(|line| line.condition == condition).count() {
+        |(condition, fault)| match others.iter().filter(|line| line.health == condition).count() {
             0 => String::new(),
             count => format!("; {fault} in {count} of the keyspaces below"),
         },
@@ -158,7 +158,7 @@ fn worse_off(keyspaces: &[Line]) -> String {
     text.collect()
 }
 
-fn table_of(keyspaces: Vec<Line>) -> Table {
+fn table_of(keyspaces: Vec<KeyspaceSummary>) -> Table {
     let known = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     let mut table = Builder::default();
     table.push_record([
@@ -174,7 +174,7 @@ fn table_of(keyspaces: Vec<Line>) -> Table {
     for line in keyspaces {
         let (leader, region) = line.leader.unwrap_or_default();
         let writes = line.writes_per_second.map(|writes| format!("{writes:.1}"));
-        let fatal = if line.decided_at_home {
+        let fatal = if line.commits_in_one_region {
             region.clone()
         } else {
             String::new()

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::BytesMut;
-use client::reach::PLAIN;
+use client::reach::TLS_REQUIRED_MESSAGE;
 use engine::allowance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -191,7 +191,7 @@ where
                         match greeted.unwrap_or(Err(Turned::Silent)) {
                             Ok(guest) if tls.is_some() && !guest.reached.encrypted => {
                                 Turned::Plain.tell(from, &turned_away);
-                                Box::pin(http::refuse(guest, Refusal::wrong_port(PLAIN))).await;
+                                Box::pin(http::refuse(guest, Refusal::wrong_port(TLS_REQUIRED_MESSAGE))).await;
                             }
                             Ok(mut guest) => {
                                 guest.socket.count(traffic, guest.read.len());

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use client::survey::region::newly_decisive;
+use client::survey::region::new_region_risk;
 use engine::requests::Failure;
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use proto::etcdserverpb::cluster_server::Cluster;
@@ -198,7 +198,7 @@ impl Api {
                  apply FILE"
             ))
         })?;
-        if let Some(risk) = newly_decisive(&newest, &configuration) {
+        if let Some(risk) = new_region_risk(&newest, &configuration) {
             return Err(Status::failed_precondition(format!(
                 "synod: {risk}; if that is accepted, use `synod member` or `synod quorum apply` with --accept-risk one-region"
             )));

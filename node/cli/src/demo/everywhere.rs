@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use client::survey::get::{Operator, get, post};
+use client::survey::get::{AdminCredentials, get, post};
 use quorum::everywhere::{LocalReadModel, DEFAULT_MAX_ROUND_TRIP};
 use status::NodeStatus;
 use tabled::builder::Builder;
@@ -49,7 +49,7 @@ pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<()>
             let text = get(&endpoint, "/v1/status", PATIENCE)?;
             let status: NodeStatus = serde_json::from_str(&text)?;
             if status.reads.everywhere != everywhere {
-                let (_, response) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), PATIENCE)?;
+                let (_, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), PATIENCE)?;
                 bail!(response);
             }
             let waiting = status.reads_everywhere().filter(|_| status.reads.lent_ms.is_none());

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use client::survey::get::{Operator, get, post};
+use client::survey::get::{AdminCredentials, get, post};
 use server::http::keyspaces::KeyspaceRequest;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
@@ -84,7 +84,7 @@ async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = tokio::task::spawn_blocking(move || {
             if !there {
-                let (code, response) = post(&endpoint, "/v1/keyspaces", &json, &Operator::default(), ANSWER)?;
+                let (code, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), ANSWER)?;
                 if code != 200 {
                     bail!(response);
                 }

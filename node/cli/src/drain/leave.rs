@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use client::survey::get::{Operator, request};
+use client::survey::get::{AdminCredentials, request};
 use serde_json::Value;
 use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
 use status::NodeStatus;
@@ -25,7 +25,7 @@ const SILENCES: u32 = 3;
 /// The node that is being drained, and the state of its wait for a permit.
 pub(super) struct Departure<'a> {
     pub(super) endpoint: &'a str,
-    pub(super) operator: &'a Operator,
+    pub(super) operator: &'a AdminCredentials,
     pub(super) started_at: Instant,
     /// How long to wait before the node stops without a permit.
     pub(super) longest: Duration,

@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use client::reach::{ClientCertificate, Trust};
-use client::survey::get::{Operator, post};
+use client::reach::{ClientCertificate, TlsOptions};
+use client::survey::get::{AdminCredentials, post};
 use engine::drain::Drained;
 use server::http::drain::{DrainRequest, StopIntent};
 use settings::{SettingsLayers, Settings, parse_duration};
@@ -81,9 +81,9 @@ pub(super) struct Arguments {
     #[arg(long, conflicts_with = "wait")]
     force: bool,
     #[command(flatten)]
-    operator: Operator,
+    operator: AdminCredentials,
     #[command(flatten)]
-    trust: Trust,
+    trust: TlsOptions,
 }
 
 fn parse_single_endpoint(text: &str) -> Result<String> {
@@ -94,7 +94,7 @@ fn parse_single_endpoint(text: &str) -> Result<String> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    arguments.trust.rule();
+    arguments.trust.install();
     exit_code("drain", depart(arguments).map(|message| println!("{message}")))
 }
 
@@ -131,7 +131,7 @@ fn depart(arguments: &Arguments) -> Result<&'static str> {
     drained
 }
 
-fn drain(arguments: &Arguments, endpoint: &str, operator: &Operator) -> Result<&'static str> {
+fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> Result<&'static str> {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
     let wish = DrainRequest {
         linger_ms: millis(arguments.linger),
@@ -170,7 +170,7 @@ fn of_node(file: &Path) -> Option<Settings> {
 }
 
 /// Returns the endpoint and the admin credentials, from the arguments or else from the node's settings.
-fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, Operator) {
+fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, AdminCredentials) {
     let endpoint = arguments.endpoint.clone();
     let endpoint = endpoint.or_else(|| settings.map(|settings| here(settings.listen.http).to_string()));
     let mut operator = arguments.operator.clone();
@@ -212,7 +212,7 @@ mod tests {
         arguments: Arguments,
     }
 
-    fn asked(line: &[&str], settings: Option<&Settings>) -> (String, Operator) {
+    fn asked(line: &[&str], settings: Option<&Settings>) -> (String, AdminCredentials) {
         let line = Line::try_parse_from([&["drain"][..], line].concat()).expect("a good command line");
         whom(&line.arguments, settings)
     }

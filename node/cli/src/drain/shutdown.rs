@@ -9,7 +9,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use client::survey::get::{RequestError, get, post};
-use client::survey::live::Live;
+use client::survey::live::ClusterStatus;
 use server::http::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use status::{MemberStatus, NodeStatus};
 
@@ -118,8 +118,8 @@ impl ShutdownWatch {
         }
         announce(node, StopIntent::Stop).ok()?;
         let status = node.status("").ok()?;
-        let mut live = Live::of(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
-        live.look_around(PEER_TIMEOUT);
+        let mut live = ClusterStatus::from_statuses(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
+        live.discover_members(PEER_TIMEOUT);
         let intents = live.nodes.iter();
         let intents = intents.map(|(endpoint, other)| (other.node, intent_of(endpoint)));
         self.observe(&status, &intents.collect(), Instant::now(), resolves)

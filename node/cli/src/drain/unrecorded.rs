@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use client::survey::get::{fetch, get};
-use client::survey::live::Live;
+use client::survey::live::ClusterStatus;
 use quorum::NodeId;
 use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, NodeStatus};
@@ -23,8 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Decides whether the node may stop now. `own` is its status in the keyspace `default`.
 pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind) -> Result<Verdict> {
     let me = own.node;
-    let mut live = Live::of(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
-    live.look_around(PATIENCE);
+    let mut live = ClusterStatus::from_statuses(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
+    live.discover_members(PATIENCE);
     let is_away = |(endpoint, other): &&(String, NodeStatus)| {
         // If several nodes start draining at the same time, the one with the lowest number goes first.
         let gives_way = kind == PermitKind::Taken && other.draining && other.node > me;
@@ -67,7 +67,7 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind
 }
 
 /// Returns the status of the node's leader in the keyspace with the URL prefix `pages`.
-fn leaders_view(live: &Live, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
+fn leaders_view(live: &ClusterStatus, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
     let mut others = live.nodes[1..].iter();
     let (endpoint, _) = others.find(|(_, other)| Some(other.node) == own.leader)?;
     serde_json::from_str(&get(endpoint, &format!("{pages}/v1/status"), PATIENCE).ok()?).ok()

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use client::survey::live::Live;
-use client::survey::now::Now;
+use client::survey::live::ClusterStatus;
+use client::survey::now::Availability;
 use quorum::planner::plan_for_home;
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
@@ -107,7 +107,7 @@ impl Wanted<'_> {
                 ),
             );
         } else {
-            let live = Live::ask_all(&nodes.admin)?;
+            let live = ClusterStatus::fetch_all(&nodes.admin)?;
             let home = self.home.map_or_else(|| led_from(&live), Ok)?;
             let configuration = self.configuration(&live, home)?;
             // If the name is taken, the nodes reject the request and explain what to do.
@@ -157,7 +157,7 @@ impl Wanted<'_> {
     }
 
     /// Returns the keyspace's configuration: the cluster's members with the keyspace's quorum system.
-    fn configuration(&self, live: &Live, home: &str) -> Result<Configuration> {
+    fn configuration(&self, live: &ClusterStatus, home: &str) -> Result<Configuration> {
         let now = live.newest();
         if let Some(system) = self.system {
             let text = format!("system = {}\n", toml::Value::from(system));
@@ -178,13 +178,13 @@ impl Wanted<'_> {
     }
 
     /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.
-    fn show(&self, live: &Live, wanted: &Configuration, home: &str) -> Result<()> {
+    fn show(&self, live: &ClusterStatus, wanted: &Configuration, home: &str) -> Result<()> {
         let round_trips = live.round_trips();
         let comparison = Comparison {
             before: live.newest(),
             after: wanted,
             round_trips: &round_trips,
-            down: &Now::of(live).away(),
+            down: &Availability::evaluate(live).unavailable(),
         };
         self.print("info", comparison.table_of(["default", self.name]).trim_end());
         let mut members = wanted.members().iter();
@@ -205,7 +205,7 @@ impl Wanted<'_> {
 }
 
 /// Returns the region of the leader of `default`.
-fn led_from(live: &Live) -> Result<&str> {
+fn led_from(live: &ClusterStatus) -> Result<&str> {
     let mut statuses = live.nodes.iter().map(|(_, status)| status);
     let leader = statuses.find_map(|status| status.member(status.leader?));
     let region = leader.map(|leader| leader.region.as_str());

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
-use client::survey::live::Live;
-use client::survey::now::Now;
+use client::survey::live::ClusterStatus;
+use client::survey::now::Availability;
 use quorum::NodeId;
 use server::http::keyspaces::without_quorum;
 use status::{KeyspaceStatus, Role};
@@ -55,9 +55,9 @@ impl Following {
     /// Returns the stuck keyspaces, once every keyspace has either adopted the change or is stuck.
     ///
     /// Until then, the error describes what is still pending.
-    pub(crate) fn look(&mut self, live: &Live, timeout: Duration) -> Result<Vec<Stuck>> {
+    pub(crate) fn look(&mut self, live: &ClusterStatus, timeout: Duration) -> Result<Vec<Stuck>> {
         let lists = Lists::of(live, timeout)?;
-        let now = Now::of(live);
+        let now = Availability::evaluate(live);
         let absent = |node: u64| {
             let member = live.newest().member(NodeId(node))?;
             let why = match now.abstention(member.node) {
@@ -122,7 +122,7 @@ impl Hindrance {
 }
 
 impl Lists {
-    fn of(live: &Live, timeout: Duration) -> Result<Lists> {
+    fn of(live: &ClusterStatus, timeout: Duration) -> Result<Lists> {
         let mut nodes: Vec<_> = live.nodes.iter().collect();
         // Ask the leader first and removed nodes last, because a removed node gets no more updates about keyspaces.
         nodes.sort_by_key(|(_, status)| {

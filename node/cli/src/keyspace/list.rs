@@ -53,7 +53,7 @@ impl List {
 
     /// Returns all keyspaces, as reported by the first node that responds.
     fn first_answer(&self) -> Result<Vec<KeyspaceStatus>> {
-        self.admin.trust.rule();
+        self.admin.trust.install();
         let mut reasons = Vec::new();
         for endpoint in &self.admin.endpoints {
             match seen_by(endpoint, self.admin.timeout) {

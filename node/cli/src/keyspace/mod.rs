@@ -16,7 +16,7 @@ pub(super) use create::Wanted;
 pub(super) use following::{Following, Stuck};
 pub(super) use nodes::seen_by;
 
-use client::survey::get::Operator;
+use client::survey::get::AdminCredentials;
 use server::http::keyspaces::{KeyspaceRequest, Risk};
 use settings::keyspace::check_name;
 
@@ -115,7 +115,7 @@ struct Named {
 #[derive(Debug, Args)]
 pub(super) struct Whom {
     #[command(flatten)]
-    pub(super) operator: Operator,
+    pub(super) operator: AdminCredentials,
     #[command(flatten)]
     pub(super) nodes: Endpoints,
 }

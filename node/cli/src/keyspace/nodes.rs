@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use client::survey::get::{Operator, fetch, in_keyspace, parted, post};
-use client::survey::live::{Endpoints, Live};
+use client::survey::get::{AdminCredentials, fetch, in_keyspace, split_keyspace, post};
+use client::survey::live::{Endpoints, ClusterStatus};
 use serde_json::Value;
 use server::http::keyspaces::{KeyspaceRequest, without_quorum};
 use status::KeyspaceStatus;
@@ -21,15 +21,15 @@ const FIRST_LEADER: Duration = Duration::from_secs(20);
 /// A client for the keyspace routes of the admin API.
 pub(super) struct Nodes<'a> {
     pub(super) admin: Endpoints,
-    operator: &'a Operator,
+    operator: &'a AdminCredentials,
 }
 
 impl<'a> Nodes<'a> {
-    pub(super) fn new(named: &Endpoints, operator: &'a Operator) -> Nodes<'a> {
+    pub(super) fn new(named: &Endpoints, operator: &'a AdminCredentials) -> Nodes<'a> {
         let mut admin = named.clone();
         // An endpoint may name a keyspace, but these routes belong to the node as a whole.
         for endpoint in &mut admin.endpoints {
-            *endpoint = parted(endpoint).0.to_owned();
+            *endpoint = split_keyspace(endpoint).0.to_owned();
         }
         Nodes { admin, operator }
     }
@@ -37,7 +37,7 @@ impl<'a> Nodes<'a> {
     /// Tries each node until one accepts the request or rejects it permanently. Returns the node's remark, if it made
     /// one.
     pub(super) fn ask(&self, wish: &KeyspaceRequest) -> Result<Option<String>> {
-        self.admin.trust.rule();
+        self.admin.trust.install();
         let json = serde_json::to_string(wish)?;
         let mut reasons = Vec::new();
         for endpoint in &self.admin.endpoints {
@@ -65,18 +65,18 @@ impl<'a> Nodes<'a> {
     }
 
     /// Returns the keyspace's status at every member that can be reached.
-    pub(super) fn live(&self, name: &str) -> Result<Live> {
+    pub(super) fn live(&self, name: &str) -> Result<ClusterStatus> {
         let mut admin = self.admin.clone();
         for endpoint in &mut admin.endpoints {
             *endpoint = in_keyspace(endpoint, name)?;
         }
-        Ok(Live::ask_all(&admin)?)
+        Ok(ClusterStatus::fetch_all(&admin)?)
     }
 
     /// Returns the keyspace's status from each node that responds, or `None` for a node that does not know the
     /// keyspace.
     fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
-        self.admin.trust.rule();
+        self.admin.trust.install();
         let endpoints = self.admin.endpoints.iter();
         let lists = endpoints.filter_map(|endpoint| seen_by(endpoint, self.admin.timeout).ok());
         lists.map(move |list| list.into_iter().find(|shown| shown.name == name))
@@ -121,7 +121,7 @@ impl<'a> Nodes<'a> {
 /// Returns all keyspaces that a node knows. The list is empty, without even `default`, if the node's version has no
 /// keyspaces.
 pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>> {
-    match fetch(parted(endpoint).0, "/v1/keyspaces", timeout)? {
+    match fetch(split_keyspace(endpoint).0, "/v1/keyspaces", timeout)? {
         (200, text) => {
             serde_json::from_str(&text).map_err(|_| anyhow!("{endpoint}: the response is not a list of keyspaces"))
         }

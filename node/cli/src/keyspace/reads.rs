@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use client::survey::live::Live;
-use client::survey::reads::{trades, writes_per_second};
+use client::survey::live::ClusterStatus;
+use client::survey::reads::{trade_offs, writes_per_second};
 use quorum::everywhere::{LocalReadModel, ReadModeComparison, MeanLatency};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::parse_duration;
@@ -87,7 +87,7 @@ impl Reads {
         let counted = || writes_per_second(&live, nodes.admin.timeout);
         let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(ASSUMED_WRITES);
         let planned = status.reads.planned(rate, write_within);
-        if let Some(trades) = trades(status, &planned, &live.round_trips()) {
+        if let Some(trades) = trade_offs(status, &planned, &live.round_trips()) {
             print_step(output, "info", &table(&trades, &planned));
         }
         if changes && !self.dry_run {
@@ -128,7 +128,7 @@ pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration
     }
 }
 
-fn best_informed(live: &Live) -> &NodeStatus {
+fn best_informed(live: &ClusterStatus) -> &NodeStatus {
     live.leader().unwrap_or(&live.nodes[0].1)
 }
 

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use client::survey::get::keyspace_of;
-use client::survey::live::{Endpoints, Live};
-use client::survey::now::Now;
+use client::survey::live::{Endpoints, ClusterStatus};
+use client::survey::now::Availability;
 use engine::driver::ROLLS_SINCE;
 use paxos::MemberId;
 use quorum::Member;
@@ -32,10 +32,10 @@ pub(super) enum Activity {
 }
 
 /// Queries the nodes for a member's activity. Polls for a few seconds if the result may be about to change.
-pub(super) fn ask(admin: &Endpoints, member: &str) -> Result<(Live, Activity)> {
+pub(super) fn ask(admin: &Endpoints, member: &str) -> Result<(ClusterStatus, Activity)> {
     let started_at = Instant::now();
     loop {
-        let live = Live::ask_all(admin)?;
+        let live = ClusterStatus::fetch_all(admin)?;
         let (activity, is_settled) = judge(&live, Goal::new(live.newest()).find(member)?);
         if is_settled || started_at.elapsed() > SETTLING {
             return Ok((live, activity));
@@ -45,7 +45,7 @@ pub(super) fn ask(admin: &Endpoints, member: &str) -> Result<(Live, Activity)> {
 }
 
 /// Returns whether the member is an initial member of the log, or any node has had contact with it.
-pub(super) fn has_run(live: &Live, member: &Member) -> bool {
+pub(super) fn has_run(live: &ClusterStatus, member: &Member) -> bool {
     let is_founder = |status: &NodeStatus| {
         let mut founders = status.genesis.iter().flat_map(|genesis| &genesis.members);
         founders.any(|founder| MemberId::of(founder) == MemberId::of(member))
@@ -56,7 +56,7 @@ pub(super) fn has_run(live: &Live, member: &Member) -> bool {
 }
 
 /// Returns each node that knows this incarnation, with its report about the member.
-fn reports<'l>(live: &'l Live, member: &'l Member) -> impl Iterator<Item = (&'l NodeStatus, &'l MemberStatus)> {
+fn reports<'l>(live: &'l ClusterStatus, member: &'l Member) -> impl Iterator<Item = (&'l NodeStatus, &'l MemberStatus)> {
     live.nodes.iter().filter_map(|(_, status)| {
         let seen = status.member(member.node.0)?;
         (seen.incarnation == member.incarnation.0).then_some((status, seen))
@@ -64,7 +64,7 @@ fn reports<'l>(live: &'l Live, member: &'l Member) -> impl Iterator<Item = (&'l 
 }
 
 /// Returns the member's activity, and whether that result is final.
-fn judge(live: &Live, member: &Member) -> (Activity, bool) {
+fn judge(live: &ClusterStatus, member: &Member) -> (Activity, bool) {
     let mut informed = reports(live, member)
         .filter(|(_, seen)| seen.started.is_some())
         .peekable();
@@ -72,7 +72,7 @@ fn judge(live: &Live, member: &Member) -> (Activity, bool) {
         // Older versions do not report whether a member has started.
         return (Activity::Away, true);
     }
-    let now = Now::of(live);
+    let now = Availability::evaluate(live);
     let is_connected = !now.down.contains(&member.node);
     if !has_run(live, member) {
         // A node without a leader may have missed the member's start. In a keyspace, a connected node starts by itself

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
 use client::survey::get::keyspace_of;
-use client::survey::live::{Endpoints, Live};
+use client::survey::live::{Endpoints, ClusterStatus};
 use quorum::{Configuration, Member, NodeId, Role};
 use serde_json::json;
 use settings::join::JoinDocument;
@@ -20,7 +20,7 @@ use crate::quorum::apply::walk;
 pub(super) fn add(add: &AddArgs) -> Result<()> {
     let (options, name) = (&add.options, trimmed(&add.name));
     let admin = &options.common.admin;
-    let live = Live::ask(admin)?;
+    let live = ClusterStatus::fetch(admin)?;
     let mut has_run = false;
     if let Some(known) = live.newest().members().iter().find(|member| member.name == name) {
         // The command is being repeated, perhaps because the document was lost or the promotion has not finished.
@@ -32,7 +32,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
                 address = add.address
             );
         }
-        has_run = activity::has_run(&Live::ask_all(admin)?, known);
+        has_run = activity::has_run(&ClusterStatus::fetch_all(admin)?, known);
         if has_run && activity::ask(admin, name)?.1 != Activity::Running {
             bail!(
                 "{name} is already a member, and has run. Start it with its data; if its disk is lost: {}",
@@ -62,7 +62,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
         print_step(options.output, "running", &words);
     } else {
         write(
-            &Live::ask(admin)?,
+            &ClusterStatus::fetch(admin)?,
             name,
             Disk::Empty,
             add.out.as_deref(),
@@ -121,12 +121,12 @@ pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
     if options.dry_run {
         return Ok(());
     }
-    let live = Live::ask(&options.common.admin)?;
+    let live = ClusterStatus::fetch(&options.common.admin)?;
     write(&live, name, Disk::Empty, replace.out.as_deref(), options.output)
 }
 
 pub(super) fn again(join: &JoinAgain) -> Result<()> {
-    let live = Live::ask_all(&join.admin)?;
+    let live = ClusterStatus::fetch_all(&join.admin)?;
     let goal = Goal::new(live.newest());
     let member = goal.find(&join.member)?;
     let name = &member.name;
@@ -162,7 +162,7 @@ fn replacing(admin: &Endpoints, name: &str) -> String {
 }
 
 /// Writes a member's join document.
-fn write(live: &Live, member: &str, disk: Disk, out: Option<&Path>, output: Format) -> Result<()> {
+fn write(live: &ClusterStatus, member: &str, disk: Disk, out: Option<&Path>, output: Format) -> Result<()> {
     let newest = live.newest();
     let goal = Goal::new(newest);
     let member = goal.find(member)?;

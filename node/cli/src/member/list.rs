@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 use clap::Args;
-use client::survey::one_log::OneLog;
+use client::survey::one_log::KeyspaceEndpoints;
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::Format;
-use crate::quorum::live::Live;
+use crate::quorum::live::ClusterStatus;
 
 #[derive(Debug, Args)]
 pub(super) struct List {
@@ -16,11 +16,11 @@ pub(super) struct List {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    admin: OneLog,
+    admin: KeyspaceEndpoints,
 }
 
 pub(super) fn run(list: &List) -> Result<()> {
-    let live = Live::ask_all(&list.admin)?;
+    let live = ClusterStatus::fetch_all(&list.admin)?;
     match list.output {
         Format::Table => {
             let mut table = Builder::default();
@@ -66,7 +66,7 @@ pub(super) fn run(list: &List) -> Result<()> {
 }
 
 /// Returns a node's last chosen slot, from its own status or else from its leader's.
-fn chosen(live: &Live, node: u64) -> Option<u64> {
+fn chosen(live: &ClusterStatus, node: u64) -> Option<u64> {
     let own = live.nodes.iter().find(|(_, status)| status.node == node);
     let own = own.map(|(_, status)| status.chosen);
     own.or_else(|| live.leader()?.member(node)?.chosen)

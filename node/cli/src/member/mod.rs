@@ -12,14 +12,14 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use client::survey::one_log::OneLog;
+use client::survey::one_log::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
 use settings::spelling::{host_and_port, trimmed};
 
 use super::Format;
 use super::output::{change_exit_code, exit_code};
 use super::quorum::apply::{Going, walk};
-use super::quorum::live::Live;
+use super::quorum::live::ClusterStatus;
 use goal::Goal;
 
 /// Shows and changes the members of a running cluster
@@ -189,7 +189,7 @@ struct JoinAgain {
     #[arg(long)]
     has_data: bool,
     #[command(flatten)]
-    admin: OneLog,
+    admin: KeyspaceEndpoints,
 }
 
 /// The options that all member changes share.
@@ -223,17 +223,17 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 /// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
 fn go(options: &How, edit: impl Fn(&Goal<'_>) -> Result<Configuration>) -> Result<()> {
-    let live = Live::ask_all(&options.common.admin)?;
+    let live = ClusterStatus::fetch_all(&options.common.admin)?;
     let after = edit(&Goal::new(live.newest()))?;
     walk(&live, &after, &options.common, options.dry_run, options.output)
 }
 
 fn run_remove(change: &Change) -> Result<()> {
     let options = &change.options;
-    let live = Live::ask_all(&options.common.admin)?;
+    let live = ClusterStatus::fetch_all(&options.common.admin)?;
     let is_gone = Goal::new(live.newest()).find(&change.member).is_err();
     let was_there = live
-        .older()
+        .previous()
         .is_some_and(|older| Goal::new(&older).find(&change.member).is_ok());
     if is_gone && was_there {
         // The command is being repeated, and the earlier change has not finished.

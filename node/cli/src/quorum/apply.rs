@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use client::survey::get::Operator;
-use client::survey::one_log::OneLog;
+use client::survey::get::AdminCredentials;
+use client::survey::one_log::KeyspaceEndpoints;
 use quorum::{Configuration, ChangeObstacle};
 
 use settings::{parse_duration, text};
 
 use super::comparison::Comparison;
 use super::danger::{Accepted, Danger, UnacceptedRisksError};
-use super::live::Live;
-use super::now::Now;
+use super::live::ClusterStatus;
+use super::now::Availability;
 use super::show::standing;
 use super::steps::Way;
 use super::target::target;
@@ -64,7 +64,7 @@ pub(super) struct Apply {
 #[derive(Debug, Args)]
 pub(crate) struct Going {
     #[command(flatten)]
-    pub(crate) operator: Operator,
+    pub(crate) operator: AdminCredentials,
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     pub(crate) accept: Vec<Accepted>,
@@ -72,7 +72,7 @@ pub(crate) struct Going {
     #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     pub(crate) wait: Duration,
     #[command(flatten)]
-    pub(crate) admin: OneLog,
+    pub(crate) admin: KeyspaceEndpoints,
 }
 
 pub(super) fn run(apply: &Apply) -> ExitCode {
@@ -80,7 +80,7 @@ pub(super) fn run(apply: &Apply) -> ExitCode {
         Ok(input) => input,
         Err(error) => return invalid_usage("quorum apply", error),
     };
-    let done = Live::ask_all(&apply.common.admin)
+    let done = ClusterStatus::fetch_all(&apply.common.admin)
         .map_err(anyhow::Error::from)
         .and_then(|live| {
             let after = target(&name, &text, live.newest()).map_err(|faults| {
@@ -93,7 +93,7 @@ pub(super) fn run(apply: &Apply) -> ExitCode {
 }
 
 /// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
-pub(crate) fn walk(live: &Live, after: &Configuration, common: &Going, dry_run: bool, output: Format) -> Result<()> {
+pub(crate) fn walk(live: &ClusterStatus, after: &Configuration, common: &Going, dry_run: bool, output: Format) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
         if output == Format::Table {
@@ -109,7 +109,7 @@ pub(crate) fn walk(live: &Live, after: &Configuration, common: &Going, dry_run: 
             before,
             after,
             round_trips: &round_trips,
-            down: &Now::of(live).away(),
+            down: &Availability::evaluate(live).unavailable(),
         };
         match output {
             Format::Table => print!("{}", comparison.table()),
@@ -122,14 +122,14 @@ pub(crate) fn walk(live: &Live, after: &Configuration, common: &Going, dry_run: 
         return Ok(());
     }
     let way = Way {
-        whom: &live.whom(&common.admin),
+        whom: &live.known_endpoints(&common.admin),
         named: &common.admin,
         operator: &common.operator,
         accept: &common.accept,
         patience: common.wait,
         output,
     };
-    way.go(before, live.older().as_ref().unwrap_or(before), after)
+    way.go(before, live.previous().as_ref().unwrap_or(before), after)
 }
 
 /// Fails if the change is invalid, or has risks that are not accepted. New voters are not an obstacle, because they

@@ -6,7 +6,7 @@
 //! but seldom intended.
 
 use clap::ValueEnum;
-use client::survey::region::newly_decisive;
+use client::survey::region::new_region_risk;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, NodeSet, ChangeObstacle, Phase, QuorumSystem};
 use server::http::reconfigure::Risk;
@@ -128,7 +128,7 @@ pub(crate) fn dangers(before: &Configuration, after: &Configuration, down: &[Nod
             });
         }
     }
-    if let Some(sentence) = newly_decisive(before, after) {
+    if let Some(sentence) = new_region_risk(before, after) {
         dangers.push(Danger {
             sentence,
             name: Accepted::OneRegion,

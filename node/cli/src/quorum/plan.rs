@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::survey::get::keyspace_of;
-use client::survey::one_log::OneLog;
+use client::survey::one_log::KeyspaceEndpoints;
 use client::survey::reads::writes_per_second;
 use quorum::latency::RoundTrips;
 use quorum::planner::{PlanChoice, ClientShare, FailureCounts, Plan as Planned, PlanRequest, evaluate, plan};
@@ -17,7 +17,7 @@ use serde_json::json;
 use settings::{document, genesis, parse_duration};
 use status::ReadsStatus;
 
-use super::live::Live;
+use super::live::ClusterStatus;
 use super::plan_table::{commands, table};
 use crate::Format;
 use crate::keyspace::reads::{ASSUMED_WRITES, Writes};
@@ -89,7 +89,7 @@ pub(super) struct Plan {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    admin: OneLog,
+    admin: KeyspaceEndpoints,
 }
 
 /// The nodes to plan for, and what is known about the running cluster.
@@ -170,7 +170,7 @@ impl Plan {
         if let Some(file) = &self.file {
             return Ok(Ground::planned(in_file(file)?));
         }
-        let live = Live::ask(&self.admin).map_err(|error| {
+        let live = ClusterStatus::fetch(&self.admin).map_err(|error| {
             anyhow!(
                 "{error}\nTo plan without a running cluster, list the nodes: \
                  --regions us-east-1,eu-west-1,ap-northeast-1 --nodes 2,2,1"

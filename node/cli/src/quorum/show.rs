@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use clap::Args;
-use client::survey::one_log::OneLog;
+use client::survey::one_log::KeyspaceEndpoints;
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -12,8 +12,8 @@ use tabled::settings::Style;
 use super::comparison::{millis, predictions_json};
 use super::describe;
 use super::estimate::predict;
-use super::live::Live;
-use super::now::Now;
+use super::live::ClusterStatus;
+use super::now::Availability;
 use crate::Format;
 
 #[derive(Debug, Args)]
@@ -32,11 +32,11 @@ pub(super) struct Show {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    admin: OneLog,
+    admin: KeyspaceEndpoints,
 }
 
 pub(super) fn run(show: &Show) -> ExitCode {
-    let live = match Live::ask_all(&show.admin) {
+    let live = match ClusterStatus::fetch_all(&show.admin) {
         Ok(live) => live,
         Err(reason) => {
             eprintln!("synod quorum show: {reason}");
@@ -47,23 +47,23 @@ pub(super) fn run(show: &Show) -> ExitCode {
         Format::Table => print!("{}", table(&live)),
         Format::Json => println!("{:#}", to_json(&live)),
     }
-    for reason in &live.silent {
+    for reason in &live.failures {
         eprintln!("synod quorum show: {reason}");
     }
     ExitCode::SUCCESS
 }
 
-fn table(live: &Live) -> String {
+fn table(live: &ClusterStatus) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
     let _ = write(live, &mut text);
     text
 }
 
-fn write(live: &Live, out: &mut String) -> std::fmt::Result {
+fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
     let newest = live.newest();
-    let now = Now::of(live);
-    writeln!(out, "{}", now.sentence())?;
+    let now = Availability::evaluate(live);
+    writeln!(out, "{}", now.summary())?;
     writeln!(out, "epoch {}: {}", newest.epoch(), standing(live))?;
     let mut members = Builder::default();
     members.push_record(["member", "region", "zone", "role", "incarnation", "peer address"]);
@@ -101,7 +101,7 @@ fn write(live: &Live, out: &mut String) -> std::fmt::Result {
         counted(live.nodes.len())
     )?;
     writeln!(out, "{}", times.build().with(Style::sharp()))?;
-    let unheard: Vec<&str> = live.unheard().iter().map(|member| member.name.as_str()).collect();
+    let unheard: Vec<&str> = live.missing_members().iter().map(|member| member.name.as_str()).collect();
     if unknown && !unheard.is_empty() {
         writeln!(
             out,
@@ -120,7 +120,7 @@ fn counted(nodes: usize) -> String {
 }
 
 /// Describes whether the newest configuration is in force yet.
-pub(super) fn standing(live: &Live) -> String {
+pub(super) fn standing(live: &ClusterStatus) -> String {
     let (from, chosen) = (live.newest_from(), live.chosen());
     if chosen + 1 >= from {
         format!("in force since slot {from}")
@@ -129,14 +129,14 @@ pub(super) fn standing(live: &Live) -> String {
     }
 }
 
-fn to_json(live: &Live) -> Value {
+fn to_json(live: &ClusterStatus) -> Value {
     let newest = live.newest();
     let mut json = describe::to_json(newest);
     json["epoch"] = json!(newest.epoch());
     json["from_slot"] = json!(live.newest_from());
     json["in_force"] = json!(live.chosen() + 1 >= live.newest_from());
     json["leader"] = json!(live.leader().map(|status| status.node));
-    json["now"] = Now::of(live).json();
+    json["now"] = Availability::evaluate(live).json();
     json["predictions"] = predictions_json(&predict(newest, &live.round_trips()));
     json
 }

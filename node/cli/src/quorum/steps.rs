@@ -8,7 +8,7 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use client::survey::get::{Operator, parted, post};
+use client::survey::get::{AdminCredentials, split_keyspace, post};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use server::http::reconfigure::{ChangeRequest, Said};
 use status::NodeStatus;
 
 use super::danger::Accepted;
-use super::live::{Endpoints, Live};
+use super::live::{Endpoints, ClusterStatus};
 use crate::Format;
 use crate::keyspace::{Following, Stuck};
 
@@ -35,7 +35,7 @@ pub(crate) struct Way<'a> {
     /// and must not receive the admin token.
     pub(crate) named: &'a Endpoints,
     /// The admin credentials.
-    pub(crate) operator: &'a Operator,
+    pub(crate) operator: &'a AdminCredentials,
     /// The accepted risks.
     pub(crate) accept: &'a [Accepted],
     /// How long to wait. After that the command fails and leaves the change unfinished.
@@ -129,7 +129,7 @@ impl Way<'_> {
                     told.last_wait
                 );
             }
-            match Live::ask(self.whom) {
+            match ClusterStatus::fetch(self.whom) {
                 Err(error) => told.waiting(&error.to_string()),
                 Ok(live) if live.newest().epoch() < expected.epoch() => {
                     told.waiting("the nodes have not learned of the change yet")
@@ -178,12 +178,12 @@ impl Way<'_> {
 
     fn is_about_a_keyspace(&self) -> bool {
         let mut endpoints = self.whom.endpoints.iter();
-        endpoints.any(|endpoint| !parted(endpoint).1.is_empty())
+        endpoints.any(|endpoint| !split_keyspace(endpoint).1.is_empty())
     }
 
     /// Returns the stuck keyspaces once every keyspace has either adopted the cluster's members or is stuck, and `None`
     /// until then.
-    fn keyspaces_follow(&self, live: &Live, following: &mut Following, told: &mut Reported) -> Option<Vec<Stuck>> {
+    fn keyspaces_follow(&self, live: &ClusterStatus, following: &mut Following, told: &mut Reported) -> Option<Vec<Stuck>> {
         if self.is_about_a_keyspace() {
             return Some(Vec::new());
         }
@@ -194,7 +194,7 @@ impl Way<'_> {
     }
 
     /// Requests a configuration. Returns true if it was chosen, and false if the request must be repeated.
-    fn ask(&self, live: &Live, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
+    fn ask(&self, live: &ClusterStatus, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
         let leader = live.leader().map(|status| status.node);
         let leads = |status: &NodeStatus| Some(status.node) == leader;
         let named = || {
@@ -204,7 +204,7 @@ impl Way<'_> {
         };
         let whom = named().find(|(_, status)| leads(status)).or(named().next());
         let Some((endpoint, _)) = whom else {
-            told.waiting(&format!("no endpoint responds: {}", live.silent.join("; ")));
+            told.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));
             std::thread::sleep(POLL);
             return Ok(false);
         };
@@ -240,7 +240,7 @@ impl Way<'_> {
             }
             Said::Refused { reason, again: false } => {
                 // An earlier request for the same change may have succeeded without its response arriving.
-                let live = Live::ask(self.whom);
+                let live = ClusterStatus::fetch(self.whom);
                 if live.is_ok_and(|live| live.newest() == configuration) {
                     Ok(true)
                 } else {
@@ -262,7 +262,7 @@ impl Way<'_> {
         let started_at = Instant::now();
         while started_at.elapsed() < SETTLING {
             std::thread::sleep(POLL);
-            if let Ok(live) = Live::ask(self.whom)
+            if let Ok(live) = ClusterStatus::fetch(self.whom)
                 && live.newest() == configuration
             {
                 return Ok(true);
@@ -276,7 +276,7 @@ impl Way<'_> {
     }
 
     /// Reports the progress of the newest configuration; returns whether the change is complete.
-    fn watch(&self, live: &Live, told: &mut Reported) -> bool {
+    fn watch(&self, live: &ClusterStatus, told: &mut Reported) -> bool {
         let (epoch, from, chosen) = (live.newest().epoch().0, live.newest_from(), live.chosen());
         if told.chosen != Some(epoch) {
             told.chosen = Some(epoch);
@@ -361,7 +361,7 @@ fn tell_who_left(told: &Reported, before: &Configuration, after: &Configuration,
 
 /// Returns whether the previous configuration is still needed, according to the leader or, without a leader, to all
 /// nodes that responded.
-fn is_changing(live: &Live) -> bool {
+fn is_changing(live: &ClusterStatus) -> bool {
     match live.leader() {
         Some(leader) => leader.is_changing(),
         None => live.nodes.iter().all(|(_, status)| status.is_changing()),
@@ -369,7 +369,7 @@ fn is_changing(live: &Live) -> bool {
 }
 
 /// Returns the next configuration on the way to `goal`, or the condition to wait for first.
-fn next(live: &Live, goal: &Configuration) -> Result<Next> {
+fn next(live: &ClusterStatus, goal: &Configuration) -> Result<Next> {
     let newest = live.newest();
     let next = newest.next_step_towards(goal)?;
     if let Some(leader) = live.leader() {

@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 use archive::{Facts, Steps};
 use clap::Args;
-use client::survey::get::parted;
+use client::survey::get::split_keyspace;
 use engine::capacity::{Capacity, CapacityError, KEYSPACE_BYTES};
 use server::http::copy::Terms;
 use settings::keyspace::{DEFAULT, check_name};
@@ -41,12 +41,12 @@ impl Target {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<Facts> {
         let nodes = &self.admin.nodes;
-        nodes.trust.rule();
+        nodes.trust.install();
         if name != DEFAULT {
             check_name(name)?;
         }
         let mut sender = Sender::new(name, &self.admin)?;
-        let endpoints = nodes.endpoints.iter().map(|endpoint| parted(endpoint).0.to_owned());
+        let endpoints = nodes.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0.to_owned());
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
         let steps = Steps::check(file, bump, terms(&endpoints, nodes.timeout)?.max_request_bytes)?;

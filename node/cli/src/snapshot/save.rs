@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupFolder, Facts};
 use clap::{ArgGroup, Args};
-use client::reach::{Login, Trust};
-use client::survey::get::{Operator, download, get, in_keyspace, parted};
+use client::reach::{LoginOptions, TlsOptions};
+use client::survey::get::{AdminCredentials, download, get, in_keyspace, split_keyspace};
 use serde_json::json;
 use server::http::BACKUP;
 use settings::keyspace::{DEFAULT, check_name};
@@ -47,14 +47,14 @@ pub(super) struct Save {
     keyspace: Option<String>,
 
     #[command(flatten)]
-    operator: Operator,
+    operator: AdminCredentials,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    trust: Trust,
+    trust: TlsOptions,
     #[command(flatten)]
-    login: Login,
+    login: LoginOptions,
 }
 
 /// A function that downloads a backup into the given file.
@@ -63,7 +63,7 @@ type Fetch<'f> = dyn Fn(&Path) -> Result<Facts> + 'f;
 impl Save {
     /// Saves the backups, and returns the summary to print.
     pub(super) fn run(&self) -> Result<String> {
-        self.trust.rule();
+        self.trust.install();
         let fetch = |file: &Path| match &self.keyspace {
             Some(name) => self.as_operator(name, file),
             None => self.as_client(file),
@@ -91,7 +91,7 @@ impl Save {
     }
 
     fn as_client(&self, file: &Path) -> Result<Facts> {
-        self.login.rule()?;
+        self.login.install()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -178,7 +178,7 @@ impl Save {
     /// from etcd.
     fn others(&self) -> Result<BTreeSet<String>> {
         let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.admin_endpoints());
-        for (node, _) in nodes.iter().map(|node| parted(node)) {
+        for (node, _) in nodes.iter().map(|node| split_keyspace(node)) {
             let read =
                 |text: String| serde_json::from_str::<Vec<KeyspaceStatus>>(&text).with_context(|| node.to_owned());
             match get(node, "/v1/keyspaces", SILENCE)

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::builder::PossibleValue;
 use clap::{Args, ValueEnum};
-use client::reach::{ConnectError, ForeignEndpoint, Login, Trust};
-use client::survey::get::Operator;
+use client::reach::{ConnectError, ServerAddress, LoginOptions, TlsOptions};
+use client::survey::get::AdminCredentials;
 use client::survey::live::Endpoints;
 use settings::keyspace::{DEFAULT, check_name};
 use settings::{parse_bytes, parse_duration};
@@ -134,9 +134,9 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     dial_timeout: Option<Duration>,
     #[command(flatten)]
-    pub(super) trust: Trust,
+    pub(super) trust: TlsOptions,
     #[command(flatten)]
-    pub(super) login: Login,
+    pub(super) login: LoginOptions,
     #[command(flatten)]
     synod: Synod,
 }
@@ -157,7 +157,7 @@ struct Synod {
     )]
     endpoints: Vec<String>,
     #[command(flatten)]
-    operator: Operator,
+    operator: AdminCredentials,
     /// Like --cacert, but for the Synod nodes
     #[arg(long, value_name = "FILE")]
     synod_cacert: Option<PathBuf>,
@@ -203,11 +203,11 @@ impl Arguments {
 
     pub(super) fn whom(&self) -> Whom {
         let synod = &self.synod;
-        let trust = Trust {
+        let trust = TlsOptions {
             cacert: synod.synod_cacert.clone(),
             cert: synod.synod_cert.clone(),
             key: synod.synod_key.clone(),
-            ..Trust::default()
+            ..TlsOptions::default()
         };
         let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout());
         Whom {
@@ -222,7 +222,7 @@ impl Arguments {
 }
 
 fn url(text: &str) -> Result<String, ConnectError> {
-    text.parse::<ForeignEndpoint>().map(|_| text.trim().to_owned())
+    text.parse::<ServerAddress>().map(|_| text.trim().to_owned())
 }
 
 fn name(text: &str) -> Result<String> {

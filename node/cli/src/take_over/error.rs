@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use client::reach::{ConnectError, innermost};
+use client::reach::{ConnectError, root_cause};
 use thiserror::Error;
 use tonic::{Code, Status};
 
@@ -50,7 +50,7 @@ impl From<Status> for CallError {
                 Some(ConnectError::Network(reason)) => CallError::Unreachable(reason),
                 Some(ConnectError::Closed) => CallError::Disconnected("the connection was closed".to_owned()),
                 Some(error) => CallError::Tls(error),
-                None => CallError::Disconnected(innermost(cause)),
+                None => CallError::Disconnected(root_cause(cause)),
             };
         }
         let (code, text) = (status.code(), status.message().to_owned());

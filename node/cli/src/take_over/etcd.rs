@@ -7,7 +7,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use client::reach::login::Credentials;
-use client::reach::{ConnectError, ForeignServer, Trust};
+use client::reach::{ConnectError, Connector, TlsOptions};
 use futures_util::future::{join_all, try_join_all, try_join3};
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::cluster_client::ClusterClient;
@@ -41,7 +41,7 @@ pub(super) struct Etcd {
     preferred: AtomicUsize,
     /// The cluster ID, or 0 until it is known. A response with another cluster ID is an error.
     pub(super) cluster: u64,
-    trust: Trust,
+    trust: TlsOptions,
     user: Option<Credentials>,
     token: Token,
     /// The timeout for a small request.
@@ -50,7 +50,7 @@ pub(super) struct Etcd {
 
 struct Member {
     url: String,
-    server: ForeignServer,
+    server: Connector,
     channel: Channel,
 }
 
@@ -94,7 +94,7 @@ pub(super) fn all_keys() -> RangeRequest {
 
 impl Etcd {
     /// Creates a client without members.
-    pub(super) fn new(trust: Trust, user: Option<Credentials>, timeout: Duration) -> std::io::Result<Etcd> {
+    pub(super) fn new(trust: TlsOptions, user: Option<Credentials>, timeout: Duration) -> std::io::Result<Etcd> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
@@ -114,7 +114,7 @@ impl Etcd {
     /// Adds a member. The connection is opened on the first request.
     pub(super) fn add(&mut self, url: &str) -> Result<(), ConnectError> {
         let _within = self.runtime.enter();
-        let server = ForeignServer::new(url, &self.trust, self.timeout())?;
+        let server = Connector::new(url, &self.trust, self.timeout())?;
         let (url, channel) = (url.to_owned(), server.channel()?);
         self.members.push(Member { url, server, channel });
         Ok(())
@@ -134,7 +134,7 @@ impl Etcd {
         &self.members[member].url
     }
 
-    pub(super) fn server(&self, member: usize) -> &ForeignServer {
+    pub(super) fn server(&self, member: usize) -> &Connector {
         &self.members[member].server
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use client::survey::get::{get, in_keyspace};
-use client::survey::live::Live;
+use client::survey::live::ClusterStatus;
 use indicatif::{DecimalBytes, HumanCount};
 use proto::etcdserverpb::{AlarmType, Member, StatusResponse};
 use status::{KeyspaceStatus, NodeStatus};
@@ -109,7 +109,7 @@ fn cluster_of(status: &StatusResponse) -> u64 {
 /// Fails if the supposed old etcd is a keyspace of this cluster.
 pub(super) fn check_foreign(
     status: &StatusResponse,
-    live: &Live,
+    live: &ClusterStatus,
     all: &[KeyspaceStatus],
     timeout: Duration,
 ) -> Result<()> {
@@ -170,7 +170,7 @@ impl Look {
     }
 
     /// Returns what blocks a migration into a keyspace. `mirror` is the keyspace's existing mirror, if it has one.
-    pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &Live) -> Vec<String> {
+    pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &ClusterStatus) -> Vec<String> {
         let is_foreign = |alarm: &u64| mirror.is_none_or(|mirror| !mirror.has_fence(*alarm));
         let foreign = self.alarms.of(AlarmType::Corrupt).find(is_foreign);
         let mut obstacles: Vec<String> = foreign.map(foreign_alarm).into_iter().collect();

@@ -34,8 +34,8 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow, bail};
 use client::reach::login::Credentials;
-use client::survey::get::{in_keyspace, parted};
-use client::survey::live::Live;
+use client::survey::get::{in_keyspace, split_keyspace};
+use client::survey::live::ClusterStatus;
 use status::KeyspaceStatus;
 use storage::machine::{CopyProgress, MirrorRejection, MirrorOrigin};
 
@@ -68,7 +68,7 @@ struct Move<'a> {
     name: &'a str,
     admin: &'a Whom,
     /// The status of the nodes in the keyspace `default`.
-    live: Live,
+    live: ClusterStatus,
     keyspaces: Vec<KeyspaceStatus>,
     /// The cluster's `limits.max_request_bytes`.
     largest: usize,
@@ -85,11 +85,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 
 impl<'a> Move<'a> {
     fn find(arguments: &'a Arguments, admin: &'a Whom) -> Result<Move<'a>> {
-        admin.nodes.trust.rule_alone();
+        admin.nodes.trust.install_ignoring_environment();
         let mut nodes = admin.nodes.clone();
-        (nodes.endpoints.iter_mut()).for_each(|endpoint| *endpoint = parted(endpoint).0.to_owned());
+        (nodes.endpoints.iter_mut()).for_each(|endpoint| *endpoint = split_keyspace(endpoint).0.to_owned());
         let largest = terms(&nodes.endpoints, nodes.timeout)?.max_request_bytes;
-        let mut live = Live::ask_all(&nodes)?;
+        let mut live = ClusterStatus::fetch_all(&nodes)?;
         // A partitioned node has stale state, so ask the most current node first.
         live.nodes
             .sort_by_key(|(_, node)| std::cmp::Reverse((node.has_healthy_leader(), node.applied)));

@@ -18,7 +18,7 @@ pub struct Endpoint {
 impl Endpoint {
     /// Returns whether this is a loopback address without a scheme.
     #[must_use]
-    pub fn is_here(&self) -> bool {
+    pub fn is_local(&self) -> bool {
         let address: Option<IpAddr> = self.host.parse().ok();
         let here = address.map_or(self.host.eq_ignore_ascii_case("localhost"), |address| {
             address.is_loopback()
@@ -29,7 +29,7 @@ impl Endpoint {
     /// Replaces the host name by its IP address if that is a loopback address. A node that accepts changes only from
     /// its own machine rejects host names, to prevent DNS rebinding attacks.
     #[must_use]
-    pub fn by_address(&self) -> Endpoint {
+    pub fn resolve_loopback(&self) -> Endpoint {
         let addresses = (self.host.as_str(), self.port).to_socket_addrs();
         let first = addresses.ok().and_then(|mut addresses| addresses.next());
         let mut endpoint = self.clone();
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_to_write_an_endpoint_is_understood() {
+    fn parses_every_endpoint_form() {
         for (text, shown, encrypted) in [
             ("127.0.0.1:2379", "127.0.0.1:2379", None),
             (" db-1.example:2379/ ", "db-1.example:2379", None),
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_of_this_machine_is_called_by_its_address_and_others_by_their_name() {
+    fn only_loopback_names_are_resolved() {
         for (text, called, here) in [
             ("127.0.0.1:7480", "127.0.0.1:7480", true),
             ("[::1]:7480", "[::1]:7480", true),
@@ -125,17 +125,17 @@ mod tests {
         ] {
             let endpoint: Endpoint = text.parse().expect(text);
             assert_eq!(
-                (endpoint.by_address().to_string().as_str(), endpoint.is_here()),
+                (endpoint.resolve_loopback().to_string().as_str(), endpoint.is_local()),
                 (called, here),
                 "{text}"
             );
         }
         let local: Endpoint = "localhost:7480".parse().expect("a name");
-        assert!(local.is_here() && local.by_address().host.parse::<IpAddr>().is_ok());
+        assert!(local.is_local() && local.resolve_loopback().host.parse::<IpAddr>().is_ok());
     }
 
     #[test]
-    fn nonsense_is_told_with_the_reason() {
+    fn invalid_endpoints_are_rejected_with_a_reason() {
         for (text, reason) in [
             ("", "has no port"),
             ("db", "has no port"),

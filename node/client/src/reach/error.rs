@@ -42,7 +42,7 @@ pub enum ConnectError {
 
 impl ConnectError {
     /// Classifies the I/O error of an operation that ran with this timeout.
-    pub(super) fn of(error: &io::Error, timeout: Duration) -> ConnectError {
+    pub(super) fn from_io(error: &io::Error, timeout: Duration) -> ConnectError {
         if let Some(tls) = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
             return ConnectError::Tls(tls.clone());
         }

@@ -18,32 +18,32 @@ use tonic::codegen::Service;
 use tonic::transport::Channel;
 
 use super::http1::{self, HttpError};
-use super::{AsyncStream, ConnectError, Endpoint, EndpointError, HTTP2, TlsConfigError, Trust, trust};
+use super::{AsyncStream, ConnectError, Endpoint, EndpointError, ALPN_HTTP2, TlsConfigError, TlsOptions, trust};
 
 /// The HTTP/2 flow-control window of one stream, in bytes.
-const WINDOW: u32 = 8 << 20;
+const STREAM_WINDOW_BYTES: u32 = 8 << 20;
 
 /// The interval and timeout of HTTP/2 keep-alive pings. etcd rejects intervals below 5 s.
-const PING: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum number of bytes to read from an HTTP response body.
-const MAX_RESPONSE: usize = 64 << 10;
+const MAX_RESPONSE_BYTES: usize = 64 << 10;
 
 /// An endpoint in etcdctl's syntax: an [`Endpoint`], or a Unix socket as `unix://PATH` or `unixs://PATH`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ForeignEndpoint {
+pub struct ServerAddress {
     /// For a Unix socket, the host is the name that the server certificate must contain.
     endpoint: Endpoint,
     socket: Option<PathBuf>,
 }
 
-impl FromStr for ForeignEndpoint {
+impl FromStr for ServerAddress {
     type Err = ConnectError;
 
-    fn from_str(text: &str) -> Result<ForeignEndpoint, ConnectError> {
+    fn from_str(text: &str) -> Result<ServerAddress, ConnectError> {
         let Some((scheme @ ("unix" | "unixs"), path)) = text.trim().split_once(':') else {
             let endpoint = text.parse()?;
-            return Ok(ForeignEndpoint { endpoint, socket: None });
+            return Ok(ServerAddress { endpoint, socket: None });
         };
         let path = path.strip_prefix("//").unwrap_or(path);
         let host = path.rsplit('/').next().and_then(|file| file.split(':').next());
@@ -55,11 +55,11 @@ impl FromStr for ForeignEndpoint {
             port: 0,
         };
         let socket = Some(path.into());
-        Ok(ForeignEndpoint { endpoint, socket })
+        Ok(ServerAddress { endpoint, socket })
     }
 }
 
-impl fmt::Display for ForeignEndpoint {
+impl fmt::Display for ServerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.socket {
             Some(_) => f.write_str("localhost"),
@@ -70,20 +70,20 @@ impl fmt::Display for ForeignEndpoint {
 
 /// Opens connections to one server, with a given CA certificate and client certificate.
 #[derive(Clone)]
-pub struct ForeignServer {
-    address: ForeignEndpoint,
-    trust: Trust,
+pub struct Connector {
+    address: ServerAddress,
+    trust: TlsOptions,
     timeout: Duration,
 }
 
-impl ForeignServer {
+impl Connector {
     /// Validates the endpoint and the files of `trust`, without connecting. `timeout` applies to each step of a
     /// connection attempt.
-    pub fn new(endpoint: &str, trust: &Trust, timeout: Duration) -> Result<ForeignServer, ConnectError> {
-        let address: ForeignEndpoint = endpoint.parse()?;
-        trust.towards(&address.endpoint, &[])?;
+    pub fn new(endpoint: &str, trust: &TlsOptions, timeout: Duration) -> Result<Connector, ConnectError> {
+        let address: ServerAddress = endpoint.parse()?;
+        trust.config_for(&address.endpoint, &[])?;
         let trust = trust.clone();
-        Ok(ForeignServer {
+        Ok(Connector {
             address,
             trust,
             timeout,
@@ -91,9 +91,9 @@ impl ForeignServer {
     }
 
     /// Creates a connector to a node, with the TLS options of this process.
-    pub(crate) fn for_node(endpoint: &Endpoint, timeout: Duration) -> ForeignServer {
-        ForeignServer {
-            address: ForeignEndpoint {
+    pub(crate) fn for_node(endpoint: &Endpoint, timeout: Duration) -> Connector {
+        Connector {
+            address: ServerAddress {
                 endpoint: endpoint.clone(),
                 socket: None,
             },
@@ -103,8 +103,8 @@ impl ForeignServer {
     }
 
     /// Replaces the TLS options.
-    pub(crate) fn with_tls(self, trust: Trust) -> ForeignServer {
-        ForeignServer { trust, ..self }
+    pub(crate) fn with_tls(self, trust: TlsOptions) -> Connector {
+        Connector { trust, ..self }
     }
 
     pub(super) fn channel_builder(&self) -> Result<tonic::transport::Endpoint, EndpointError> {
@@ -116,10 +116,10 @@ impl ForeignServer {
     /// source chain. Must be called within a tokio runtime.
     pub fn channel(&self) -> Result<Channel, ConnectError> {
         let builder = (self.channel_builder()?)
-            .initial_stream_window_size(WINDOW)
-            .initial_connection_window_size(4 * WINDOW)
-            .http2_keep_alive_interval(PING)
-            .keep_alive_timeout(PING);
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(4 * STREAM_WINDOW_BYTES)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_INTERVAL);
         Ok(builder.connect_with_connector_lazy(self.clone()))
     }
 
@@ -138,18 +138,18 @@ impl ForeignServer {
         })?;
         let mut body = Vec::new();
         // An incomplete body is enough for the caller, so read errors are ignored.
-        while body.len() < MAX_RESPONSE
+        while body.len() < MAX_RESPONSE_BYTES
             && let Ok(Some(chunk)) = response.chunk().await
         {
             body.extend_from_slice(&chunk);
         }
-        body.truncate(MAX_RESPONSE);
+        body.truncate(MAX_RESPONSE_BYTES);
         Ok((response.status(), String::from_utf8_lossy(&body).into_owned()))
     }
 
     /// Opens a connection. If it uses TLS, the handshake offers the ALPN `protocols`.
     pub async fn dial(&self, protocols: &[&[u8]]) -> Result<Box<dyn AsyncStream>, ConnectError> {
-        let config = self.trust.towards(&self.address.endpoint, protocols)?;
+        let config = self.trust.config_for(&self.address.endpoint, protocols)?;
         let stream: Box<dyn AsyncStream> = match &self.address.socket {
             Some(path) => Box::new(self.with_timeout(UnixStream::connect(path)).await?),
             None => Box::new(self.connect_tcp().await?),
@@ -180,13 +180,13 @@ impl ForeignServer {
 
     async fn with_timeout<T>(&self, operation: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
         match tokio::time::timeout(self.timeout, operation).await {
-            Ok(result) => result.map_err(|error| ConnectError::of(&error, self.timeout)),
+            Ok(result) => result.map_err(|error| ConnectError::from_io(&error, self.timeout)),
             Err(_) => Err(ConnectError::Timeout(self.timeout)),
         }
     }
 }
 
-impl Service<Uri> for ForeignServer {
+impl Service<Uri> for Connector {
     type Response = TokioIo<Box<dyn AsyncStream>>;
     type Error = Box<dyn Error + Send + Sync>;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
@@ -197,7 +197,7 @@ impl Service<Uri> for ForeignServer {
 
     fn call(&mut self, _: Uri) -> Self::Future {
         let server = self.clone();
-        Box::pin(async move { Ok(TokioIo::new(server.dial(HTTP2).await?)) })
+        Box::pin(async move { Ok(TokioIo::new(server.dial(ALPN_HTTP2).await?)) })
     }
 }
 
@@ -206,16 +206,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sockets_are_named_as_for_etcdctl() {
+    fn parses_unix_sockets_like_etcdctl() {
         for (text, path, host, encrypted) in [
             ("unix:///run/etcd.sock", "/run/etcd.sock", "etcd.sock", None),
             ("unix://localhost:2379", "localhost:2379", "localhost", None),
             ("unixs:dir/etcd:1", "dir/etcd:1", "etcd", Some(true)),
         ] {
-            let ForeignEndpoint { endpoint, socket } = text.parse().expect(text);
+            let ServerAddress { endpoint, socket } = text.parse().expect(text);
             assert_eq!(socket, Some(path.into()));
             assert_eq!((endpoint.host.as_str(), endpoint.encrypted), (host, encrypted));
         }
-        assert!("unix://".parse::<ForeignEndpoint>().is_err());
+        assert!("unix://".parse::<ServerAddress>().is_err());
     }
 }

@@ -11,7 +11,7 @@ use thiserror::Error;
 use tokio::task::JoinHandle;
 
 use super::error::find_source;
-use super::{AsyncStream, ConnectError, innermost};
+use super::{AsyncStream, ConnectError, root_cause};
 
 /// An HTTP request got no complete response. The message does not name the endpoint.
 #[derive(Clone, Debug, Error)]
@@ -39,9 +39,9 @@ impl HttpError {
             return HttpError::NotHttp;
         }
         HttpError::Connection(match find_source::<io::Error>(error) {
-            Some(cause) => ConnectError::of(cause, timeout),
+            Some(cause) => ConnectError::from_io(cause, timeout),
             None if error.is_incomplete_message() || error.is_canceled() => ConnectError::Closed,
-            None => ConnectError::Network(innermost(error)),
+            None => ConnectError::Network(root_cause(error)),
         })
     }
 }

@@ -19,18 +19,18 @@ use tonic::{Request, Status};
 use super::ChannelError;
 
 /// The credentials from the command line and the environment, shared by all connections of the process.
-static GIVEN: OnceLock<Credentials> = OnceLock::new();
+static CREDENTIALS: OnceLock<Credentials> = OnceLock::new();
 
 /// The auth token of this process.
 static TOKEN: RwLock<Option<HeaderValue>> = RwLock::new(None);
 
 /// etcd's error message when authentication is disabled.
-const NOT_ASKED: &str = "etcdserver: authentication is not enabled";
+const AUTH_NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 
 /// The login options of commands that use the client port. Flags and environment variables are the same as etcdctl's.
 #[derive(Clone, Default, Args)]
 #[command(next_help_heading = "Authentication")]
-pub struct Login {
+pub struct LoginOptions {
     /// The user, as NAME or NAME:PASSWORD [env: ETCDCTL_USER]
     #[arg(long, value_name = "NAME[:PASSWORD]")]
     pub user: Option<String>,
@@ -40,7 +40,7 @@ pub struct Login {
     pub password: Option<String>,
 }
 
-impl std::fmt::Debug for Login {
+impl std::fmt::Debug for LoginOptions {
     /// Omits the password.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let name = self.user.as_deref().and_then(|user| user.split(':').next());
@@ -75,11 +75,11 @@ impl From<PasswordError> for String {
     }
 }
 
-impl Login {
+impl LoginOptions {
     /// Sets the credentials of this process. Call it before the first connection.
-    pub fn rule(&self) -> Result<(), PasswordError> {
+    pub fn install(&self) -> Result<(), PasswordError> {
         if let Some(given) = self.credentials()? {
-            let _ = GIVEN.set(given);
+            let _ = CREDENTIALS.set(given);
         }
         Ok(())
     }
@@ -89,7 +89,7 @@ impl Login {
         let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
         let user = self.user.clone().or_else(|| variable("ETCDCTL_USER"));
         let password = self.password.clone().or_else(|| variable("ETCDCTL_PASSWORD"));
-        credentials(user, password, ask)
+        credentials(user, password, prompt_password)
     }
 }
 
@@ -97,19 +97,19 @@ impl Login {
 fn credentials(
     user: Option<String>,
     password: Option<String>,
-    ask: impl FnOnce() -> Result<String, PasswordError>,
+    prompt_password: impl FnOnce() -> Result<String, PasswordError>,
 ) -> Result<Option<Credentials>, PasswordError> {
     let Some(user) = user else { return Ok(None) };
     let (name, password) = match (password, user.split_once(':')) {
         (Some(password), _) => (user, password),
         (None, Some((name, password))) => (name.to_owned(), password.to_owned()),
-        (None, None) => (user, ask()?),
+        (None, None) => (user, prompt_password()?),
     };
     Ok(Some(Credentials { name, password }))
 }
 
 /// Prompts for the password on the terminal.
-fn ask() -> Result<String, PasswordError> {
+fn prompt_password() -> Result<String, PasswordError> {
     if !std::io::stdin().is_terminal() {
         return Err(PasswordError::Missing);
     }
@@ -125,8 +125,8 @@ pub fn token() -> Option<HeaderValue> {
 }
 
 /// Logs in at `endpoint` if a user is given. This is for commands that open their own connections.
-pub async fn at(endpoint: &str, timeout: Duration) -> Result<(), ChannelError> {
-    if GIVEN.get().is_none() {
+pub async fn log_in_at(endpoint: &str, timeout: Duration) -> Result<(), ChannelError> {
+    if CREDENTIALS.get().is_none() {
         return Ok(());
     }
     super::channel(endpoint, timeout).await.map(drop)
@@ -134,7 +134,7 @@ pub async fn at(endpoint: &str, timeout: Duration) -> Result<(), ChannelError> {
 
 /// Fetches a new token, if a user is given.
 pub(super) async fn renew(endpoint: &str, channel: &Channel, timeout: Duration) -> Result<(), ChannelError> {
-    let Some(given) = GIVEN.get() else {
+    let Some(given) = CREDENTIALS.get() else {
         return Ok(());
     };
     let token = given.log_in(channel, timeout).await;
@@ -158,16 +158,16 @@ impl Credentials {
                 Ok(token) => Ok(Some(token)),
                 Err(_) => Err(Status::internal("the response has no valid token")),
             },
-            Err(status) if status.message() == NOT_ASKED => Ok(None),
+            Err(status) if status.message() == AUTH_NOT_ENABLED => Ok(None),
             Err(status) => Err(status),
         }
     }
 }
 
 /// Replaces a token that the server rejected. Of several concurrent callers, only the first logs in.
-pub async fn again(endpoint: &str, refused: &HeaderValue, timeout: Duration) -> Result<(), ChannelError> {
-    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-    let _turn = TURN.lock().await;
+pub async fn refresh_token(endpoint: &str, refused: &HeaderValue, timeout: Duration) -> Result<(), ChannelError> {
+    static REFRESH_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _turn = REFRESH_LOCK.lock().await;
     if token().as_ref() != Some(refused) {
         return Ok(());
     }
@@ -177,9 +177,9 @@ pub async fn again(endpoint: &str, refused: &HeaderValue, timeout: Duration) -> 
 
 /// An interceptor that adds the auth token to each call.
 #[derive(Copy, Clone, Debug)]
-pub struct AddToken;
+pub struct TokenInterceptor;
 
-impl Interceptor for AddToken {
+impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = token() {
             let token = AsciiMetadataValue::try_from(token.as_bytes());

@@ -21,20 +21,20 @@ mod verifier;
 
 use std::time::Duration;
 
-pub use channel::{Caller, channel, innermost};
+pub use channel::{AuthenticatedChannel, channel, root_cause};
 pub use endpoint::Endpoint;
 pub use error::{ChannelError, ConnectError, EndpointError, TlsConfigError};
-pub use foreign::{ForeignEndpoint, ForeignServer};
-pub use login::Login;
-pub use trust::{ClientCertificate, Trust};
+pub use foreign::{ServerAddress, Connector};
+pub use login::LoginOptions;
+pub use trust::{ClientCertificate, TlsOptions};
 
 /// The response of a TLS port to a plaintext request. Released commands match on this text to retry with TLS, so it must not
 /// change.
-pub const PLAIN: &str =
+pub const TLS_REQUIRED_MESSAGE: &str =
     "this port speaks TLS only: name the endpoint https://HOST:PORT and the authority of its certificate (--cacert)";
 
 /// The ALPN protocols that a TLS handshake offers for gRPC.
-const HTTP2: &[&[u8]] = &[b"h2"];
+const ALPN_HTTP2: &[&[u8]] = &[b"h2"];
 
 /// An open connection, with or without TLS.
 pub trait AsyncStream: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
@@ -42,5 +42,5 @@ impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin> AsyncStream
 
 /// Opens a connection for HTTP/2, with the TLS options of this process.
 pub async fn dial(endpoint: &Endpoint, timeout: Duration) -> Result<Box<dyn AsyncStream>, ConnectError> {
-    ForeignServer::for_node(endpoint, timeout).dial(HTTP2).await
+    Connector::for_node(endpoint, timeout).dial(ALPN_HTTP2).await
 }

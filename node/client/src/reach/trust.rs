@@ -15,10 +15,10 @@ use super::verifier::ServerVerifier;
 use super::{Endpoint, TlsConfigError, p521};
 
 /// The options from the command line and the environment, shared by all connections of the process.
-static GIVEN: OnceLock<Trust> = OnceLock::new();
+static PROCESS_OPTIONS: OnceLock<TlsOptions> = OnceLock::new();
 
 /// The usual locations of the system's CA bundle.
-const SYSTEM: [&str; 3] = [
+const SYSTEM_CA_BUNDLES: [&str; 3] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/cert.pem",
@@ -28,7 +28,7 @@ const SYSTEM: [&str; 3] = [
 /// that one environment serves both tools.
 #[derive(Clone, Debug, Default, Args)]
 #[command(next_help_heading = "TLS")]
-pub struct Trust {
+pub struct TlsOptions {
     /// CA certificates to verify nodes against, in PEM; by default those of the system [env: ETCDCTL_CACERT]
     #[arg(long, value_name = "FILE")]
     pub cacert: Option<PathBuf>,
@@ -47,22 +47,22 @@ pub struct Trust {
     pub insecure_transport: Option<bool>,
 }
 
-impl Trust {
+impl TlsOptions {
     /// Sets the TLS options of this process, with missing values from the environment. Call it before the first
     /// connection.
-    pub fn rule(&self) {
-        let _ = GIVEN.set(self.clone().or_environment());
+    pub fn install(&self) {
+        let _ = PROCESS_OPTIONS.set(self.clone().or_environment());
     }
 
     /// Sets the TLS options of this process, ignoring the environment. Use it when the variables are meant for another
     /// server.
-    pub fn rule_alone(&self) {
-        let _ = GIVEN.set(self.clone());
+    pub fn install_ignoring_environment(&self) {
+        let _ = PROCESS_OPTIONS.set(self.clone());
     }
 
     /// Fills in missing values from the environment. An empty variable counts as unset.
     #[must_use]
-    pub fn or_environment(self) -> Trust {
+    pub fn or_environment(self) -> TlsOptions {
         let file = |variable| {
             let path = std::env::var_os(variable).filter(|path| !path.is_empty());
             path.map(PathBuf::from)
@@ -73,7 +73,7 @@ impl Trust {
             "0" | "f" | "false" => Some(false),
             _ => None,
         };
-        Trust {
+        TlsOptions {
             insecure_skip_tls_verify: (self.insecure_skip_tls_verify)
                 .or_else(|| flag("ETCDCTL_INSECURE_SKIP_TLS_VERIFY")),
             insecure_transport: self.insecure_transport.or_else(|| flag("ETCDCTL_INSECURE_TRANSPORT")),
@@ -85,8 +85,8 @@ impl Trust {
 
     /// Returns the options for a node on this machine. They accept any server certificate, because the traffic does not leave the
     /// machine. `client` is for ports that require a client certificate.
-    pub(crate) fn for_loopback(client: Option<&ClientCertificate>) -> Trust {
-        Trust {
+    pub(crate) fn for_loopback(client: Option<&ClientCertificate>) -> TlsOptions {
+        TlsOptions {
             cacert: None,
             cert: client.map(|client| client.certificate.clone()),
             key: client.map(|client| client.key.clone()),
@@ -95,17 +95,17 @@ impl Trust {
         }
     }
 
-    fn is_given(&self) -> bool {
+    fn enables_tls(&self) -> bool {
         self.cacert.is_some() || self.cert.is_some() || self.insecure_transport == Some(false)
     }
 
     /// Returns the TLS configuration for `endpoint`, or `None` for a plaintext connection.
-    pub(super) fn towards(
+    pub(super) fn config_for(
         &self,
         endpoint: &Endpoint,
         protocols: &[&[u8]],
     ) -> Result<Option<Arc<ClientConfig>>, TlsConfigError> {
-        let is_encrypted = endpoint.encrypted.unwrap_or(self.is_given());
+        let is_encrypted = endpoint.encrypted.unwrap_or(self.enables_tls());
         is_encrypted
             .then(|| self.configuration(protocols).map(Arc::new))
             .transpose()
@@ -118,11 +118,11 @@ impl Trust {
             let path = self
                 .cacert
                 .clone()
-                .or_else(system)
+                .or_else(system_ca_bundle)
                 .ok_or(TlsConfigError::MissingCaFile)?;
             let listed = read(&path, |pem| pem::certificates("CA certificate", pem))?;
             let roots = pem::roots(&listed).map_err(|error| invalid_file(&path, &error))?;
-            ServerVerifier::Trusting { listed, roots }
+            ServerVerifier::Verifying { listed, roots }
         };
         let mut config = match (&self.cert, &self.key) {
             (None, None) => client_config(verifier, None)?,
@@ -135,8 +135,8 @@ impl Trust {
 }
 
 /// Returns the TLS options of this process.
-pub(super) fn process_options() -> &'static Trust {
-    GIVEN.get_or_init(|| Trust::default().or_environment())
+pub(super) fn process_options() -> &'static TlsOptions {
+    PROCESS_OPTIONS.get_or_init(|| TlsOptions::default().or_environment())
 }
 
 /// The files of a client certificate.
@@ -190,9 +190,9 @@ fn invalid_file(path: &Path, reason: &dyn Display) -> TlsConfigError {
 }
 
 /// Returns the path of the system's CA bundle.
-fn system() -> Option<PathBuf> {
+fn system_ca_bundle() -> Option<PathBuf> {
     let given = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
-    let known = SYSTEM.iter().map(PathBuf::from);
+    let known = SYSTEM_CA_BUNDLES.iter().map(PathBuf::from);
     given.into_iter().chain(known).find(|path| path.exists())
 }
 

@@ -25,7 +25,7 @@ use super::p521::algorithms;
 #[derive(Debug)]
 pub(super) enum ServerVerifier {
     /// Accepts certificates that chain to the CA file.
-    Trusting {
+    Verifying {
         listed: Vec<CertificateDer<'static>>,
         roots: RootCertStore,
     },
@@ -99,7 +99,7 @@ impl ServerCertVerifier for ServerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        if let ServerVerifier::Trusting { listed, roots } = self {
+        if let ServerVerifier::Verifying { listed, roots } = self {
             let parsed = ParsedCertificate::try_from(end_entity)?;
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms().all)
                 .or_else(|rejection| verify_directly(end_entity, listed, now, rejection))?;
@@ -115,7 +115,7 @@ impl ServerCertVerifier for ServerVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self {
-            ServerVerifier::Trusting { .. } => verify_tls12_signature(message, certificate, signed, &algorithms()),
+            ServerVerifier::Verifying { .. } => verify_tls12_signature(message, certificate, signed, &algorithms()),
             ServerVerifier::Insecure => Ok(HandshakeSignatureValid::assertion()),
         }
     }
@@ -127,7 +127,7 @@ impl ServerCertVerifier for ServerVerifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self {
-            ServerVerifier::Trusting { .. } => verify_tls13_signature(message, certificate, signed, &algorithms()),
+            ServerVerifier::Verifying { .. } => verify_tls13_signature(message, certificate, signed, &algorithms()),
             ServerVerifier::Insecure => Ok(HandshakeSignatureValid::assertion()),
         }
     }

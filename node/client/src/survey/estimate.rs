@@ -8,7 +8,7 @@ use quorum::latency::{LatencyPrediction, RoundTrips, commit_cost};
 use quorum::{Configuration, Phase};
 
 /// The lower and upper bounds of a leader's commit and election latency, in microseconds.
-struct Costs {
+struct LatencyBounds {
     commit: [Option<u64>; 2],
     election: [Option<u64>; 2],
 }
@@ -16,7 +16,7 @@ struct Costs {
 /// Returns a prediction for each region that has a possible leader, ordered by the first such node.
 pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<LatencyPrediction> {
     let members = configuration.members();
-    let mut regions: Vec<(&str, Vec<(u8, Costs)>)> = Vec::new();
+    let mut regions: Vec<(&str, Vec<(u8, LatencyBounds)>)> = Vec::new();
     for leader in configuration.leaders() {
         let region = members[usize::from(leader)].region.as_str();
         let entry = (leader, costs(configuration, leader, round_trips));
@@ -26,7 +26,7 @@ pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<L
         }
     }
     let predicted = regions.into_iter().map(|(region, leaders)| {
-        let most = |costs: &Costs| {
+        let most = |costs: &LatencyBounds| {
             let known = |cost: [Option<u64>; 2]| cost[1].unwrap_or(u64::MAX);
             (known(costs.commit), known(costs.election))
         };
@@ -47,7 +47,7 @@ pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<L
     predicted.collect()
 }
 
-fn costs(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) -> Costs {
+fn costs(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) -> LatencyBounds {
     let members = configuration.members();
     let from = &members[usize::from(leader)];
     let [least, most] = [0, u64::MAX].map(|unknown| {
@@ -60,7 +60,7 @@ fn costs(configuration: &Configuration, leader: u8, round_trips: &RoundTrips) ->
         // An election is a pre-vote round, which needs quorums of both phases, followed by phase 1.
         (two, one.zip(two).map(|(one, two)| one.max(two).saturating_add(one)))
     });
-    Costs {
+    LatencyBounds {
         commit: [least.0, most.0],
         election: [least.1, most.1],
     }
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_knows_how_fast_its_own_region_is_and_no_other() {
+    fn one_nodes_round_trips_predict_only_its_own_region() {
         let configuration = cluster();
         let members = configuration.members();
         let mut round_trips = RoundTrips::default();

@@ -15,7 +15,7 @@ use settings::token::{self, TokenError};
 use thiserror::Error;
 
 use crate::reach::http1::{self, HttpError, HttpResponse};
-use crate::reach::{ClientCertificate, Endpoint, EndpointError, ForeignServer, PLAIN, Trust};
+use crate::reach::{ClientCertificate, Endpoint, EndpointError, Connector, TLS_REQUIRED_MESSAGE, TlsOptions};
 
 /// The maximum size of a response that is read into memory.
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
@@ -98,7 +98,7 @@ impl From<KeyspaceConflictError> for String {
 
 /// The credentials for the admin port.
 #[derive(Clone, Debug, Default, Args)]
-pub struct Operator {
+pub struct AdminCredentials {
     /// File with the admin token, for nodes that set admin.token_file. Other nodes accept changes only from their own machine
     #[arg(long, value_name = "FILE", env = token_variable(), value_parser = TokenFileParser)]
     pub token_file: Option<PathBuf>,
@@ -149,19 +149,19 @@ impl TypedValueParser for TokenFileParser {
 }
 
 /// Splits an endpoint into the node's address and the path of the keyspace, which is empty for `default`.
-pub fn parted(endpoint: &str) -> (&str, &str) {
+pub fn split_keyspace(endpoint: &str) -> (&str, &str) {
     let (node, keyspace) = endpoint.split_at(endpoint.find(KEYSPACE_PREFIX).unwrap_or(endpoint.len()));
     (node, keyspace.trim_end_matches('/'))
 }
 
 /// Returns the keyspace that an endpoint names, or `None` for `default`.
 pub fn keyspace_of(endpoint: &str) -> Option<&str> {
-    parted(endpoint).1.strip_prefix(KEYSPACE_PREFIX)
+    split_keyspace(endpoint).1.strip_prefix(KEYSPACE_PREFIX)
 }
 
 /// Returns the endpoint of the keyspace `name` on the same node as `endpoint`.
 pub fn in_keyspace(endpoint: &str, name: &str) -> Result<String, KeyspaceConflictError> {
-    let (node, named) = parted(endpoint);
+    let (node, named) = split_keyspace(endpoint);
     let path = if name == DEFAULT {
         String::new()
     } else {
@@ -199,7 +199,7 @@ pub fn post(
     endpoint: &str,
     path: &str,
     json: &str,
-    operator: &Operator,
+    operator: &AdminCredentials,
     timeout: Duration,
 ) -> Result<(u16, String), RequestError> {
     request("POST", endpoint, path, json, operator, timeout)
@@ -211,7 +211,7 @@ pub fn request(
     endpoint: &str,
     path: &str,
     json: &str,
-    operator: &Operator,
+    operator: &AdminCredentials,
     timeout: Duration,
 ) -> Result<(u16, String), RequestError> {
     AdminRequest::new(method, endpoint, path, Some(json), Some(operator), timeout)?.run()
@@ -225,7 +225,7 @@ pub fn request(
 pub fn download<E: From<RequestError>>(
     endpoint: &str,
     path: &str,
-    operator: &Operator,
+    operator: &AdminCredentials,
     timeout: Duration,
     write: &mut dyn FnMut(&[u8]) -> Result<(), E>,
 ) -> Result<(), E> {
@@ -267,12 +267,12 @@ impl<'a> AdminRequest<'a> {
         endpoint: &str,
         path: &str,
         json: Option<&str>,
-        credentials: Option<&'a Operator>,
+        credentials: Option<&'a AdminCredentials>,
         timeout: Duration,
     ) -> Result<AdminRequest<'a>, RequestError> {
-        let (node, keyspace) = parted(endpoint);
+        let (node, keyspace) = split_keyspace(endpoint);
         let node: Endpoint = node.parse()?;
-        let host = credentials.map_or_else(|| node.clone(), |_| node.by_address());
+        let host = credentials.map_or_else(|| node.clone(), |_| node.resolve_loopback());
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{keyspace}{path}"))
@@ -317,18 +317,18 @@ impl<'a> AdminRequest<'a> {
 
     /// Sends the request, and retries with TLS if a node on this machine requires it.
     async fn send(&self) -> Result<Outcome, HttpError> {
-        let connector = ForeignServer::for_node(&self.node, self.timeout);
+        let connector = Connector::for_node(&self.node, self.timeout);
         match self.send_with(&connector).await? {
             // The node has not processed the request, so the retry is safe.
-            Outcome::Failure(400, body) if self.node.is_here() && body.contains(PLAIN) => {
-                self.send_with(&connector.with_tls(Trust::for_loopback(self.certificate)))
+            Outcome::Failure(400, body) if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) => {
+                self.send_with(&connector.with_tls(TlsOptions::for_loopback(self.certificate)))
                     .await
             }
             outcome => Ok(outcome),
         }
     }
 
-    async fn send_with(&self, connector: &ForeignServer) -> Result<Outcome, HttpError> {
+    async fn send_with(&self, connector: &Connector) -> Result<Outcome, HttpError> {
         let response = http1::send(connector.dial(&[]).await?, self.request.clone(), self.timeout).await?;
         Ok(match response.status() {
             200 => Outcome::Success(Box::new(response)),
@@ -408,7 +408,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("token");
         std::fs::write(&file, "0123456789abcdef\n").expect("written");
-        let credentials = Operator {
+        let credentials = AdminCredentials {
             token_file: Some(file),
             shown: None,
         };
@@ -459,7 +459,7 @@ mod tests {
             download::<RequestError>(
                 &serve(response).0,
                 "/v1/backup",
-                &Operator::default(),
+                &AdminCredentials::default(),
                 TIMEOUT,
                 &mut |chunk| {
                     size += chunk.len();

@@ -6,17 +6,17 @@ use std::time::Duration;
 use settings::keyspace::DEFAULT;
 use status::{Abstention, KeyspaceStatus, NodeStatus, RequestSummary};
 
-use super::get::{get, parted};
-use super::live::Live;
-use super::now::Now;
+use super::get::{get, split_keyspace};
+use super::live::ClusterStatus;
+use super::now::Availability;
 use super::region;
 
 /// The maximum number of keyspaces that are queried concurrently.
-const AT_ONCE: usize = 16;
+const MAX_CONCURRENT_QUERIES: usize = 16;
 
 /// The summary of one keyspace: a row of the table in `synod status`.
 #[derive(Debug, PartialEq)]
-pub struct Line {
+pub struct KeyspaceSummary {
     /// The keyspace's name.
     pub name: String,
     /// The home region; empty if the keyspace has none.
@@ -28,66 +28,66 @@ pub struct Line {
     /// A short description of whether writes work.
     pub state: String,
     /// The health of the keyspace.
-    pub condition: Condition,
+    pub health: KeyspaceHealth,
     /// A description of the failures that the keyspace is guaranteed to survive.
     pub survives: String,
     /// Whether the leader's region can commit alone. Losing that region then loses the newest writes.
-    pub decided_at_home: bool,
+    pub commits_in_one_region: bool,
     /// How reads are served, if the keyspace has local reads.
     pub reads: Option<String>,
 }
 
 /// The health of a keyspace, ordered from best to worst.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Condition {
+pub enum KeyspaceHealth {
     /// Writes work, and every reachable member votes.
-    Sound,
+    Healthy,
     /// Writes work, but a reachable member does not vote.
-    Weakened,
+    Degraded,
     /// Writes do not work.
-    Stopped,
+    Unavailable,
 }
 
 /// A node's report about a keyspace.
-struct Word<'l> {
+struct KeyspaceReport<'l> {
     endpoint: &'l str,
     node: &'l NodeStatus,
-    shown: KeyspaceStatus,
+    status: KeyspaceStatus,
 }
 
 /// Returns a summary of each keyspace. The result is empty if only `default` exists, or if the endpoints name a single
 /// keyspace.
-pub fn lines(live: &Live, timeout: Duration) -> Vec<Line> {
-    let mut words: BTreeMap<String, Vec<Word<'_>>> = BTreeMap::new();
-    for (endpoint, node, list) in ask(live, timeout) {
+pub fn summarize_all(live: &ClusterStatus, timeout: Duration) -> Vec<KeyspaceSummary> {
+    let mut reports: BTreeMap<String, Vec<KeyspaceReport<'_>>> = BTreeMap::new();
+    for (endpoint, node, list) in fetch_lists(live, timeout) {
         for shown in list {
-            let word = Word { endpoint, node, shown };
-            words.entry(word.shown.name.clone()).or_default().push(word);
+            let report = KeyspaceReport { endpoint, node, status: shown };
+            reports.entry(report.status.name.clone()).or_default().push(report);
         }
     }
-    words.retain(|_, words| words.iter().all(|word| word.shown.deleted.is_none()));
-    if words.keys().all(|name| name == DEFAULT) {
+    reports.retain(|_, reports| reports.iter().all(|report| report.status.deleted.is_none()));
+    if reports.keys().all(|name| name == DEFAULT) {
         return Vec::new();
     }
     // `default` is listed first.
-    let mut words: Vec<_> = words.into_iter().collect();
-    words.sort_by_key(|(name, _)| name != DEFAULT);
-    let mut lines = Vec::new();
-    for some in words.chunks(AT_ONCE) {
+    let mut reports: Vec<_> = reports.into_iter().collect();
+    reports.sort_by_key(|(name, _)| name != DEFAULT);
+    let mut summarize_all = Vec::new();
+    for some in reports.chunks(MAX_CONCURRENT_QUERIES) {
         std::thread::scope(|scope| {
             let threads = some.iter();
-            let threads = threads.map(|(name, words)| scope.spawn(move || summarize(name, words, timeout)));
+            let threads = threads.map(|(name, reports)| scope.spawn(move || summarize(name, reports, timeout)));
             let threads: Vec<_> = threads.collect();
-            lines.extend(threads.into_iter().filter_map(|thread| thread.join().ok()));
+            summarize_all.extend(threads.into_iter().filter_map(|thread| thread.join().ok()));
         });
     }
-    lines
+    summarize_all
 }
 
 /// Fetches the list of keyspaces from every node, skipping nodes that return none.
-fn ask(live: &Live, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceStatus>)> {
+fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceStatus>)> {
     std::thread::scope(|scope| {
-        let whole = live.nodes.iter().filter(|(endpoint, _)| parted(endpoint).1.is_empty());
+        let whole = live.nodes.iter().filter(|(endpoint, _)| split_keyspace(endpoint).1.is_empty());
         let threads = whole.map(|(endpoint, node)| {
             scope.spawn(move || {
                 let list = get(endpoint, "/v1/keyspaces", timeout).ok()?;
@@ -101,86 +101,86 @@ fn ask(live: &Live, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceSt
 }
 
 /// Summarises a keyspace from the status of its leader, or else of any node that serves it.
-fn summarize(name: &str, words: &[Word<'_>], timeout: Duration) -> Line {
-    let mut serving: Vec<&Word<'_>> = words.iter().filter(|word| word.shown.unserved.is_none()).collect();
-    serving.sort_by_key(|word| word.shown.leader != Some(word.node.node));
-    let told = serving.iter().find_map(|word| {
+fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> KeyspaceSummary {
+    let mut serving: Vec<&KeyspaceReport<'_>> = reports.iter().filter(|report| report.status.unserved.is_none()).collect();
+    serving.sort_by_key(|report| report.status.leader != Some(report.node.node));
+    let told = serving.iter().find_map(|report| {
         let endpoint = match name {
-            DEFAULT => word.endpoint.to_owned(),
-            _ => format!("{}/keyspaces/{name}", word.endpoint),
+            DEFAULT => report.endpoint.to_owned(),
+            _ => format!("{}/keyspaces/{name}", report.endpoint),
         };
         let text = get(&endpoint, "/v1/status", timeout).ok()?;
         let status = serde_json::from_str::<NodeStatus>(&text).ok()?;
         Some((status, serde_json::from_str::<RequestSummary>(&text).ok()?))
     });
     let Some((mut status, recent)) = told else {
-        let reason = words.iter().find_map(|word| word.shown.unserved.clone());
-        return Line {
+        let reason = reports.iter().find_map(|report| report.status.unserved.clone());
+        return KeyspaceSummary {
             name: name.to_owned(),
-            home: words.first().map(|word| word.shown.home.clone()).unwrap_or_default(),
+            home: reports.first().map(|report| report.status.home.clone()).unwrap_or_default(),
             leader: None,
             writes_per_second: None,
             state: reason.unwrap_or_else(|| "no node reports its status".to_owned()),
-            condition: Condition::Stopped,
+            health: KeyspaceHealth::Unavailable,
             survives: String::new(),
-            decided_at_home: false,
+            commits_in_one_region: false,
             reads: None,
         };
     };
     // Older builds do not report a full disk to their leader.
-    let full = words.iter().filter(|word| !word.node.disk.enough);
+    let full = reports.iter().filter(|report| !report.node.disk.enough);
     status
         .abstaining
-        .extend(full.map(|word| (word.node.node, Abstention::DiskFull)));
-    let closed = words.iter().filter(|word| word.shown.unserved.is_some());
-    let closed: Vec<&NodeStatus> = closed.map(|word| word.node).collect();
-    let mut line = of(name, status, &recent, &closed);
-    for word in words {
-        if let Some(trouble) = &word.shown.snapshot_trouble {
-            line.state += &format!("; {} CANNOT CATCH UP: {trouble}", word.node.name);
+        .extend(full.map(|report| (report.node.node, Abstention::DiskFull)));
+    let closed = reports.iter().filter(|report| report.status.unserved.is_some());
+    let closed: Vec<&NodeStatus> = closed.map(|report| report.node).collect();
+    let mut line = summary_from_status(name, status, &recent, &closed);
+    for report in reports {
+        if let Some(trouble) = &report.status.snapshot_trouble {
+            line.state += &format!("; {} CANNOT CATCH UP: {trouble}", report.node.name);
         }
     }
     line
 }
 
 /// Builds the summary from one node's status. `closed` lists the nodes that do not serve the keyspace.
-fn of(name: &str, mut status: NodeStatus, recent: &RequestSummary, closed: &[&NodeStatus]) -> Line {
+fn summary_from_status(name: &str, mut status: NodeStatus, recent: &RequestSummary, closed: &[&NodeStatus]) -> KeyspaceSummary {
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
-    let line = Line {
+    let line = KeyspaceSummary {
         name: name.to_owned(),
         home: status.home.clone(),
         leader,
         writes_per_second: Some(recent.writes_per_second),
         state: String::new(),
-        condition: Condition::Stopped,
+        health: KeyspaceHealth::Unavailable,
         survives: String::new(),
-        decided_at_home: false,
+        commits_in_one_region: false,
         reads: status.reads_everywhere(),
     };
     status
         .abstaining
         .extend(closed.iter().map(|node| (node.node, Abstention::Unserved)));
-    let live = match Live::of(vec![(name.to_owned(), status)], Vec::new()) {
+    let live = match ClusterStatus::from_statuses(vec![(name.to_owned(), status)], Vec::new()) {
         Ok(live) => live,
         Err(error) => {
-            return Line {
+            return KeyspaceSummary {
                 state: error.to_string(),
                 ..line
             };
         }
     };
-    let (now, newest) = (Now::of(&live), live.newest());
+    let (now, newest) = (Availability::evaluate(&live), live.newest());
     let region = line.leader.as_ref().map(|(_, region)| region);
-    Line {
-        state: now.in_short(),
-        condition: match now.no_writes {
-            Some(_) => Condition::Stopped,
-            None if now.abstentions().is_empty() => Condition::Sound,
-            None => Condition::Weakened,
+    KeyspaceSummary {
+        state: now.short_summary(),
+        health: match now.write_blocker {
+            Some(_) => KeyspaceHealth::Unavailable,
+            None if now.abstentions().is_empty() => KeyspaceHealth::Healthy,
+            None => KeyspaceHealth::Degraded,
         },
         survives: now.survives(),
-        decided_at_home: region.is_some_and(|region| region::decides(newest, region)),
+        commits_in_one_region: region.is_some_and(|region| region::commits_alone(newest, region)),
         ..line
     }
 }
@@ -222,13 +222,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_whether_writes_work_and_what_the_keyspace_does_not_survive() {
-        let told = |status, closed: &[&NodeStatus]| of("orders", status, &RequestSummary::default(), closed);
+    fn a_summary_shows_availability_and_fault_tolerance() {
+        let told = |status, closed: &[&NodeStatus]| summary_from_status("orders", status, &RequestSummary::default(), closed);
         let line = told(status("counts 5/2"), &[]);
-        let said = (line.state.as_str(), line.survives.as_str(), line.decided_at_home);
+        let said = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
         assert_eq!(said, ("writes work", "any 1 node", true));
         let line = told(status("majority"), &[]);
-        let said = (line.state.as_str(), line.survives.as_str(), line.decided_at_home);
+        let said = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
         assert_eq!(said, ("writes work", "any 2 nodes, any 1 region", false));
         let full = NodeStatus {
             alarms: vec![NO_SPACE.to_owned()],
@@ -253,8 +253,8 @@ mod tests {
     }
 
     #[test]
-    fn a_line_names_the_home_and_the_leader() {
-        let line = of("orders", status("majority"), &RequestSummary::default(), &[]);
+    fn a_summary_names_the_home_region_and_the_leader() {
+        let line = summary_from_status("orders", status("majority"), &RequestSummary::default(), &[]);
         assert_eq!(line.home, "us");
         assert_eq!(line.leader, Some(("n1".to_owned(), "us".to_owned())));
     }

@@ -9,12 +9,12 @@ use settings::parse_duration;
 use status::NodeStatus;
 use thiserror::Error;
 
-use super::around::guesses;
-use super::get::{RequestError, get, parted};
-use crate::reach::Trust;
+use super::around::guess_admin_endpoints;
+use super::get::{RequestError, get, split_keyspace};
+use crate::reach::TlsOptions;
 
 /// The route of a node's status.
-const STATUS: &str = "/v1/status";
+const STATUS_PATH: &str = "/v1/status";
 
 /// The command-line options that select the nodes to query.
 #[derive(Clone, Debug, Args)]
@@ -35,18 +35,18 @@ pub struct Endpoints {
     pub timeout: Duration,
     /// The TLS options.
     #[command(flatten)]
-    pub trust: Trust,
+    pub trust: TlsOptions,
 }
 
 impl Endpoints {
     /// Queries all endpoints in parallel, and returns the unparsed status or the error for each.
-    pub fn ask(&self) -> Vec<(&str, Result<String, RequestError>)> {
-        self.trust.rule();
+    pub fn fetch_statuses(&self) -> Vec<(&str, Result<String, RequestError>)> {
+        self.trust.install();
         std::thread::scope(|scope| {
             let threads = self
                 .endpoints
                 .iter()
-                .map(|endpoint| scope.spawn(move || (endpoint.as_str(), get(endpoint, STATUS, self.timeout))));
+                .map(|endpoint| scope.spawn(move || (endpoint.as_str(), get(endpoint, STATUS_PATH, self.timeout))));
             let threads: Vec<_> = threads.collect();
             threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
         })
@@ -54,15 +54,15 @@ impl Endpoints {
 }
 
 /// The timeout for a guessed endpoint.
-const GUESS: Duration = Duration::from_secs(1);
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The combined status responses of a cluster's nodes.
 #[derive(Clone, Debug)]
-pub struct Live {
+pub struct ClusterStatus {
     /// The endpoint and status of each node that responded.
     pub nodes: Vec<(String, NodeStatus)>,
     /// The error message for each endpoint that returned no status.
-    pub silent: Vec<String>,
+    pub failures: Vec<String>,
     newest: Configuration,
     newest_from: u64,
 }
@@ -111,39 +111,39 @@ impl From<SurveyError> for String {
     }
 }
 
-impl Live {
+impl ClusterStatus {
     /// Queries the given endpoints in parallel.
-    pub fn ask(endpoints: &Endpoints) -> Result<Live, SurveyError> {
-        let (mut nodes, mut silent) = (Vec::new(), Vec::new());
-        for (endpoint, answer) in endpoints.ask() {
+    pub fn fetch(endpoints: &Endpoints) -> Result<ClusterStatus, SurveyError> {
+        let (mut nodes, mut failures) = (Vec::new(), Vec::new());
+        for (endpoint, answer) in endpoints.fetch_statuses() {
             match answer.map(|text| serde_json::from_str(&text)) {
                 Ok(Ok(status)) => nodes.push((endpoint.to_owned(), status)),
-                Ok(Err(_)) => silent.push(format!("{endpoint}: the response is not the status of a Synod node")),
-                Err(error) => silent.push(error.to_string()),
+                Ok(Err(_)) => failures.push(format!("{endpoint}: the response is not the status of a Synod node")),
+                Err(error) => failures.push(error.to_string()),
             }
         }
-        Live::of(nodes, silent)
+        ClusterStatus::from_statuses(nodes, failures)
     }
 
     /// Queries the given endpoints, and then all other members that can be discovered.
-    pub fn ask_all(endpoints: &Endpoints) -> Result<Live, SurveyError> {
-        let mut live = Live::ask(endpoints)?;
-        live.look_around(endpoints.timeout);
+    pub fn fetch_all(endpoints: &Endpoints) -> Result<ClusterStatus, SurveyError> {
+        let mut live = ClusterStatus::fetch(endpoints)?;
+        live.discover_members(endpoints.timeout);
         Ok(live)
     }
 
     /// Queries the members that have not responded yet, at their likely addresses.
-    pub fn look_around(&mut self, timeout: Duration) {
-        let (cluster, patience) = (self.nodes[0].1.cluster_id, timeout.min(GUESS));
-        let missing = self.missing();
+    pub fn discover_members(&mut self, timeout: Duration) {
+        let (cluster, patience) = (self.nodes[0].1.cluster_id, timeout.min(DISCOVERY_TIMEOUT));
+        let guess_missing_endpoints = self.guess_missing_endpoints();
         let found: Vec<_> = std::thread::scope(|scope| {
-            let ask = |guess: String, node: NodeId| {
-                let status: NodeStatus = serde_json::from_str(&get(&guess, STATUS, patience).ok()?).ok()?;
+            let fetch = |guess: String, node: NodeId| {
+                let status: NodeStatus = serde_json::from_str(&get(&guess, STATUS_PATH, patience).ok()?).ok()?;
                 (status.node == node.0 && status.cluster_id == cluster).then_some((guess, status))
             };
-            let threads = missing
+            let threads = guess_missing_endpoints
                 .into_iter()
-                .map(|(guess, node)| scope.spawn(move || ask(guess, node)));
+                .map(|(guess, node)| scope.spawn(move || fetch(guess, node)));
             let threads: Vec<_> = threads.collect();
             let joined = threads.into_iter().filter_map(|thread| thread.join().ok().flatten());
             joined.collect()
@@ -160,18 +160,18 @@ impl Live {
     }
 
     /// Returns the likely endpoints of the members that have not responded.
-    fn missing(&self) -> Vec<(String, NodeId)> {
+    fn guess_missing_endpoints(&self) -> Vec<(String, NodeId)> {
         let (endpoint, status) = &self.nodes[0];
-        let (page, keyspace) = parted(endpoint);
+        let (page, keyspace) = split_keyspace(endpoint);
         // If the first node uses TLS, the others are assumed to use it too.
         let scheme = page.find("://").map_or("", |end| &page[..end + 3]);
         let Some(own) = self.newest.member(NodeId(status.node)) else {
             return Vec::new();
         };
-        let silent = self.unheard().into_iter();
-        silent
+        let failures = self.missing_members().into_iter();
+        failures
             .flat_map(|member| {
-                guesses(page, own, member)
+                guess_admin_endpoints(page, own, member)
                     .into_iter()
                     .map(|guess| (format!("{scheme}{guess}{keyspace}"), member.node))
             })
@@ -179,13 +179,13 @@ impl Live {
     }
 
     /// Returns the members that have not responded. They may be down, or listen at other addresses.
-    pub fn unheard(&self) -> Vec<&Member> {
+    pub fn missing_members(&self) -> Vec<&Member> {
         let heard = |member: &&Member| self.nodes.iter().any(|(_, status)| status.node == member.node.0);
         self.newest.members().iter().filter(|member| !heard(member)).collect()
     }
 
     /// Returns the endpoints for later requests: the given ones and the discovered ones.
-    pub fn whom(&self, named: &Endpoints) -> Endpoints {
+    pub fn known_endpoints(&self, named: &Endpoints) -> Endpoints {
         let mut known = named.clone();
         for (endpoint, _) in &self.nodes {
             if !known.endpoints.contains(endpoint) {
@@ -196,9 +196,9 @@ impl Live {
     }
 
     /// Combines status responses, and checks that they belong to one cluster.
-    pub fn of(nodes: Vec<(String, NodeStatus)>, silent: Vec<String>) -> Result<Live, SurveyError> {
+    pub fn from_statuses(nodes: Vec<(String, NodeStatus)>, failures: Vec<String>) -> Result<ClusterStatus, SurveyError> {
         let Some((_, first)) = nodes.first() else {
-            return Err(SurveyError::NoResponse { failures: silent });
+            return Err(SurveyError::NoResponse { failures: failures });
         };
         if let Some((endpoint, other)) = nodes.iter().find(|(_, status)| status.cluster_id != first.cluster_id) {
             return Err(SurveyError::DifferentClusters {
@@ -208,9 +208,9 @@ impl Live {
             });
         }
         let (newest, newest_from) = newest(&nodes)?;
-        Ok(Live {
+        Ok(ClusterStatus {
             nodes,
-            silent,
+            failures,
             newest,
             newest_from,
         })
@@ -222,10 +222,10 @@ impl Live {
     }
 
     /// Returns the previous configuration, unless it is retired.
-    pub fn older(&self) -> Option<Configuration> {
+    pub fn previous(&self) -> Option<Configuration> {
         let known = self.leader().or(self.nodes.first().map(|(_, status)| status))?;
-        let older = known.configurations.iter().rev().nth(1)?;
-        Configuration::new(older.configuration.clone()).ok()
+        let previous = known.configurations.iter().rev().nth(1)?;
+        Configuration::new(previous.configuration.clone()).ok()
     }
 
     /// Returns the first slot that the newest configuration governs.
@@ -323,11 +323,11 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_configuration_counts_and_what_each_has_measured() {
+    fn combines_the_newest_configuration_and_all_round_trips() {
         let mut leading = status(2, 4);
         leading.leader = Some(2);
         let live =
-            Live::of(vec![("a".to_owned(), status(1, 3)), ("b".to_owned(), leading)], vec![]).expect("two answers");
+            ClusterStatus::from_statuses(vec![("a".to_owned(), status(1, 3)), ("b".to_owned(), leading)], vec![]).expect("two answers");
         assert_eq!((live.newest().epoch().0, live.newest_from()), (4, 40));
         assert_eq!(live.leader().map(|status| status.node), Some(2));
         let members = live.newest().members();
@@ -336,16 +336,16 @@ mod tests {
     }
 
     #[test]
-    fn the_other_members_are_asked_with_scheme_and_keyspace_of_the_named_one() {
+    fn guessed_endpoints_keep_the_scheme_and_keyspace() {
         let named = "https://h1:7480/keyspaces/orders".to_owned();
-        let live = Live::of(vec![(named, status(1, 3))], vec![]).expect("an answer");
+        let live = ClusterStatus::from_statuses(vec![(named, status(1, 3))], vec![]).expect("an answer");
         let places = [2, 3].map(|node| (format!("https://h{node}:7480/keyspaces/orders"), NodeId(node)));
-        assert_eq!(live.missing(), places);
+        assert_eq!(live.guess_missing_endpoints(), places);
     }
 
     #[test]
-    fn silence_and_strangers_are_told() {
-        let nobody = Live::of(vec![], vec!["x: refused".to_owned()])
+    fn no_response_and_mixed_clusters_are_errors() {
+        let nobody = ClusterStatus::from_statuses(vec![], vec!["x: refused".to_owned()])
             .expect_err("no node")
             .to_string();
         assert!(nobody.starts_with("no node responded: x: refused. Pass"), "{nobody}");
@@ -353,7 +353,7 @@ mod tests {
         other.cluster_id = 6;
         let mixed = vec![("a".to_owned(), status(1, 1)), ("b".to_owned(), other)];
         assert!(
-            Live::of(mixed, vec![])
+            ClusterStatus::from_statuses(mixed, vec![])
                 .expect_err("two clusters")
                 .to_string()
                 .starts_with("b belongs to cluster")

@@ -7,11 +7,11 @@ use quorum::{Configuration, Member, NodeId, Phase, Voters};
 use serde_json::{Value, json};
 use status::{Abstention, CORRUPT, NO_SPACE, NodeStatus, MigrationStatus, short_of_votes};
 
-use super::live::Live;
+use super::live::ClusterStatus;
 
 /// The availability of a cluster, as seen by the leader or, without a leader, by the node that reaches the most
 /// members.
-pub struct Now {
+pub struct Availability {
     /// The configurations that are not retired. Losing a quorum in any of them stops the cluster.
     configurations: Vec<Configuration>,
     members: Vec<Member>,
@@ -21,21 +21,21 @@ pub struct Now {
     abstaining: BTreeMap<NodeId, Abstention>,
     /// The members that did not respond to this command but are connected to their peers. Either their admin ports have
     /// other addresses, or they have just failed.
-    unheard: Vec<NodeId>,
+    unresponsive: Vec<NodeId>,
     /// The voters that are down and have never run under their current identity.
     unstarted: Vec<NodeId>,
     /// The members that hold a maintenance permit. They may have stopped, or may stop at any moment.
-    pub on_leave: Vec<NodeId>,
+    pub in_maintenance: Vec<NodeId>,
     /// The reason why the cluster cannot accept writes, if any. The console's JSON carries these strings as the values of
-    /// `no_writes`, so they must not change.
-    pub no_writes: Option<&'static str>,
+    /// `write_blocker`, so they must not change.
+    pub write_blocker: Option<&'static str>,
     /// The state of the migration, while the keyspace follows an etcd cluster that still serves the clients.
-    take_over: Option<MigrationStatus>,
+    migration: Option<MigrationStatus>,
 }
 
-impl Now {
+impl Availability {
     /// Evaluates the responses of the nodes.
-    pub fn of(live: &Live) -> Now {
+    pub fn evaluate(live: &ClusterStatus) -> Availability {
         let statuses = || live.nodes.iter().map(|(_, status)| status);
         let reached = |status: &&NodeStatus| status.members.iter().filter(|member| member.connected).count();
         let view = live.leader().or_else(|| statuses().max_by_key(reached));
@@ -50,13 +50,13 @@ impl Now {
         let members = live.newest().members().to_vec();
         let down = members.iter().map(|member| member.node).filter(|node| !reaches(*node));
         let down: Vec<NodeId> = down.collect();
-        let unheard = live.unheard().into_iter().map(|member| member.node);
+        let unresponsive = live.missing_members().into_iter().map(|member| member.node);
         let mut abstaining = abstaining(live);
         abstaining.retain(|node, _| !down.contains(node));
-        let unheard = unheard.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
-        let unheard = unheard.collect();
-        let on_leave = members.iter().map(|member| member.node);
-        let on_leave = on_leave
+        let unresponsive = unresponsive.filter(|node| !down.contains(node) && !abstaining.contains_key(node));
+        let unresponsive = unresponsive.collect();
+        let in_maintenance = members.iter().map(|member| member.node);
+        let in_maintenance = in_maintenance
             .filter(|node| view.is_some_and(|view| view.is_in_maintenance(node.0)))
             .collect();
         let is_unstarted = |node: &NodeId| {
@@ -72,23 +72,23 @@ impl Now {
         if configurations.is_empty() {
             configurations.push(live.newest().clone());
         }
-        let mut now = Now {
+        let mut now = Availability {
             configurations,
             members,
             down,
             abstaining,
-            unheard,
+            unresponsive,
             unstarted,
-            on_leave,
-            no_writes: None,
-            take_over: live.nodes.iter().find_map(|(_, status)| status.take_over.clone()),
+            in_maintenance,
+            write_blocker: None,
+            migration: live.nodes.iter().find_map(|(_, status)| status.take_over.clone()),
         };
-        now.no_writes = now.obstacle(live);
+        now.write_blocker = now.find_write_blocker(live);
         now
     }
 
     /// Returns the reason why the cluster cannot accept writes, if any.
-    fn obstacle(&self, live: &Live) -> Option<&'static str> {
+    fn find_write_blocker(&self, live: &ClusterStatus) -> Option<&'static str> {
         // The status with the highest ballot is used, because other nodes may not know that ballot yet.
         let led = (live.nodes.iter().map(|(_, status)| status))
             .filter(|status| status.leader.is_some())
@@ -98,14 +98,14 @@ impl Now {
         let phases: &[Phase] = if led.is_some() { &[Phase::Two] } else { &Phase::BOTH };
         let lasts = |reason: Abstention| reason.blocks_commits() && (led.is_some() || reason != Abstention::Untrusted);
         match led {
-            _ if self.is_short(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
+            _ if self.lacks_quorum(phases, |reason| reason == Abstention::DiskFull) => Some("the disks are full"),
             Some(status)
                 if !status.healthy
-                    && !self.is_short(phases, |reason| lasts(reason) && reason != Abstention::Silent) =>
+                    && !self.lacks_quorum(phases, |reason| lasts(reason) && reason != Abstention::Silent) =>
             {
                 Some("the leader reaches too few")
             }
-            _ if self.is_short(phases, lasts) => Some("too few nodes vote"),
+            _ if self.lacks_quorum(phases, lasts) => Some("too few nodes vote"),
             None => Some("no leader"),
             Some(status) if status.stalled => Some("the leader waits for members that do not answer"),
             Some(status) if status.restoring && status.take_over.is_none() => Some("a backup is being restored"),
@@ -115,12 +115,12 @@ impl Now {
     }
 
     /// Returns whether one of `phases` lacks a quorum because of members that abstain for a reason matching `such`.
-    fn is_short(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
+    fn lacks_quorum(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
         let answers = |member: &Member| !self.down.contains(&member.node);
         let abstains = |member: &Member| self.abstention(member.node).is_some_and(&such);
-        let is_short =
+        let lacks_quorum =
             |configuration| (phases.iter()).any(|phase| short_of_votes(configuration, *phase, answers, abstains));
-        self.configurations.iter().any(is_short)
+        self.configurations.iter().any(lacks_quorum)
     }
 
     /// Returns why a reachable member does not vote.
@@ -129,7 +129,7 @@ impl Now {
     }
 
     /// Returns the members that currently count in no quorum, because they are down or do not vote.
-    pub fn away(&self) -> Vec<NodeId> {
+    pub fn unavailable(&self) -> Vec<NodeId> {
         self.down.iter().chain(self.abstaining.keys()).copied().collect()
     }
 
@@ -137,11 +137,11 @@ impl Now {
     /// members are assumed to vote. The result is `None` if the phase has no quorum, and an error if the computation
     /// takes too long.
     fn slack(&self, phase: Phase, domain: FailureDomain, everybody: bool) -> Result<Option<u32>, ()> {
-        let away = self.away();
+        let unavailable = self.unavailable();
         let voters = if everybody {
             Voters::all(&self.configurations)
         } else {
-            Voters::new(&self.configurations, |node| !away.contains(&node))
+            Voters::new(&self.configurations, |node| !unavailable.contains(&node))
         };
         voters.slack(phase, domain).map_err(drop)
     }
@@ -164,22 +164,22 @@ impl Now {
     }
 
     /// Formats the names of the matching members after `heading`. Returns `None` if no member matches.
-    fn named(&self, heading: &str, is_meant: impl Fn(NodeId) -> bool) -> Option<String> {
-        let named = self.members.iter().filter(|member| is_meant(member.node));
-        let names: Vec<&str> = named.map(|member| member.name.as_str()).collect();
+    fn list_members(&self, heading: &str, is_meant: impl Fn(NodeId) -> bool) -> Option<String> {
+        let list_members = self.members.iter().filter(|member| is_meant(member.node));
+        let names: Vec<&str> = list_members.map(|member| member.name.as_str()).collect();
         (!names.is_empty()).then(|| format!("{heading} {}", names.join(", ")))
     }
 
     /// Returns one line for each abstention reason, listing the affected members.
     pub fn abstentions(&self) -> Vec<String> {
         let reasons: BTreeSet<Abstention> = self.abstaining.values().copied().collect();
-        let named = |reason: Abstention| self.named(reason.heading(), |node| self.abstention(node) == Some(reason));
-        reasons.into_iter().filter_map(named).collect()
+        let list_members = |reason: Abstention| self.list_members(reason.heading(), |node| self.abstention(node) == Some(reason));
+        reasons.into_iter().filter_map(list_members).collect()
     }
 
     fn writes(&self) -> String {
-        match self.no_writes {
-            None => (self.take_over.as_ref()).map_or_else(|| "writes work".to_owned(), MigrationStatus::to_string),
+        match self.write_blocker {
+            None => (self.migration.as_ref()).map_or_else(|| "writes work".to_owned(), MigrationStatus::to_string),
             Some(why) => format!("WRITES DO NOT WORK ({why})"),
         }
     }
@@ -190,7 +190,7 @@ impl Now {
 
     /// Returns a short summary: whether writes work, whether a new leader can be elected, and which reachable members
     /// do not vote.
-    pub(crate) fn in_short(&self) -> String {
+    pub(crate) fn short_summary(&self) -> String {
         let mut parts = vec![self.writes()];
         parts.extend((!self.can_elect()).then(|| "NO LEADER CAN BE ELECTED".to_owned()));
         parts.extend(self.abstentions());
@@ -199,62 +199,62 @@ impl Now {
 
     /// Returns the summary line: whether writes and elections work, which failures the cluster can still survive, and
     /// which nodes are unavailable.
-    pub fn sentence(&self) -> String {
+    pub fn summary(&self) -> String {
         let writes = self.writes();
         let elections = if self.can_elect() {
             "a new leader can be elected"
         } else {
             "NO LEADER CAN BE ELECTED"
         };
-        let mut away = Vec::from_iter(self.named("down:", |node| self.down.contains(&node)));
-        if self.no_writes.is_some() {
+        let mut unavailable = Vec::from_iter(self.list_members("down:", |node| self.down.contains(&node)));
+        if self.write_blocker.is_some() {
             let heading = "never started under a new identity (`synod member join` writes the join document):";
-            away.extend(self.named(heading, |node| self.unstarted.contains(&node)));
+            unavailable.extend(self.list_members(heading, |node| self.unstarted.contains(&node)));
         }
-        away.extend(self.abstentions());
-        let heading = if away.is_empty() {
+        unavailable.extend(self.abstentions());
+        let heading = if unavailable.is_empty() {
             "no node is known to be down, but there was no response from"
         } else {
             "no response from"
         };
-        away.extend(self.named(heading, |node| self.unheard.contains(&node)));
-        if away.is_empty() {
-            away.push("no node is down".to_owned());
+        unavailable.extend(self.list_members(heading, |node| self.unresponsive.contains(&node)));
+        if unavailable.is_empty() {
+            unavailable.push("no node is down".to_owned());
         }
-        away.extend(self.named("in maintenance:", |node| self.on_leave.contains(&node)));
-        format!("{writes}; {elections}; {}; {}", self.spare(), away.join("; "))
+        unavailable.extend(self.list_members("in maintenance:", |node| self.in_maintenance.contains(&node)));
+        format!("{writes}; {elections}; {}; {}", self.describe_slack(), unavailable.join("; "))
     }
 
     /// Returns how many nodes and how many regions can be lost with both phases keeping a quorum.
-    fn least(&self) -> Option<(u32, u32)> {
-        let least = |domain| {
+    fn min_slack(&self) -> Option<(u32, u32)> {
+        let min_slack = |domain| {
             let [one, two] = Phase::BOTH.map(|phase| self.slack(phase, domain, false));
             Some(one.ok()?.unwrap_or(0).min(two.ok()?.unwrap_or(0)))
         };
-        Some((least(FailureDomain::Node)?, least(FailureDomain::Region)?))
+        Some((min_slack(FailureDomain::Node)?, min_slack(FailureDomain::Region)?))
     }
 
     /// Describes the remaining fault tolerance for the summary line.
-    fn spare(&self) -> String {
-        match self.least() {
+    fn describe_slack(&self) -> String {
+        match self.min_slack() {
             None => "too many quorums to compute the survivable losses".to_owned(),
             Some((0, _)) => "no further node may be lost".to_owned(),
-            Some((nodes, 0)) => format!("any {} may still be lost, but no region", counted(nodes, "node")),
+            Some((nodes, 0)) => format!("any {} may still be lost, but no region", pluralize(nodes, "node")),
             Some((nodes, regions)) => format!(
                 "any {} or any {} may still be lost",
-                counted(nodes, "node"),
-                counted(regions, "region")
+                pluralize(nodes, "node"),
+                pluralize(regions, "region")
             ),
         }
     }
 
     /// Describes the remaining fault tolerance for a table cell.
     pub fn survives(&self) -> String {
-        match self.least() {
+        match self.min_slack() {
             None => "too many to count".to_owned(),
             Some((0, _)) => "nothing".to_owned(),
-            Some((nodes, 0)) => format!("any {}", counted(nodes, "node")),
-            Some((nodes, regions)) => format!("any {}, any {}", counted(nodes, "node"), counted(regions, "region")),
+            Some((nodes, 0)) => format!("any {}", pluralize(nodes, "node")),
+            Some((nodes, regions)) => format!("any {}, any {}", pluralize(nodes, "node"), pluralize(regions, "region")),
         }
     }
 
@@ -272,7 +272,7 @@ impl Now {
             Value::Object(told.into_iter().collect())
         };
         json!({
-            "writes": self.no_writes.is_none() && self.take_over.is_none(),
+            "writes": self.write_blocker.is_none() && self.migration.is_none(),
             "elections": self.can_elect(),
             "may_still_be_lost": { "phase1": slack(Phase::One), "phase2": slack(Phase::Two) },
             "down": self.down,
@@ -283,15 +283,15 @@ impl Now {
 
 /// Returns the members that any node reports as not voting. For its own disk and for whether it serves the keyspace, a
 /// node's own report takes precedence, because it is the most recent.
-fn abstaining(live: &Live) -> BTreeMap<NodeId, Abstention> {
+fn abstaining(live: &ClusterStatus) -> BTreeMap<NodeId, Abstention> {
     let statuses = || live.nodes.iter().map(|(_, status)| status);
     let has_answered = |node: u64| statuses().any(|status| status.node == node);
-    let hearsay = statuses().flat_map(|status| &status.abstaining);
-    let hearsay = hearsay
+    let reported = statuses().flat_map(|status| &status.abstaining);
+    let reported = reported
         .filter(|(node, reason)| !has_answered(**node) || matches!(reason, Abstention::Replaced | Abstention::Silent));
     let own = statuses().filter_map(|status| Some((status.node, status.abstention(status.node)?)));
     let mut abstaining = BTreeMap::new();
-    for (node, reason) in hearsay.map(|(node, reason)| (*node, *reason)).chain(own) {
+    for (node, reason) in reported.map(|(node, reason)| (*node, *reason)).chain(own) {
         // If a member has several reasons, the first in the enum's order is the most informative.
         let known = abstaining.entry(NodeId(node)).or_insert(reason);
         *known = reason.min(*known);
@@ -299,7 +299,7 @@ fn abstaining(live: &Live) -> BTreeMap<NodeId, Abstention> {
     abstaining
 }
 
-fn counted(count: u32, what: &str) -> String {
+fn pluralize(count: u32, what: &str) -> String {
     match count {
         1 => format!("1 {what}"),
         _ => format!("{count} {what}s"),
@@ -327,7 +327,7 @@ mod tests {
 
     /// Builds a cluster led by node 1. The nodes in `down` are known to be down; those in `unheard` only fail to
     /// respond.
-    fn live(system: &str, down: &[u64], unheard: &[u64]) -> Live {
+    fn live(system: &str, down: &[u64], unheard: &[u64]) -> ClusterStatus {
         let mut text = format!("system = \"{system}\"\n");
         for (node, region) in [(1, "us"), (2, "us"), (3, "eu"), (4, "eu"), (5, "ap")] {
             text += &format!(
@@ -352,15 +352,15 @@ mod tests {
         };
         let answers = (1..=5).filter(|node| !down.contains(node) && !unheard.contains(node));
         let answers = answers.map(|node| (format!("e{node}"), status(node)));
-        Live::of(answers.collect(), vec![]).expect("an answer")
+        ClusterStatus::from_statuses(answers.collect(), vec![]).expect("an answer")
     }
 
-    fn now(system: &str, down: &[u64], unheard: &[u64]) -> Now {
-        Now::of(&live(system, down, unheard))
+    fn now(system: &str, down: &[u64], unheard: &[u64]) -> Availability {
+        Availability::evaluate(&live(system, down, unheard))
     }
 
     #[test]
-    fn one_line_says_what_works_and_what_may_still_be_lost() {
+    fn the_summary_shows_availability_and_slack() {
         for (system, down, unheard, expected) in [
             (
                 "majority",
@@ -401,26 +401,26 @@ mod tests {
                  n3, n4",
             ),
         ] {
-            assert_eq!(now(system, down, unheard).sentence(), expected);
+            assert_eq!(now(system, down, unheard).summary(), expected);
         }
     }
 
     #[test]
-    fn full_disks_stop_writes_only_if_no_member_has_room() {
+    fn full_disks_stop_writes_only_without_a_quorum() {
         let full = |unheard: &[u64], leader: Option<u64>| {
             let mut live = live("majority", &[], unheard);
             for (_, status) in &mut live.nodes {
                 status.disk.enough = false;
                 status.leader = leader;
             }
-            Now::of(&live).no_writes
+            Availability::evaluate(&live).write_blocker
         };
         assert_eq!(full(&[], None), Some("the disks are full"));
         assert_eq!(full(&[2, 3, 4, 5], Some(1)), None, "the others may have room");
     }
 
     #[test]
-    fn a_member_that_answers_and_does_not_vote_is_away() {
+    fn an_abstaining_member_counts_as_unavailable() {
         use Abstention::{CatchingUp, DiskFull, DiskHangs, NoState, Unserved};
         for (system, down, abstaining, expected) in [
             (
@@ -465,12 +465,12 @@ mod tests {
             let unheard: Vec<u64> = abstaining.iter().map(|(node, _)| *node).collect();
             let mut live = live(system, down, &unheard);
             live.nodes[0].1.abstaining = abstaining.iter().copied().collect();
-            assert_eq!(Now::of(&live).sentence(), expected);
+            assert_eq!(Availability::evaluate(&live).summary(), expected);
         }
     }
 
     #[test]
-    fn what_it_bears_now_stands_beside_what_it_could_bear() {
+    fn rows_show_full_and_current_slack() {
         let now = now("counts 4/2", &[5], &[]);
         assert_eq!(now.rows()[0], ["electing: nodes", "1", "0"]);
         assert_eq!(now.rows()[3], ["committing: nodes", "3", "2"]);

@@ -11,26 +11,26 @@ use super::live::Endpoints;
 
 /// Endpoints that all name the selected keyspace.
 #[derive(Clone, Debug)]
-pub struct OneLog(Endpoints);
+pub struct KeyspaceEndpoints(Endpoints);
 
 /// The endpoints and the keyspace as given on the command line.
 #[derive(Debug, Args)]
-struct Written {
+struct KeyspaceArgs {
     #[command(flatten)]
     nodes: Endpoints,
     /// The keyspace to act on [default: the one in the endpoint, otherwise `default`]
-    #[arg(long, value_name = "NAME", env = "SYNOD_KEYSPACE", value_parser = name_of_keyspace, help_heading = None::<&str>)]
+    #[arg(long, value_name = "NAME", env = "SYNOD_KEYSPACE", value_parser = parse_keyspace_name, help_heading = None::<&str>)]
     keyspace: Option<String>,
 }
 
-fn name_of_keyspace(text: &str) -> Result<String, KeyspaceNameError> {
+fn parse_keyspace_name(text: &str) -> Result<String, KeyspaceNameError> {
     if text != DEFAULT {
         check_name(text)?;
     }
     Ok(text.to_owned())
 }
 
-impl Deref for OneLog {
+impl Deref for KeyspaceEndpoints {
     type Target = Endpoints;
 
     fn deref(&self) -> &Endpoints {
@@ -38,30 +38,30 @@ impl Deref for OneLog {
     }
 }
 
-impl Args for OneLog {
+impl Args for KeyspaceEndpoints {
     fn augment_args(command: Command) -> Command {
-        Written::augment_args(command)
+        KeyspaceArgs::augment_args(command)
     }
 
     fn augment_args_for_update(command: Command) -> Command {
-        Written::augment_args_for_update(command)
+        KeyspaceArgs::augment_args_for_update(command)
     }
 }
 
-impl FromArgMatches for OneLog {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<OneLog, Error> {
-        let Written { mut nodes, keyspace } = Written::from_arg_matches(matches)?;
+impl FromArgMatches for KeyspaceEndpoints {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<KeyspaceEndpoints, Error> {
+        let KeyspaceArgs { mut nodes, keyspace } = KeyspaceArgs::from_arg_matches(matches)?;
         if let Some(name) = keyspace {
             for endpoint in &mut nodes.endpoints {
                 *endpoint = in_keyspace(endpoint, &name)
                     .map_err(|reason| Error::raw(ErrorKind::ArgumentConflict, format!("{reason}\n")))?;
             }
         }
-        Ok(OneLog(nodes))
+        Ok(KeyspaceEndpoints(nodes))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
-        *self = OneLog::from_arg_matches(matches)?;
+        *self = KeyspaceEndpoints::from_arg_matches(matches)?;
         Ok(())
     }
 }
@@ -73,19 +73,19 @@ mod tests {
     use super::*;
 
     #[derive(Parser, Debug)]
-    struct Program {
+    struct TestCommand {
         #[command(flatten)]
-        nodes: OneLog,
+        nodes: KeyspaceEndpoints,
     }
 
     fn endpoints(words: &[&str]) -> Result<Vec<String>, Error> {
-        let program = Program::try_parse_from([&["synod"], words].concat())?;
+        let program = TestCommand::try_parse_from([&["synod"], words].concat())?;
         Ok(program.nodes.endpoints.clone())
     }
 
     #[test]
     fn the_keyspace_flag_is_not_listed_under_tls() {
-        let command = <Program as clap::CommandFactory>::command();
+        let command = <TestCommand as clap::CommandFactory>::command();
         let flag = command.get_arguments().find(|flag| flag.get_id() == "keyspace");
         assert_eq!(flag.expect("the flag exists").get_help_heading(), None);
     }

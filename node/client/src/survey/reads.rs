@@ -8,11 +8,11 @@ use quorum::{Configuration, NodeId};
 use status::{NodeStatus, RequestSummary};
 
 use super::get::get;
-use super::live::Live;
+use super::live::ClusterStatus;
 
 /// Returns the trade-off for each region with the current members and leader, or `None` without a leader.
 #[must_use]
-pub fn trades(status: &NodeStatus, planned: &LocalReadModel, round_trips: &RoundTrips) -> Option<Vec<ReadModeComparison>> {
+pub fn trade_offs(status: &NodeStatus, planned: &LocalReadModel, round_trips: &RoundTrips) -> Option<Vec<ReadModeComparison>> {
     let configuration = Configuration::new(status.newest()?.configuration.clone()).ok()?;
     let leader = configuration.member(NodeId(status.leader?))?;
     Some(planned.compare_read_modes(&configuration, leader, round_trips, status.reads.leases))
@@ -20,7 +20,7 @@ pub fn trades(status: &NodeStatus, planned: &LocalReadModel, round_trips: &Round
 
 /// Returns the write rate of all clients over the last minute, as counted by the first node that responds.
 #[must_use]
-pub fn writes_per_second(live: &Live, timeout: Duration) -> Option<f64> {
+pub fn writes_per_second(live: &ClusterStatus, timeout: Duration) -> Option<f64> {
     live.nodes.iter().find_map(|(endpoint, _)| {
         let summary: RequestSummary = serde_json::from_str(&get(endpoint, "/v1/status", timeout).ok()?).ok()?;
         Some(summary.writes_per_second)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::slice;
 use std::time::Duration;
 
-use client::survey::region::newly_decisive;
+use client::survey::region::new_region_risk;
 use engine::requests::Failure;
 use paxos::RiskWaivers;
 use quorum::resilience::FailureDomain;
@@ -159,7 +159,7 @@ fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configu
             return Err(Harm::LessSlack(phase, domain));
         }
     }
-    newly_decisive(present, &next).map_or(Ok(next), |risk| Err(Harm::DecisiveRegion(risk)))
+    new_region_risk(present, &next).map_or(Ok(next), |risk| Err(Harm::DecisiveRegion(risk)))
 }
 
 #[cfg(test)]

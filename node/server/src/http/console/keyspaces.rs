@@ -1,7 +1,7 @@
 //! The console's list of keyspaces, as this node sees them.
 
-use client::survey::live::Live;
-use client::survey::now::Now;
+use client::survey::live::ClusterStatus;
+use client::survey::now::Availability;
 use serde::Serialize;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
@@ -52,8 +52,8 @@ impl Keyspace {
     fn of(name: &str, pages: &Pages) -> Keyspace {
         let status = pages.requests.status();
         let leader = status.leader.and_then(|leader| status.member(leader));
-        let live = Live::of(vec![(name.to_owned(), (*status).clone())], Vec::new());
-        let now = live.ok().map(|live| Now::of(&live));
+        let live = ClusterStatus::from_statuses(vec![(name.to_owned(), (*status).clone())], Vec::new());
+        let now = live.ok().map(|live| Availability::evaluate(&live));
         let outlook = pages.quorums.outlook(&status);
         Keyspace {
             name: name.to_owned(),
@@ -63,7 +63,7 @@ impl Keyspace {
             system: status.quorum_system.clone(),
             writes_per_second: pages.recent.summary().writes_per_second,
             store_bytes: status.store_bytes,
-            no_writes: now.as_ref().map_or(Some("no leader"), |now| now.no_writes),
+            no_writes: now.as_ref().map_or(Some("no leader"), |now| now.write_blocker),
             take_over: status.take_over.as_ref().map(ToString::to_string),
             abstentions: now.map(|now| now.abstentions()).unwrap_or_default(),
             may_still_be_lost: outlook.map_or(

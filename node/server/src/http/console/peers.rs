@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::survey::around::guesses;
+use client::survey::around::guess_admin_endpoints;
 use client::survey::get::get;
 use engine::metrics::LastCommit;
 use quorum::{Member, NodeId};
@@ -120,7 +120,7 @@ fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
                     Some(PageAddress::NotFound(since)) if since.elapsed() < PAUSE => return None,
                     // This address has responded before, so the node may only be slow.
                     Some(PageAddress::At(known, failures)) if *failures < FAILURES => vec![known.clone()],
-                    _ => guesses(endpoint, me, member),
+                    _ => guess_admin_endpoints(endpoint, me, member),
                 };
                 let page = candidates
                     .iter()

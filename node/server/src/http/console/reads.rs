@@ -38,7 +38,7 @@ impl Reads {
             keyspace: keyspace.to_owned(),
             everywhere: status.reads.everywhere,
             writes_per_second,
-            regions: client::survey::reads::trades(&status, &planned, round_trips).unwrap_or_default(),
+            regions: client::survey::reads::trade_offs(&status, &planned, round_trips).unwrap_or_default(),
         }
     }
 }

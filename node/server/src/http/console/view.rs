@@ -6,8 +6,8 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use client::survey::live::Live;
-use client::survey::now::Now;
+use client::survey::live::ClusterStatus;
+use client::survey::now::Availability;
 use engine::metrics::LastCommit;
 use quorum::everywhere::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
@@ -87,7 +87,7 @@ struct OwnStatus {
 
 /// The status of all reachable nodes, starting with this one.
 pub(super) struct Scene {
-    pub(super) live: Live,
+    pub(super) live: ClusterStatus,
     pages: Vec<Page>,
 }
 
@@ -110,7 +110,7 @@ impl Scene {
         }];
         told.extend(others.iter().cloned());
         let statuses = told.iter().map(|page| (page.endpoint.clone(), page.status.clone()));
-        let live = Live::of(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
+        let live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
         Ok(Scene { live, pages: told })
     }
 
@@ -159,7 +159,7 @@ impl Scene {
     }
 
     fn view(self, pages: &Pages) -> View {
-        let now = Now::of(&self.live);
+        let now = Availability::evaluate(&self.live);
         let own = &self.pages[0].status;
         let regions = self.regions();
         let millis = |micros: Option<u64>| micros.map(|micros| micros as f64 / 1000.0);
@@ -175,7 +175,7 @@ impl Scene {
             part: member.role,
             up: !now.down.contains(&member.node),
             abstains: now.abstention(member.node).map(|reason| reason.to_string()),
-            on_leave: now.on_leave.contains(&member.node),
+            on_leave: now.in_maintenance.contains(&member.node),
             page: self
                 .pages
                 .iter()
@@ -185,7 +185,7 @@ impl Scene {
         View {
             cluster: own.cluster.clone(),
             node: own.node,
-            no_writes: now.no_writes,
+            no_writes: now.write_blocker,
             blocking_alarms: if own.can_commit() && !own.restoring && !own.handed_back {
                 own.alarms.clone()
             } else {
