@@ -7,7 +7,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use engine::requests::{Failure, Stayed};
+use engine::requests::{RequestError, TransferError};
 use paxos::{UnknownOutcome, RejectionReason, TransferRejection};
 use status::NodeStatus;
 use storage::machine::KvError;
@@ -66,51 +66,51 @@ pub(super) fn is(status: &Status, reason: KvError) -> bool {
 ///
 /// If the core reports only a timeout, the node's status determines the more specific message.
 #[must_use]
-pub fn of_failure(failure: Failure, status: &NodeStatus) -> Status {
+pub fn of_failure(failure: RequestError, status: &NodeStatus) -> Status {
     let unavailable = |text: &str| Status::unavailable(text);
     match failure {
-        Failure::Refused(RejectionReason::NoLeader) => unavailable("etcdserver: no leader"),
-        Failure::Refused(RejectionReason::NoQuorum) => unavailable("etcdserver: no quorum"),
-        Failure::Refused(RejectionReason::NotLeader) => unavailable("etcdserver: leader changed"),
-        Failure::Refused(RejectionReason::Overloaded) => Status::resource_exhausted("etcdserver: too many requests"),
-        Failure::Refused(RejectionReason::TooLarge) => of_kv(KvError::TooLarge),
-        Failure::Unknown(UnknownOutcome::LeaderChanged) => {
+        RequestError::Refused(RejectionReason::NoLeader) => unavailable("etcdserver: no leader"),
+        RequestError::Refused(RejectionReason::NoQuorum) => unavailable("etcdserver: no quorum"),
+        RequestError::Refused(RejectionReason::NotLeader) => unavailable("etcdserver: leader changed"),
+        RequestError::Refused(RejectionReason::Overloaded) => Status::resource_exhausted("etcdserver: too many requests"),
+        RequestError::Refused(RejectionReason::TooLarge) => of_kv(KvError::TooLarge),
+        RequestError::Unknown(UnknownOutcome::LeaderChanged) => {
             unavailable("etcdserver: request timed out, possibly due to previous leader failure")
         }
-        Failure::Unknown(UnknownOutcome::TimedOut) => unavailable(match (status.leader, status.healthy) {
+        RequestError::Unknown(UnknownOutcome::TimedOut) => unavailable(match (status.leader, status.healthy) {
             (None, _) => "etcdserver: request timed out, possibly due to previous leader failure",
             (Some(_), false) => "etcdserver: request timed out, possibly due to connection lost",
             (Some(_), true) => "etcdserver: request timed out",
         }),
-        Failure::Refused(RejectionReason::Change(objection)) => Status::failed_precondition(objection.to_string()),
-        Failure::Unready(_) => Status::failed_precondition(format!("synod: {failure}")),
-        Failure::FollowsCluster(_) => Status::failed_precondition(format!("synod: {}", failure.advised(status))),
-        Failure::Refused(RejectionReason::NoSpace) => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
-        Failure::Stopping => unavailable("etcdserver: server stopped"),
+        RequestError::Refused(RejectionReason::Change(objection)) => Status::failed_precondition(objection.to_string()),
+        RequestError::MemberNotReady(_) => Status::failed_precondition(format!("synod: {failure}")),
+        RequestError::FollowsCluster(_) => Status::failed_precondition(format!("synod: {}", failure.with_advice(status))),
+        RequestError::Refused(RejectionReason::NoSpace) => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
+        RequestError::Stopping => unavailable("etcdserver: server stopped"),
     }
 }
 
 /// Converts the failure of a read barrier. A read has no side effects, so a timeout can be reported by its cause.
 #[must_use]
-pub fn of_read_failure(failure: Failure, status: &NodeStatus) -> Status {
+pub fn of_read_failure(failure: RequestError, status: &NodeStatus) -> Status {
     match failure {
-        Failure::Unknown(UnknownOutcome::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
-        Failure::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => Status::unavailable("etcdserver: no leader"),
-        Failure::Unknown(UnknownOutcome::TimedOut) if !status.healthy => Status::unavailable("etcdserver: no quorum"),
+        RequestError::Unknown(UnknownOutcome::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
+        RequestError::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => Status::unavailable("etcdserver: no leader"),
+        RequestError::Unknown(UnknownOutcome::TimedOut) if !status.healthy => Status::unavailable("etcdserver: no quorum"),
         other => of_failure(other, status),
     }
 }
 
 /// Converts a rejected or failed leadership transfer.
-pub(super) fn of_stayed(stayed: Stayed) -> Status {
+pub(super) fn of_stayed(stayed: TransferError) -> Status {
     match stayed {
-        Stayed::Refused(TransferRejection::NotLeader) => Status::failed_precondition("etcdserver: not leader"),
-        Stayed::Refused(TransferRejection::NoSuchMember | TransferRejection::CannotLead) => {
+        TransferError::Refused(TransferRejection::NotLeader) => Status::failed_precondition("etcdserver: not leader"),
+        TransferError::Refused(TransferRejection::NoSuchMember | TransferRejection::CannotLead) => {
             Status::failed_precondition("etcdserver: bad leader transferee")
         }
-        Stayed::TimedOut => Status::unavailable("etcdserver: request timed out"),
-        Stayed::Unasked => Status::resource_exhausted("etcdserver: too many requests"),
-        Stayed::Refused(reason) => Status::unavailable(format!("synod: leadership transfer failed: {reason}")),
+        TransferError::TimedOut => Status::unavailable("etcdserver: request timed out"),
+        TransferError::NotSubmitted => Status::resource_exhausted("etcdserver: too many requests"),
+        TransferError::Refused(reason) => Status::unavailable(format!("synod: leadership transfer failed: {reason}")),
     }
 }
 
@@ -118,7 +118,7 @@ pub(super) fn of_stayed(stayed: Stayed) -> Status {
 pub(super) fn of_unread(unread: Unread, status: &NodeStatus) -> Status {
     match unread {
         Unread::Refused(error) => of_kv(error),
-        Unread::Ending => of_failure(Failure::Stopping, status),
+        Unread::Ending => of_failure(RequestError::Stopping, status),
     }
 }
 
@@ -193,47 +193,47 @@ mod tests {
                 "etcdserver: mvcc: required revision has been compacted",
             ),
             (
-                of_failure(Failure::Refused(RejectionReason::NoLeader), &healthy),
+                of_failure(RequestError::Refused(RejectionReason::NoLeader), &healthy),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_failure(Failure::Refused(RejectionReason::Overloaded), &healthy),
+                of_failure(RequestError::Refused(RejectionReason::Overloaded), &healthy),
                 Code::ResourceExhausted,
                 "etcdserver: too many requests",
             ),
             (
-                of_failure(Failure::Unknown(UnknownOutcome::TimedOut), &healthy),
+                of_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &healthy),
                 Code::Unavailable,
                 "etcdserver: request timed out",
             ),
             (
-                of_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_leader),
+                of_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to previous leader failure",
             ),
             (
-                of_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_quorum),
+                of_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to connection lost",
             ),
             (
-                of_read_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_leader),
+                of_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_read_failure(Failure::Unknown(UnknownOutcome::TimedOut), &no_quorum),
+                of_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: no quorum",
             ),
             (
-                of_failure(Failure::Refused(RejectionReason::NoSpace), &healthy),
+                of_failure(RequestError::Refused(RejectionReason::NoSpace), &healthy),
                 Code::ResourceExhausted,
                 "etcdserver: mvcc: database space exceeded",
             ),
             (
-                of_failure(Failure::Stopping, &healthy),
+                of_failure(RequestError::Stopping, &healthy),
                 Code::Unavailable,
                 "etcdserver: server stopped",
             ),

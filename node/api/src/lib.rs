@@ -60,12 +60,12 @@ pub use services::client_url::Further;
 pub use services::watch;
 pub use store::{AppliedState, Unread};
 
-use engine::leases::Leases;
+use engine::leases::LeaseHandle;
 use engine::metrics::ApiMetrics;
-use engine::probes::Awaited;
-use engine::requests::Requests;
-use engine::shares::Share;
-use engine::slow_requests::{RequestTimer, SlowRequests};
+use engine::probes::StartingKeyspaces;
+use engine::requests::RequestHandle;
+use engine::shares::KeyspaceThrottle;
+use engine::slow_requests::{RequestTimer, SlowRequestLog};
 use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
 use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
@@ -85,13 +85,13 @@ pub struct Api {
     /// How long an authentication token is valid.
     token_life: Duration,
     /// Throttles the KV calls of this keyspace.
-    share: Share,
+    share: KeyspaceThrottle,
     /// Logs slow calls.
-    slow_requests: Option<Arc<SlowRequests>>,
+    slow_requests: Option<Arc<SlowRequestLog>>,
     /// The number of slots that the node may lag behind and still be ready.
     ready_lag: u64,
     /// For `default` only: the other keyspaces that must be open before the node is ready.
-    awaited: Option<Awaited>,
+    awaited: Option<StartingKeyspaces>,
     /// The origins that may make cross-origin requests.
     origins: Arc<AllowedOrigins>,
     /// How clients address this keyspace; `None` for `default`.
@@ -101,7 +101,7 @@ pub struct Api {
 }
 
 struct Inner {
-    requests: Requests,
+    requests: RequestHandle,
     store: Arc<dyn AppliedState>,
     identity: Identity,
     limits: RequestLimits,
@@ -113,7 +113,7 @@ struct Inner {
     budget: Arc<ResponseBudget>,
     /// The memory limit for incoming requests.
     intake: Arc<Intake>,
-    leases: Leases,
+    leases: LeaseHandle,
     /// Becomes true when the state has caught up to where it was before this node started.
     restored: tokio::sync::watch::Receiver<bool>,
     /// When this API was created.
@@ -160,13 +160,13 @@ impl Api {
     /// Creates the API. `default_deadline` applies to requests whose client sets no deadline.
     #[must_use]
     pub fn new(
-        requests: Requests,
+        requests: RequestHandle,
         store: Arc<dyn AppliedState>,
         identity: Identity,
         limits: RequestLimits,
         default_deadline: Duration,
         metrics: ApiMetrics,
-        leases: Leases,
+        leases: LeaseHandle,
     ) -> Api {
         Api {
             inner: Arc::new(Inner {
@@ -194,7 +194,7 @@ impl Api {
             }),
             watches: None,
             token_life: DEFAULT_AUTH_TOKEN_TTL,
-            share: Share::new(&Registry::new()),
+            share: KeyspaceThrottle::new(&Registry::new()),
             slow_requests: None,
             ready_lag: u64::MAX,
             awaited: None,
@@ -212,13 +212,13 @@ impl Api {
 
     /// Sets the keyspace's share of the node. Without a share, calls are never throttled.
     #[must_use]
-    pub fn with_share(self, share: Share) -> Api {
+    pub fn with_share(self, share: KeyspaceThrottle) -> Api {
         Api { share, ..self }
     }
 
     /// Enables logging of slow calls.
     #[must_use]
-    pub fn with_slow_requests(self, slow_requests: Arc<SlowRequests>) -> Api {
+    pub fn with_slow_requests(self, slow_requests: Arc<SlowRequestLog>) -> Api {
         let slow_requests = Some(slow_requests);
         Api { slow_requests, ..self }
     }
@@ -236,7 +236,7 @@ impl Api {
 
     /// Sets the other keyspaces for which `/readyz` waits.
     #[must_use]
-    pub fn with_awaited(self, awaited: Option<Awaited>) -> Api {
+    pub fn with_awaited(self, awaited: Option<StartingKeyspaces>) -> Api {
         Api { awaited, ..self }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base::space::DiskReserve;
-use engine::leases::shortest;
+use engine::leases::min_ttl;
 use etcd_backup::{Backup, Change, EtcdBackupError, SortedRuns, ExternalSorter, messages};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
@@ -198,7 +198,7 @@ impl Rows {
         let mut leases = BTreeSet::new();
         backup.leases(&mut |messages::Lease { id, ttl, .. }| {
             leases.insert(id);
-            let ttl = ttl.max(shortest(ELECTION));
+            let ttl = ttl.max(min_ttl(ELECTION));
             self.put(&StateRow::Lease { id, ttl })
         })?;
         Ok(leases)

@@ -14,48 +14,48 @@ use base::failure::FatalError;
 use rustix::process::{Resource, getrlimit, getuid};
 
 /// The maximum number of keyspaces that are opened concurrently. Opening one temporarily needs many files and threads.
-pub const OPENED_AT_ONCE: usize = 4;
+pub const MAX_CONCURRENT_OPENS: usize = 4;
 /// The number of files that a keyspace keeps open, excluding the SST files of its state.
 const KEYSPACE_FILES: usize = 16;
 /// The number of threads per keyspace, including those that RocksDB starts while opening it.
 const KEYSPACE_THREADS: usize = 32;
 /// The minimum number of free threads for a node to start. With fewer, RocksDB would abort the process without a
 /// message.
-const START_THREADS: usize = 24;
+const MIN_START_THREADS: usize = 24;
 /// The reserve for short-lived threads: readers, logins, snapshots and compactions.
 const SPARE_THREADS: usize = 96;
 /// The number of connections that each port may take from the reserve, so that administrators can reach a node whose
 /// clients have used up all other file descriptors.
-const FEW: usize = 8;
+const RESERVED_CONNECTIONS: usize = 8;
 /// How long the count of open files is cached, because counting is slow in a process with many files.
-const FRESH: Duration = Duration::from_secs(1);
+const FILE_COUNT_TTL: Duration = Duration::from_secs(1);
 
 /// The number of open connections over all ports.
 static CONNECTIONS: AtomicUsize = AtomicUsize::new(0);
 /// The number of open files that are not connections, and when they were counted.
-static OTHERS: Mutex<Option<(usize, Instant)>> = Mutex::new(None);
+static OTHER_FILES: Mutex<Option<(usize, Instant)>> = Mutex::new(None);
 
 /// A guard that counts a connection as an open file until it is dropped.
-pub struct OpenFile(());
+pub struct ConnectionGuard(());
 
-impl OpenFile {
+impl ConnectionGuard {
     /// Counts a new connection until it is dropped.
-    pub fn count() -> OpenFile {
+    pub fn register() -> ConnectionGuard {
         CONNECTIONS.fetch_add(1, Ordering::Relaxed);
-        OpenFile(())
+        ConnectionGuard(())
     }
 }
 
-impl Drop for OpenFile {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         CONNECTIONS.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// Returns whether a port that already has `connections` open connections may accept another one.
-pub fn admits_connection(connections: usize) -> bool {
-    let files = Files::counted_within(FRESH);
-    let reserve = if connections < FEW {
+pub fn can_accept_connection(connections: usize) -> bool {
+    let files = FileUsage::counted_within(FILE_COUNT_TTL);
+    let reserve = if connections < RESERVED_CONNECTIONS {
         files.reserve() / 2
     } else {
         files.reserve()
@@ -92,11 +92,11 @@ pub enum ResourceLimitError {
 ///
 /// # Errors
 /// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
-pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
-    let present = Files::counted_within(Duration::ZERO);
+pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
+    let present = FileUsage::counted_within(Duration::ZERO);
     // The reserve counts twice, so that the same number of files is left for client connections.
     if present.free() < keyspaces * KEYSPACE_FILES + files + 2 * present.reserve() {
-        let Files { limit, open } = present;
+        let FileUsage { limit, open } = present;
         return Err(ResourceLimitError::OpenFiles { limit, open });
     }
     match free_threads() {
@@ -109,9 +109,9 @@ pub fn admits_keyspaces(keyspaces: usize, files: usize) -> Result<(), ResourceLi
 ///
 /// # Errors
 /// Returns [`FatalError`] if the thread limit is too low.
-pub fn admits_start() -> Result<(), FatalError> {
+pub fn check_start_limits() -> Result<(), FatalError> {
     match free_threads() {
-        Some(free) if free < START_THREADS => Err(FatalError(format!(
+        Some(free) if free < MIN_START_THREADS => Err(FatalError(format!(
             "the node may start {free} more threads, and needs about {}. Raise the limit (TasksMax of systemd, podPidsLimit of \
              Kubernetes, ulimit -u)",
             KEYSPACE_THREADS + SPARE_THREADS
@@ -120,25 +120,25 @@ pub fn admits_start() -> Result<(), FatalError> {
     }
 }
 
-struct Files {
+struct FileUsage {
     limit: usize,
     open: usize,
 }
 
-impl Files {
-    fn counted_within(age: Duration) -> Files {
-        let mut others = OTHERS.lock().unwrap_or_else(PoisonError::into_inner);
+impl FileUsage {
+    fn counted_within(age: Duration) -> FileUsage {
+        let mut others = OTHER_FILES.lock().unwrap_or_else(PoisonError::into_inner);
         let connections = CONNECTIONS.load(Ordering::Relaxed);
         let limit = limit_of(Resource::Nofile).unwrap_or(usize::MAX);
         let others = match *others {
             Some((count, at)) if at.elapsed() < age => count,
             _ => {
-                let count = entries(Path::new("/proc/self/fd")).saturating_sub(connections);
+                let count = count_entries(Path::new("/proc/self/fd")).saturating_sub(connections);
                 others.insert((count, Instant::now())).0
             }
         };
         let open = others + connections;
-        Files { limit, open }
+        FileUsage { limit, open }
     }
 
     fn free(&self) -> usize {
@@ -152,8 +152,8 @@ impl Files {
 }
 
 /// Returns the number of entries in a directory, or 0 if it cannot be read.
-pub fn entries(folder: &Path) -> usize {
-    fs::read_dir(folder).map_or(0, Iterator::count)
+pub fn count_entries(directory: &Path) -> usize {
+    fs::read_dir(directory).map_or(0, Iterator::count)
 }
 
 fn limit_of(resource: Resource) -> Option<usize> {
@@ -164,15 +164,15 @@ fn limit_of(resource: Resource) -> Option<usize> {
 /// other processes, which are not visible here.
 fn free_threads() -> Option<usize> {
     let of_user = limit_of(Resource::Nproc).filter(|_| !getuid().is_root());
-    let of_user = of_user.map(|limit| limit.saturating_sub(entries(Path::new("/proc/self/task"))));
+    let of_user = of_user.map(|limit| limit.saturating_sub(count_entries(Path::new("/proc/self/task"))));
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let of_groups = free_in_groups(Path::new("/sys/fs/cgroup"), &groups);
+    let of_groups = free_in_cgroups(Path::new("/sys/fs/cgroup"), &groups);
     of_user.into_iter().chain(of_groups).min()
 }
 
 /// Returns how many more tasks the process's cgroups and their parents allow. Supports cgroups v1 and v2.
-fn free_in_groups(root: &Path, groups: &str) -> Option<usize> {
-    let folder = |line: &str| {
+fn free_in_cgroups(root: &Path, groups: &str) -> Option<usize> {
+    let directory = |line: &str| {
         let (controller, path) = line.split_once(':')?.1.split_once(":/")?;
         matches!(controller, "" | "pids").then(|| root.join(controller).join(path))
     };
@@ -185,7 +185,7 @@ fn free_in_groups(root: &Path, groups: &str) -> Option<usize> {
         let groups = own.ancestors().take_while(|group| group.starts_with(root));
         groups.filter_map(free).min()
     };
-    groups.lines().filter_map(folder).filter_map(least).min()
+    groups.lines().filter_map(directory).filter_map(least).min()
 }
 
 #[cfg(test)]
@@ -193,7 +193,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_group_with_the_least_room_decides() {
+    fn the_cgroup_with_the_lowest_limit_decides() {
         let root = tempfile::tempdir().expect("a folder");
         for (group, most, present) in [
             ("pods", "1000", "990"),
@@ -206,7 +206,7 @@ mod tests {
             fs::write(group.join("pids.max"), format!("{most}\n")).expect("written");
             fs::write(group.join("pids.current"), format!("{present}\n")).expect("written");
         }
-        let free = |groups| free_in_groups(root.path(), groups);
+        let free = |groups| free_in_cgroups(root.path(), groups);
         assert_eq!(free("0::/pods/synod\n"), Some(10));
         assert_eq!(free("0::/free\n"), None);
         assert_eq!(free("8:pids:/old\n4:memory:/pods\n0::/\n"), Some(50));

@@ -16,22 +16,22 @@ use tokio::task::spawn_blocking;
 use tracing::warn;
 
 /// The name of the file in the data directory that stores the versions.
-const KEPT: &str = "peers.toml";
+const FILE_NAME: &str = "peers.toml";
 
-type Versions = BTreeMap<NodeId, u16>;
+type VersionMap = BTreeMap<NodeId, u16>;
 
 /// The wire version of the last connection to each peer. Clones share the same data.
 #[derive(Clone)]
-pub struct Builds(Arc<watch::Sender<Versions>>);
+pub struct PeerVersions(Arc<watch::Sender<VersionMap>>);
 
-impl Builds {
+impl PeerVersions {
     /// Loads the versions stored in `data_dir`, and starts a task that persists every change. Must be called within the
     /// tokio runtime.
     #[must_use]
-    pub fn kept_in(data_dir: &Path) -> Builds {
+    pub fn load(data_dir: &Path) -> PeerVersions {
         let (versions, changes) = watch::channel(read(data_dir).unwrap_or_default());
-        tokio::spawn(keep(data_dir.to_owned(), changes));
-        Builds(Arc::new(versions))
+        tokio::spawn(persist(data_dir.to_owned(), changes));
+        PeerVersions(Arc::new(versions))
     }
 
     /// Returns the last known wire version of `peer`. `heard` is the version seen since this process started; it
@@ -48,25 +48,25 @@ impl Builds {
 
 /// Reads the stored versions. Returns `None` if the file is missing or damaged, because new connections provide the
 /// same information.
-fn read(data_dir: &Path) -> Option<Versions> {
-    let text = std::fs::read_to_string(data_dir.join(KEPT)).ok()?;
+fn read(data_dir: &Path) -> Option<VersionMap> {
+    let text = std::fs::read_to_string(data_dir.join(FILE_NAME)).ok()?;
     let written: BTreeMap<String, u16> = toml::from_str(&text).ok()?;
     let peer = |(node, version): (String, u16)| Some((NodeId(node.parse().ok()?), version));
     written.into_iter().map(peer).collect()
 }
 
-fn write(data_dir: &Path, versions: &Versions) -> std::io::Result<()> {
+fn write(data_dir: &Path, versions: &VersionMap) -> std::io::Result<()> {
     let head = "# The wire version of the last connection to each node. Written by the node.\n\n";
     let lines = versions.iter().map(|(node, version)| format!("{node} = {version}\n"));
-    write_atomically(data_dir, KEPT, &(head.to_owned() + &lines.collect::<String>()))
+    write_atomically(data_dir, FILE_NAME, &(head.to_owned() + &lines.collect::<String>()))
 }
 
 /// Persists every change until the sender is dropped.
-async fn keep(data_dir: PathBuf, mut changes: watch::Receiver<Versions>) {
+async fn persist(data_dir: PathBuf, mut changes: watch::Receiver<VersionMap>) {
     while changes.changed().await.is_ok() {
         let (data_dir, versions) = (data_dir.clone(), changes.borrow_and_update().clone());
         if let Ok(Err(error)) = spawn_blocking(move || write(&data_dir, &versions)).await {
-            warn!(%error, file = KEPT, "failed to persist peer wire versions");
+            warn!(%error, file = FILE_NAME, "failed to persist peer wire versions");
         }
     }
 }
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_that_is_away_is_judged_by_its_last_connection() {
+    fn a_member_that_is_down_counts_with_its_last_version() {
         for (spoke, voter, refusal) in [
             (Some(10), true, None),
             (Some(9), true, Some("n2 speaks wire version 9 and is down")),
@@ -175,10 +175,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_process_hears_comes_before_what_the_last_one_wrote() {
+    async fn a_live_connection_overrides_the_stored_version() {
         let dir = tempfile::tempdir().expect("a folder");
-        write(dir.path(), &Versions::from([(NodeId(2), 9), (NodeId(3), 9)])).expect("it is writable");
-        let builds = Builds::kept_in(dir.path());
+        write(dir.path(), &VersionMap::from([(NodeId(2), 9), (NodeId(3), 9)])).expect("it is writable");
+        let builds = PeerVersions::load(dir.path());
         assert_eq!(builds.last(NodeId(2), Some(10)), Some(10));
         let known = [2, 3, 4].map(|node| builds.last(NodeId(node), None));
         assert_eq!(known, [Some(10), Some(9), None]);

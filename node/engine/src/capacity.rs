@@ -16,7 +16,7 @@ use status::{Abstention, NodeStatus, members_where, short_of_votes};
 pub const KEYSPACE_BYTES: u64 = 13 << 20;
 
 /// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.
-const COPIES: u64 = 2;
+const WRITE_AMPLIFICATION: u64 = 2;
 
 /// The upper bound on the temporary space for flushes and compactions, which otherwise need up to half the size of the
 /// store.
@@ -26,11 +26,11 @@ const MAX_COMPACTION_BYTES: u64 = 256 << 20;
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(4);
 
 /// The recent bulk writes of this process, in all keyspaces.
-static RECENT: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
+static RECENT_WRITES: Mutex<RecentWrites> = Mutex::new(RecentWrites::NONE);
 
 /// The remaining disk space and the quota of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Capacity {
+pub struct LogCapacity {
     /// The name of the member with the least headroom, and that headroom.
     pub tightest: Option<(String, u64)>,
     /// `storage.quota_bytes`; 0 if there is none.
@@ -65,16 +65,16 @@ pub enum CapacityError {
     Unmeasured,
 }
 
-impl Capacity {
+impl LogCapacity {
     /// Computes the capacity from a log's status. A member with a full disk is ignored unless the quorum needs it,
     /// because it writes nothing.
     #[must_use]
-    pub fn of(status: &NodeStatus) -> Capacity {
+    pub fn of(status: &NodeStatus) -> LogCapacity {
         let uses_full_disks = needs_full_disks(status, Phase::Two);
         let writes = |node| uses_full_disks || status.abstention(node) != Some(Abstention::DiskFull);
         let members = status.members.iter().filter(|member| writes(member.node));
         let known = members.filter_map(|member| Some((member.name.clone(), member.headroom_bytes?)));
-        Capacity {
+        LogCapacity {
             tightest: known.min_by_key(|(_, headroom)| *headroom),
             quota_bytes: status.store_quota_bytes,
         }
@@ -118,10 +118,10 @@ impl RecentWrites {
             let earlier = if age < 2 * ANNOUNCEMENT_DELAY { self.bytes[0] } else { 0 };
             (self.begun, self.bytes) = (Some(now), [0, earlier]);
         }
-        let (capacity, stored) = (Capacity::of(status), status.store_bytes);
-        let needed = COPIES * bytes + (stored / 2).min(MAX_COMPACTION_BYTES);
+        let (capacity, stored) = (LogCapacity::of(status), status.store_bytes);
+        let needed = WRITE_AMPLIFICATION * bytes + (stored / 2).min(MAX_COMPACTION_BYTES);
         capacity.check(needed, stored + bytes)?;
-        let unmeasured = COPIES * (self.bytes[0] + self.bytes[1]);
+        let unmeasured = WRITE_AMPLIFICATION * (self.bytes[0] + self.bytes[1]);
         let with_recent = capacity.check(needed + unmeasured, 0);
         with_recent.map_err(|_| CapacityError::Unmeasured)?;
         self.bytes[0] += bytes;
@@ -136,7 +136,7 @@ impl RecentWrites {
 /// [`CapacityError::Unmeasured`], the same write may succeed within seconds.
 pub fn admit_bulk_write(status: &NodeStatus, bytes: u64) -> Result<(), CapacityError> {
     // The numbers stay valid after a panic.
-    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut recent = RECENT_WRITES.lock().unwrap_or_else(PoisonError::into_inner);
     recent.admit(status, bytes, Instant::now())
 }
 

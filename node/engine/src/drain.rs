@@ -12,17 +12,17 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::{info, warn};
 
-use crate::requests::Requests;
+use crate::requests::RequestHandle;
 
 /// How often a drained node checks whether the others have elected it leader again.
-const AGAIN: Duration = Duration::from_secs(1);
+const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for a leadership transfer.
-pub const HAND_OVER: Duration = Duration::from_secs(2);
+pub const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The timeouts of a drain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Timeouts {
+pub struct DrainTimeouts {
     /// How long to keep serving while load balancers notice that this node is not ready.
     pub linger: Duration,
     /// Maximum time for the whole drain, including `linger`.
@@ -31,7 +31,7 @@ pub struct Timeouts {
 
 /// The progress of a drain.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Drained {
+pub struct DrainResult {
     /// Whether all clients have disconnected.
     pub done: bool,
     /// Whether this node is still the leader, because the leadership transfer failed.
@@ -42,7 +42,7 @@ pub struct Drained {
 
 /// The handle that drains this node. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Drain {
+pub struct DrainHandle {
     begun: watch::Sender<bool>,
     shut: watch::Sender<bool>,
     empty: watch::Receiver<bool>,
@@ -50,7 +50,7 @@ pub struct Drain {
 
 /// The channels between a drain and the other parts of the node.
 #[derive(Debug)]
-pub struct Signs {
+pub struct DrainSignals {
     /// Becomes true when a drain begins.
     pub begun: watch::Receiver<bool>,
     /// Becomes true when the node must stop serving clients.
@@ -59,19 +59,19 @@ pub struct Signs {
     pub empty: watch::Sender<bool>,
 }
 
-impl Drain {
+impl DrainHandle {
     /// Creates the handle and its signals for a node that is not being drained.
     #[must_use]
-    pub fn new() -> (Drain, Signs) {
+    pub fn new() -> (DrainHandle, DrainSignals) {
         let (begun, beginning) = watch::channel(false);
         let (shut, shutting) = watch::channel(false);
         let (emptied, empty) = watch::channel(false);
-        let signs = Signs {
+        let signs = DrainSignals {
             begun: beginning,
             shut: shutting,
             empty: emptied,
         };
-        (Drain { begun, shut, empty }, signs)
+        (DrainHandle { begun, shut, empty }, signs)
     }
 
     /// Signals the client ports to stop serving, with or without a drain.
@@ -81,17 +81,17 @@ impl Drain {
 
     /// Drains the node. Resolves when all clients have disconnected or the timeout expires; unfinished requests then
     /// continue. A second call waits for the same drain.
-    pub async fn run(&self, requests: &Requests, timeouts: Timeouts) -> Drained {
+    pub async fn run(&self, requests: &RequestHandle, timeouts: DrainTimeouts) -> DrainResult {
         let now = Instant::now();
         let (linger, end) = (now + timeouts.linger, now + timeouts.timeout);
         if !self.begun.send_replace(true) {
             info!(linger = ?timeouts.linger, timeout = ?timeouts.timeout, "drain started");
-            tokio::spawn(keep_from_leading(requests.clone()));
+            tokio::spawn(avoid_leadership(requests.clone()));
         }
-        leave_to_another(requests).await;
+        give_up_leadership(requests).await;
         sleep(linger.saturating_duration_since(Instant::now())).await;
         // The node may have been a candidate when the drain began, and have become the leader since.
-        leave_to_another(requests).await;
+        give_up_leadership(requests).await;
         self.shut();
         let mut empty = self.empty.clone();
         let done = matches!(timeout_at(end, empty.wait_for(|empty| *empty)).await, Ok(Ok(_)));
@@ -101,7 +101,7 @@ impl Drain {
         } else {
             warn!(waiting, "drain timed out with clients still connected");
         }
-        Drained {
+        DrainResult {
             done,
             leads: requests.status().role == Role::Leader,
             waiting,
@@ -110,25 +110,25 @@ impl Drain {
 }
 
 /// E4: transfers leadership if this node leads and another node can. Clients see a pause of about two round trips.
-pub async fn leave_to_another(requests: &Requests) {
+pub async fn give_up_leadership(requests: &RequestHandle) {
     if requests.status().role != Role::Leader {
         return;
     }
-    match requests.hand_over(None, HAND_OVER).await {
+    match requests.transfer_leadership(None, TRANSFER_TIMEOUT).await {
         Ok(to) => info!(%to, "leadership transferred before shutdown"),
         Err(stayed) => info!(reason = %stayed, "leadership transfer before shutdown failed"),
     }
 }
 
 /// Transfers leadership whenever a drained node is elected again. Runs until the runtime shuts down.
-pub async fn keep_from_leading(requests: Requests) {
-    let mut rounds = interval(AGAIN);
+pub async fn avoid_leadership(requests: RequestHandle) {
+    let mut rounds = interval(LEADERSHIP_CHECK_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // Skip the immediate tick: the drain itself does the first transfer.
     rounds.tick().await;
     loop {
         rounds.tick().await;
-        leave_to_another(&requests).await;
+        give_up_leadership(&requests).await;
     }
 }
 
@@ -139,8 +139,8 @@ mod tests {
 
     use super::*;
 
-    fn timeouts(linger: u64, timeout: u64) -> Timeouts {
-        Timeouts {
+    fn timeouts(linger: u64, timeout: u64) -> DrainTimeouts {
+        DrainTimeouts {
             linger: Duration::from_millis(linger),
             timeout: Duration::from_millis(timeout),
         }
@@ -149,7 +149,7 @@ mod tests {
     #[tokio::test]
     async fn a_drain_ends_when_the_last_client_is_gone() {
         let (requests, _inbox) = crate::requests::open(Clock::start(), 1, NodeStatus::default());
-        let (drain, mut signs) = Drain::new();
+        let (drain, mut signs) = DrainHandle::new();
         let clients = tokio::spawn(async move {
             assert!(signs.begun.wait_for(|begun| *begun).await.is_ok());
             assert!(signs.shut.wait_for(|shut| *shut).await.is_ok());
@@ -163,9 +163,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn clients_that_stay_do_not_hold_the_answer_up_for_ever() {
+    async fn a_drain_times_out_if_clients_stay_connected() {
         let (requests, _inbox) = crate::requests::open(Clock::start(), 1, NodeStatus::default());
-        let (drain, signs) = Drain::new();
+        let (drain, signs) = DrainHandle::new();
         let drained = drain.run(&requests, timeouts(0, 1)).await;
         assert!(!drained.done && *signs.shut.borrow(), "{drained:?}");
     }

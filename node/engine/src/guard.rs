@@ -20,7 +20,7 @@ use tracing::{error, warn};
 
 /// Handles errors of the state: marks it if it is damaged, and stops the node. Cheap to clone.
 #[derive(Clone)]
-pub struct StateGuard {
+pub struct StateErrorHandler {
     dir: PathBuf,
     /// Whether the state belongs to a keyspace other than `default`, which the node reopens automatically.
     is_keyspace: bool,
@@ -28,7 +28,7 @@ pub struct StateGuard {
     failed: mpsc::Sender<String>,
 }
 
-impl StateGuard {
+impl StateErrorHandler {
     /// Creates a handler for the state in the data directory `dir`. A message to `failed` stops the node. `has_peers`
     /// is called only when damage is found, because the membership can change.
     #[must_use]
@@ -36,8 +36,8 @@ impl StateGuard {
         dir: &Path,
         has_peers: impl Fn() -> bool + Send + Sync + 'static,
         failed: mpsc::Sender<String>,
-    ) -> StateGuard {
-        StateGuard {
+    ) -> StateErrorHandler {
+        StateErrorHandler {
             dir: dir.to_owned(),
             is_keyspace: false,
             has_peers: Arc::new(has_peers),
@@ -47,14 +47,14 @@ impl StateGuard {
 
     /// Sets the keyspace that the state belongs to; `None` means `default`.
     #[must_use]
-    pub fn of_keyspace(self, name: Option<&str>) -> StateGuard {
+    pub fn of_keyspace(self, name: Option<&str>) -> StateErrorHandler {
         let is_keyspace = name.is_some();
-        StateGuard { is_keyspace, ..self }
+        StateErrorHandler { is_keyspace, ..self }
     }
 
     /// Reports that the operation `what` failed with `error`. The node exits with the reason and the next steps.
-    pub fn met(&self, what: &str, error: &TablesError) {
-        let sentence = self.judge(what, error);
+    pub fn report(&self, what: &str, error: &TablesError) {
+        let sentence = self.condemn_if_damaged(what, error);
         error!(reason = sentence, "fatal state error");
         // A full channel means that another failure is already being reported.
         let _ = self.failed.try_send(sentence);
@@ -62,7 +62,7 @@ impl StateGuard {
 
     /// Condemns the state if it is damaged, and returns the error message with which the node exits.
     #[must_use]
-    pub fn judge(&self, what: &str, error: &TablesError) -> String {
+    pub fn condemn_if_damaged(&self, what: &str, error: &TablesError) -> String {
         let dir = self.dir.display();
         let TablesError::Damaged { what: damage } = error else {
             return format!("{what}: {error}");
@@ -93,7 +93,7 @@ impl StateGuard {
 
 /// Handles errors of the journal: marks it if it is damaged, and stops the node. Cheap to clone.
 #[derive(Clone)]
-pub struct JournalGuard {
+pub struct JournalErrorHandler {
     node: NodeId,
     /// The journal's keyspace; `None` for `default`.
     keyspace: Option<String>,
@@ -101,11 +101,11 @@ pub struct JournalGuard {
     failed: mpsc::Sender<String>,
 }
 
-impl JournalGuard {
+impl JournalErrorHandler {
     /// Creates a handler for the journal of `node` in the data directory `dir`. A message to `failed` stops the node.
     #[must_use]
-    pub fn new(node: NodeId, dir: &Path, failed: mpsc::Sender<String>) -> JournalGuard {
-        JournalGuard {
+    pub fn new(node: NodeId, dir: &Path, failed: mpsc::Sender<String>) -> JournalErrorHandler {
+        JournalErrorHandler {
             node,
             keyspace: None,
             dir: dir.to_owned(),
@@ -115,19 +115,19 @@ impl JournalGuard {
 
     /// Sets the keyspace that the journal belongs to; `None` means `default`.
     #[must_use]
-    pub fn of_keyspace(self, name: Option<&str>) -> JournalGuard {
+    pub fn of_keyspace(self, name: Option<&str>) -> JournalErrorHandler {
         let keyspace = name.map(str::to_owned);
-        JournalGuard { keyspace, ..self }
+        JournalErrorHandler { keyspace, ..self }
     }
 
     /// Returns the recovery instructions for a keyspace other than `default`.
     fn keyspace_remedy(&self) -> Option<String> {
-        self.keyspace.as_ref().map(|name| keyspace_readmission(self.node, name))
+        self.keyspace.as_ref().map(|name| keyspace_rejoin_instructions(self.node, name))
     }
 
     /// Reports that the operation `what` found `damage` in the journal. The node exits, and no later start opens the
     /// journal.
-    pub fn damaged(&self, what: &str, damage: &str) {
+    pub fn report_damaged(&self, what: &str, damage: &str) {
         let dir = self.dir.display();
         let kept = match Store::mark_journal_unusable(&self.dir, damage) {
             Ok(()) => String::new(),
@@ -136,14 +136,14 @@ impl JournalGuard {
         let remedy = self.keyspace_remedy().unwrap_or_else(|| {
             "Leave it stopped and keep the folder; docs/node-down.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
         });
-        self.end(format!(
+        self.stop_node(format!(
             "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. {remedy}"
         ));
     }
 
     /// A10: reports that a peer remembers a higher watermark than this journal has. The node exits, and no later start
     /// opens the journal.
-    pub fn outdated(&self, peer: NodeId, remembered: DiskWatermark, held: DiskWatermark) {
+    pub fn report_outdated(&self, peer: NodeId, remembered: DiskWatermark, held: DiskWatermark) {
         let dir = self.dir.display();
         let found = format!(
             "it is an old copy, or its disk has lost what it had synced: it ends at ballot {} and slot {}, and node {peer} remembers \
@@ -154,22 +154,22 @@ impl JournalGuard {
             // The next start will detect the same problem again.
             warn!(%error, "failed to mark the journal as outdated");
         }
-        self.end(format!(
+        self.stop_node(format!(
             "the journal in {dir} is outdated: {found}. It has forgotten later promises and votes, so this node must not vote any \
              more. {}",
-            self.keyspace_remedy().unwrap_or_else(|| readmission(self.node))
+            self.keyspace_remedy().unwrap_or_else(|| rejoin_instructions(self.node))
         ));
     }
 
     /// Reports that the operation `what` cannot read the journal, which may still be intact. The node exits.
-    pub fn unreadable(&self, what: &str, reason: &str) {
-        self.end(format!(
+    pub fn report_unreadable(&self, what: &str, reason: &str) {
+        self.stop_node(format!(
             "{what}: the journal in {} cannot be read: {reason}. The journal may be intact: `synod disk check` reads all of it",
             self.dir.display()
         ));
     }
 
-    fn end(&self, sentence: String) {
+    fn stop_node(&self, sentence: String) {
         error!(reason = sentence, "fatal journal error");
         // A full channel means that another failure is already being reported.
         let _ = self.failed.try_send(sentence);
@@ -177,7 +177,7 @@ impl JournalGuard {
 }
 
 /// Returns the instructions for rejoining a node whose disk must no longer be used.
-pub fn readmission(node: NodeId) -> String {
+pub fn rejoin_instructions(node: NodeId) -> String {
     format!(
         "Get a join document from a running node, and start this node with it on an empty folder:\n  \
          synod member replace {node} --endpoints HOST:PORT --out join.toml\n  \
@@ -187,7 +187,7 @@ pub fn readmission(node: NodeId) -> String {
 
 /// Returns the instructions for rejoining one keyspace whose journal must no longer be used.
 #[must_use]
-pub fn keyspace_readmission(node: NodeId, name: &str) -> String {
+pub fn keyspace_rejoin_instructions(node: NodeId, name: &str) -> String {
     format!(
         "Only the keyspace {name} is affected, and the node may keep running: `synod member replace {node} --keyspace {name}` \
          rejoins it to that keyspace"
@@ -198,35 +198,35 @@ pub fn keyspace_readmission(node: NodeId, name: &str) -> String {
 mod tests {
     use super::*;
 
-    fn judged(has_peers: bool, error: &TablesError) -> (String, bool) {
+    fn report_error(has_peers: bool, error: &TablesError) -> (String, bool) {
         let dir = tempfile::tempdir().expect("a folder");
         let (failed, mut failures) = mpsc::channel(1);
-        StateGuard::new(dir.path(), move || has_peers, failed).met("a client's read", error);
+        StateErrorHandler::new(dir.path(), move || has_peers, failed).report("a client's read", error);
         let sentence = failures.try_recv().expect("the failure is reported");
         (sentence, dir.path().join("state.condemned").exists())
     }
 
     #[test]
-    fn what_is_damaged_is_condemned_if_a_peer_has_it_too() {
+    fn a_damaged_state_is_condemned_only_if_there_are_peers() {
         let damaged = TablesError::Damaged {
             what: "a block".to_owned(),
         };
-        let (sentence, condemned) = judged(true, &damaged);
+        let (sentence, condemned) = report_error(true, &damaged);
         assert!(condemned && sentence.contains("fetches a peer's"), "{sentence}");
         assert!(sentence.starts_with("a client's read: the state in"), "{sentence}");
-        let (sentence, condemned) = judged(false, &damaged);
+        let (sentence, condemned) = report_error(false, &damaged);
         assert!(!condemned && sentence.contains("no peer"), "{sentence}");
     }
 
     /// A disk error may be temporary, and the data on the disk may be undamaged.
     #[test]
-    fn what_only_cannot_be_reached_is_kept() {
+    fn an_unreadable_state_is_not_condemned() {
         let unreachable = TablesError::Engine {
             place: "here".to_owned(),
             verb: "read",
             reason: "Input/output error".to_owned(),
         };
-        let (sentence, condemned) = judged(true, &unreachable);
+        let (sentence, condemned) = report_error(true, &unreachable);
         assert!(!condemned && sentence.contains("Input/output error"), "{sentence}");
     }
 }

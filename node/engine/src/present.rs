@@ -12,20 +12,20 @@ use storage::machine::{Alarms, CopyProgress, Keyspaces, MaintenancePermits, Read
 use storage::tables::{RocksTables, TablesError};
 
 /// How often a waiting reader checks whether the next state is open.
-const NAP: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The handle to the state of one log.
 #[derive(Default)]
-pub struct Present {
-    now: RwLock<Now>,
+pub struct CurrentState {
+    now: RwLock<StateCell>,
 }
 
 #[derive(Default)]
-struct Now {
+struct StateCell {
     /// `None` while the state is being replaced.
     reader: Option<Reader<RocksTables>>,
     /// The number of states opened so far, including the current one.
-    count: u64,
+    generation: u64,
     /// Whether the node is stopping, so that no further state will be opened.
     ended: bool,
     /// This field and the next three hold the last values of the previous state.
@@ -34,33 +34,33 @@ struct Now {
     auth: Arc<AuthState>,
     alarms: Arc<Alarms>,
     /// The highest slot that clients may have seen applied before the current state was opened.
-    had: Slot,
+    visible_slot: Slot,
 }
 
 /// The reason why no state can be read.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Absent {
+pub enum NoStateError {
     /// The next state is not open yet, and the caller no longer waits for it.
-    Unwanted,
+    Cancelled,
     /// The node is stopping, so there will be no next state.
-    Ended,
+    Stopped,
 }
 
-impl Present {
+impl CurrentState {
     /// Sets a newly opened state. `chosen` is the chosen prefix of its journal.
-    pub fn begin(&self, reader: Reader<RocksTables>, chosen: Slot) {
+    pub fn set(&self, reader: Reader<RocksTables>, chosen: Slot) {
         let mut now = self.write();
-        now.had = match now.count {
+        now.visible_slot = match now.generation {
             0 => chosen,
             // Reads on this node have seen only applied slots, so the chosen prefix does not matter.
-            _ => now.had.max(now.applied),
+            _ => now.visible_slot.max(now.applied),
         };
         now.reader = Some(reader);
-        now.count += 1;
+        now.generation += 1;
     }
 
     /// Withdraws the state so that it can be closed. Long reads are interrupted, and continue on the next state.
-    pub fn leave(&self) {
+    pub fn withdraw(&self) {
         let mut now = self.write();
         let Some(reader) = now.reader.take() else { return };
         let progress = reader.progress();
@@ -72,9 +72,9 @@ impl Present {
     }
 
     /// Withdraws the state permanently.
-    pub fn end(&self) {
+    pub fn close(&self) {
         self.write().ended = true;
-        self.leave();
+        self.withdraw();
     }
 
     /// Returns a reader of the state, which must be held for one read only. While the state is being replaced, this
@@ -83,33 +83,33 @@ impl Present {
     /// # Errors
     /// Returns [`NoStateError::Cancelled`] if `wanted` returns false, and [`NoStateError::Stopped`] if the node is
     /// stopping.
-    pub fn reader(&self, wanted: StillWanted<'_>) -> Result<Reader<RocksTables>, Absent> {
+    pub fn reader(&self, wanted: StillWanted<'_>) -> Result<Reader<RocksTables>, NoStateError> {
         loop {
             let now = self.read();
             if let Some(reader) = &now.reader {
                 return Ok(reader.clone());
             }
             if now.ended {
-                return Err(Absent::Ended);
+                return Err(NoStateError::Stopped);
             }
             drop(now);
             if !wanted() {
-                return Err(Absent::Unwanted);
+                return Err(NoStateError::Cancelled);
             }
-            std::thread::sleep(NAP);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
     /// Returns whether no state is open, because it is being replaced or the node is stopping.
     #[must_use]
-    pub fn is_away(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         self.read().reader.is_none()
     }
 
     /// Returns the number of states opened so far, including the current one.
     #[must_use]
-    pub fn count(&self) -> u64 {
-        self.read().count
+    pub fn generation(&self) -> u64 {
+        self.read().generation
     }
 
     /// Returns the store's revision, which never decreases.
@@ -149,7 +149,7 @@ impl Present {
     /// Returns the progress of a restore or migration into this state; `None` if there never was one, or no state is
     /// open.
     #[must_use]
-    pub fn copied(&self) -> Option<Arc<CopyProgress>> {
+    pub fn import_progress(&self) -> Option<Arc<CopyProgress>> {
         self.read().reader.as_ref().and_then(Reader::copy_progress)
     }
 
@@ -161,16 +161,16 @@ impl Present {
 
     /// Returns the maintenance permits, or `None` while no state is open.
     #[must_use]
-    pub fn leaves(&self) -> Option<Arc<MaintenancePermits>> {
+    pub fn permits(&self) -> Option<Arc<MaintenancePermits>> {
         self.read().reader.as_ref().map(Reader::maintenance_permits)
     }
 
     /// Returns whether the state includes everything that clients have read here before, and every slot up to
     /// `required`.
     #[must_use]
-    pub fn is_whole(&self, required: Slot) -> bool {
+    pub fn is_caught_up(&self, required: Slot) -> bool {
         let now = self.read();
-        now.applied() >= now.had.max(required)
+        now.applied() >= now.visible_slot.max(required)
     }
 
     /// Calls [`Reader::scrub`]. Returns `None` while no state is open.
@@ -184,22 +184,22 @@ impl Present {
         }
     }
 
-    /// Calls [`Reader::sound`]. Succeeds while no state is open.
-    pub fn sound(&self) -> Result<(), TablesError> {
+    /// Calls [`Reader::check_health`]. Succeeds while no state is open.
+    pub fn check_health(&self) -> Result<(), TablesError> {
         self.reader(&|| false).map_or(Ok(()), |reader| reader.check_health())
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, Now> {
+    fn read(&self) -> RwLockReadGuard<'_, StateCell> {
         // No code under this lock can leave the data inconsistent.
         self.now.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, Now> {
+    fn write(&self) -> RwLockWriteGuard<'_, StateCell> {
         self.now.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Now {
+impl StateCell {
     fn applied(&self) -> Slot {
         self.reader.as_ref().map_or(self.applied, Reader::applied)
     }

@@ -10,17 +10,17 @@ mod awaited;
 
 use std::time::Duration;
 
-pub use awaited::Awaited;
+pub use awaited::StartingKeyspaces;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use status::{NodeStatus, DiskStatus};
 
 /// A driver that has published nothing for this time counts as stuck.
-const STUCK_AFTER: Duration = Duration::from_secs(30);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The name and the result of one check of a probe.
-pub(crate) type Check = (&'static str, Result<(), ProbeError>);
+pub(crate) type CheckResult = (&'static str, Result<(), ProbeError>);
 
 /// The reason why a liveness or readiness check fails.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -93,22 +93,22 @@ impl From<tonic::Status> for ProbeError {
 }
 
 /// The name of a single check from the request path, if there is one.
-pub type Only = Option<Path<String>>;
+pub type CheckNameParam = Option<Path<String>>;
 
 /// The query parameters of the request.
 pub type UrlQuery = Query<Vec<(String, String)>>;
 
 /// The checks that a probe request selects.
-pub struct Asked {
+pub struct ProbeRequest {
     only: Option<String>,
     query: Vec<(String, String)>,
 }
 
-impl Asked {
+impl ProbeRequest {
     /// Reads the path and the query of a request.
-    pub fn new(only: Only, Query(query): UrlQuery) -> Asked {
+    pub fn new(only: CheckNameParam, Query(query): UrlQuery) -> ProbeRequest {
         let only = only.map(|Path(name)| name);
-        Asked { only, query }
+        ProbeRequest { only, query }
     }
 
     /// Returns whether the path names a single check.
@@ -125,7 +125,7 @@ impl Asked {
     }
 
     /// Builds the HTTP response from the results of the checks.
-    pub fn answer(&self, mut checks: Vec<Check>) -> Response {
+    pub fn respond(&self, mut checks: Vec<CheckResult>) -> Response {
         checks.retain(|(name, _)| self.wants(name));
         if checks.is_empty() && self.only.is_some() {
             return (StatusCode::NOT_FOUND, "no such check; ?verbose lists all checks\n").into_response();
@@ -149,17 +149,17 @@ impl Asked {
 }
 
 /// Runs the liveness checks.
-pub fn live_checks(status: &NodeStatus) -> Vec<Check> {
+pub fn live_checks(status: &NodeStatus) -> Vec<CheckResult> {
     let age = status.published.map(|at| at.elapsed());
     let turning = match age {
-        Some(age) if age > STUCK_AFTER => Err(ProbeError::DriverStuck(age)),
+        Some(age) if age > STUCK_TIMEOUT => Err(ProbeError::DriverStuck(age)),
         _ => Ok(()),
     };
     vec![("driver", turning)]
 }
 
 /// Runs the checks that readiness adds to those of liveness.
-pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<Check> {
+pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
     let disk = status.disk;
     let space = if disk.enough {
         Ok(())
@@ -273,19 +273,19 @@ mod tests {
             live_checks(&status)[0].1.is_ok(),
             "nothing published yet: the node starts"
         );
-        status.published = Instant::now().checked_sub(STUCK_AFTER + Duration::from_secs(1));
+        status.published = Instant::now().checked_sub(STUCK_TIMEOUT + Duration::from_secs(1));
         assert!(live_checks(&status)[0].1.is_err());
     }
 
     #[tokio::test]
-    async fn a_probe_passes_over_what_is_excluded_and_looks_at_one_check_alone() {
+    async fn a_probe_can_exclude_a_check_or_run_only_one() {
         let said = async |only: Option<&str>, query: &[(&str, &str)]| {
             let only = only.map(|name| Path(name.to_owned()));
             let query = query
                 .iter()
                 .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-            let asked = Asked::new(only, Query(query.collect()));
-            let answer = asked.answer(vec![("good", Ok(())), ("bad", Err(ProbeError::NoLeader))]);
+            let asked = ProbeRequest::new(only, Query(query.collect()));
+            let answer = asked.respond(vec![("good", Ok(())), ("bad", Err(ProbeError::NoLeader))]);
             let code = answer.status().as_u16();
             let text = axum::body::to_bytes(answer.into_body(), 1000)
                 .await

@@ -26,29 +26,29 @@ use storage::journal::{Journal, LoadError};
 use storage::tables::TablesError;
 use tracing::{error, info};
 
-use crate::guard::{JournalGuard, StateGuard};
+use crate::guard::{JournalErrorHandler, StateErrorHandler};
 use crate::metrics::ScrubMetrics;
-use crate::present::Present;
+use crate::present::CurrentState;
 
 /// The number of bytes read in one step, after which the thread waits for the rate limit.
-const PIECE: u64 = 256 << 10;
+const STEP_BYTES: u64 = 256 << 10;
 
 /// The delay before the first pass, because a starting node has more urgent reads.
-const WARM_UP: Duration = Duration::from_secs(60);
+const STARTUP_DELAY: Duration = Duration::from_secs(60);
 
 /// How often the scrub checks for the next state while the state is being replaced.
-const AWAY: Duration = Duration::from_millis(100);
+const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Everything that the scrub reads from and reports to.
-pub struct Parts {
+pub struct ScrubContext {
     /// The journal.
     pub journal: Arc<Journal>,
     /// The state.
-    pub state: Arc<Present>,
+    pub state: Arc<CurrentState>,
     /// Handles a damaged journal.
-    pub journal_guard: JournalGuard,
+    pub journal_guard: JournalErrorHandler,
     /// Handles a damaged state.
-    pub guard: StateGuard,
+    pub guard: StateErrorHandler,
     /// The rate limit and the pause between passes.
     pub settings: ScrubSettings,
     /// The counters.
@@ -64,7 +64,7 @@ pub struct ScrubProgress(Mutex<ScrubStatus>);
 impl ScrubProgress {
     /// Returns the current progress.
     #[must_use]
-    pub fn now(&self) -> ScrubStatus {
+    pub fn get(&self) -> ScrubStatus {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -74,12 +74,12 @@ impl ScrubProgress {
 }
 
 /// The handle of the scrub thread, if the scrub is enabled. Dropping it stops the thread after the current step.
-pub struct Scrub {
+pub struct ScrubHandle {
     _worker: Option<Worker>,
 }
 
 /// The reason why a pass ended early.
-enum Cut {
+enum PassError {
     /// The node is stopping.
     Stopped,
     /// The journal is damaged.
@@ -90,27 +90,27 @@ enum Cut {
     State(TablesError),
 }
 
-impl Scrub {
+impl ScrubHandle {
     /// Starts the scrub thread, unless the scrub is disabled.
-    pub fn start(parts: Parts) -> std::io::Result<Scrub> {
+    pub fn start(parts: ScrubContext) -> std::io::Result<ScrubHandle> {
         let worker = match parts.settings.rate_limit {
             None => None,
             Some(_) => Some(Worker::start("scrub", move |stopped| {
                 ScrubThread { parts, stopped }.run()
             })?),
         };
-        Ok(Scrub { _worker: worker })
+        Ok(ScrubHandle { _worker: worker })
     }
 }
 
 struct ScrubThread<'s> {
-    parts: Parts,
+    parts: ScrubContext,
     stopped: &'s Receiver<()>,
 }
 
 impl ScrubThread<'_> {
     fn run(self) {
-        let mut rest = WARM_UP.min(self.parts.settings.pause);
+        let mut rest = STARTUP_DELAY.min(self.parts.settings.pause);
         loop {
             if self.wait(rest).is_err() {
                 return;
@@ -125,26 +125,26 @@ impl ScrubThread<'_> {
                         "scrub pass complete, no damage found"
                     );
                 }
-                Err(Cut::Stopped) => return,
-                Err(cut) => return self.give_up(cut),
+                Err(PassError::Stopped) => return,
+                Err(pass_error) => return self.report_failure(pass_error),
             }
             rest = self.parts.settings.pause;
         }
     }
 
-    fn wait(&self, time: Duration) -> Result<(), Cut> {
+    fn wait(&self, time: Duration) -> Result<(), PassError> {
         match self.stopped.recv_timeout(time) {
             Err(RecvTimeoutError::Timeout) => Ok(()),
-            _ => Err(Cut::Stopped),
+            _ => Err(PassError::Stopped),
         }
     }
 
-    fn pass(&self) -> Result<u64, Cut> {
+    fn pass(&self) -> Result<u64, PassError> {
         Ok(self.pass_journal()? + self.pass_state()?)
     }
 
     /// Counts read bytes, and waits until the rate allows more.
-    fn spend(&self, store: &'static str, bytes: u64) -> Result<(), Cut> {
+    fn throttle(&self, store: &'static str, bytes: u64) -> Result<(), PassError> {
         self.parts.metrics.bytes.with_label_values(&[store]).inc_by(bytes);
         self.parts.progress.change(|status| status.bytes += bytes);
         let (now, limit) = (Instant::now(), self.parts.settings.rate_limit.as_ref());
@@ -153,43 +153,43 @@ impl ScrubThread<'_> {
     }
 
     /// Verifies the journal up to the applied slot. Later slots are still in memory.
-    fn pass_journal(&self) -> Result<u64, Cut> {
+    fn pass_journal(&self) -> Result<u64, PassError> {
         let journal = &self.parts.journal;
-        let trimmed = || journal.trimmed().map_err(|error| Cut::Unreadable(error.to_string()));
+        let trimmed = || journal.trimmed().map_err(|error| PassError::Unreadable(error.to_string()));
         let end = self.parts.state.applied();
         let mut next = trimmed()?.next();
         let mut sum = 0;
         while next <= end {
-            match journal.load(next, end, PIECE as usize) {
+            match journal.load(next, end, STEP_BYTES as usize) {
                 Ok(values) => {
                     let bytes = values.iter().map(|value| value.size() as u64).sum::<u64>();
                     next = Slot(next.0 + values.len() as u64);
                     sum += bytes;
                     // Count at least one byte per slot, so that empty slots are rate-limited too.
-                    self.spend("journal", bytes.max(values.len() as u64))?;
+                    self.throttle("journal", bytes.max(values.len() as u64))?;
                 }
                 // The slot may have been trimmed in the meantime.
                 Err(LoadError::Missing { slot }) => match trimmed()?.next() {
                     begin if begin > next => next = begin,
-                    _ => return Err(Cut::Journal(format!("slot {slot} is missing from the journal"))),
+                    _ => return Err(PassError::Journal(format!("slot {slot} is missing from the journal"))),
                 },
-                Err(error @ LoadError::Damaged { .. }) => return Err(Cut::Journal(error.to_string())),
-                Err(error @ LoadError::Engine(_)) => return Err(Cut::Unreadable(error.to_string())),
+                Err(error @ LoadError::Damaged { .. }) => return Err(PassError::Journal(error.to_string())),
+                Err(error @ LoadError::Engine(_)) => return Err(PassError::Unreadable(error.to_string())),
             }
         }
         Ok(sum)
     }
 
-    fn pass_state(&self) -> Result<u64, Cut> {
+    fn pass_state(&self) -> Result<u64, PassError> {
         let state = &self.parts.state;
         let (mut from, mut sum, mut count) = (Vec::new(), 0, 0);
         loop {
-            if std::mem::replace(&mut count, state.count()) != count {
+            if std::mem::replace(&mut count, state.generation()) != count {
                 // The state was replaced, so start again from its first row.
                 from.clear();
             }
-            let Some(stretch) = state.examine(&from, PIECE).map_err(Cut::State)? else {
-                self.wait(AWAY)?;
+            let Some(stretch) = state.examine(&from, STEP_BYTES).map_err(PassError::State)? else {
+                self.wait(STATE_POLL_INTERVAL)?;
                 continue;
             };
             if let Some(fault) = stretch.fault {
@@ -197,7 +197,7 @@ impl ScrubThread<'_> {
                 self.fault("state");
             }
             sum += stretch.bytes;
-            self.spend("state", stretch.bytes)?;
+            self.throttle("state", stretch.bytes)?;
             match stretch.next {
                 Some(next) => from = next,
                 None => return Ok(sum),
@@ -219,20 +219,20 @@ impl ScrubThread<'_> {
         });
     }
 
-    fn give_up(&self, cut: Cut) {
+    fn report_failure(&self, pass_error: PassError) {
         let who = "scrub";
-        match cut {
-            Cut::Stopped => {}
-            Cut::Journal(what) => {
+        match pass_error {
+            PassError::Stopped => {}
+            PassError::Journal(what) => {
                 self.fault("journal");
-                self.parts.journal_guard.damaged(who, &what);
+                self.parts.journal_guard.report_damaged(who, &what);
             }
-            Cut::Unreadable(what) => self.parts.journal_guard.unreadable(who, &what),
-            Cut::State(error) => {
+            PassError::Unreadable(what) => self.parts.journal_guard.report_unreadable(who, &what),
+            PassError::State(error) => {
                 if matches!(error, TablesError::Damaged { .. }) {
                     self.fault("state");
                 }
-                self.parts.guard.met(who, &error);
+                self.parts.guard.report(who, &error);
             }
         }
     }
@@ -257,7 +257,7 @@ mod tests {
     const SLOTS: u64 = 200;
 
     /// A node's disk, with all slots applied and the state flushed, and the parts for a scrub.
-    fn node(dir: &Path, has_peers: bool) -> (Parts, mpsc::Receiver<String>) {
+    fn node(dir: &Path, has_peers: bool) -> (ScrubContext, mpsc::Receiver<String>) {
         let identity = Identity {
             cluster: "test".to_owned(),
             cluster_id: ClusterId(1),
@@ -308,13 +308,13 @@ mod tests {
         }
         store.machine.flusher().flush().expect("a healthy disk");
         let (ends, failures) = mpsc::channel(1);
-        let state = Present::default();
-        state.begin(store.machine.reader(), Slot::ZERO);
-        let parts = Parts {
+        let state = CurrentState::default();
+        state.set(store.machine.reader(), Slot::ZERO);
+        let parts = ScrubContext {
             journal: Arc::new(store.journal),
             state: Arc::new(state),
-            journal_guard: JournalGuard::new(NodeId(1), dir, ends.clone()),
-            guard: StateGuard::new(dir, move || has_peers, ends),
+            journal_guard: JournalErrorHandler::new(NodeId(1), dir, ends.clone()),
+            guard: StateErrorHandler::new(dir, move || has_peers, ends),
             settings: ScrubSettings {
                 rate_limit: Some(RateLimit::new(1 << 40)),
                 pause: Duration::from_secs(1),
@@ -326,7 +326,7 @@ mod tests {
     }
 
     /// Runs `scrub` with a scrub thread's state, without starting a thread.
-    fn scrubbing<R>(parts: Parts, scrub: impl FnOnce(ScrubThread<'_>) -> R) -> R {
+    fn scrubbing<R>(parts: ScrubContext, scrub: impl FnOnce(ScrubThread<'_>) -> R) -> R {
         let (_stop, stopped) = sync_channel(1);
         scrub(ScrubThread {
             parts,
@@ -335,13 +335,13 @@ mod tests {
     }
 
     /// Runs a pass that must fail, and returns its error.
-    fn cut(work: &ScrubThread<'_>) -> Cut {
+    fn pass_error(work: &ScrubThread<'_>) -> PassError {
         work.pass()
-            .map_or_else(|cut| cut, |_| panic!("the pass missed the damage"))
+            .map_or_else(|pass_error| pass_error, |_| panic!("the pass missed the damage"))
     }
 
     /// Corrupts the middle of every SST file in a directory, while the store has it open.
-    fn rot(dir: &Path) {
+    fn corrupt_files(dir: &Path) {
         use std::os::unix::fs::FileExt;
         let mut spoilt = 0;
         for file in std::fs::read_dir(dir).expect("the folder") {
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_disk_is_read_through() {
+    fn a_pass_reads_the_whole_disk() {
         let dir = tempfile::tempdir().expect("a folder");
         let (parts, mut failures) = node(dir.path(), true);
         scrubbing(parts, |work| {
@@ -366,32 +366,32 @@ mod tests {
             };
             assert!(bytes > 2 * SLOTS * 1600, "journal and state were read: {bytes}");
             work.completed();
-            let status = work.parts.progress.now();
+            let status = work.parts.progress.get();
             assert_eq!((status.passes, status.bytes >= bytes, status.faults), (1, true, 0));
         });
         assert!(failures.try_recv().is_err());
     }
 
     #[test]
-    fn a_state_that_rots_is_condemned_and_a_journal_that_rots_ends_the_node() {
+    fn a_corrupt_state_or_journal_is_condemned() {
         let dir = tempfile::tempdir().expect("a folder");
         let (parts, mut failures) = node(dir.path(), true);
         scrubbing(parts, |work| {
-            rot(&dir.path().join("state"));
-            work.give_up(cut(&work));
+            corrupt_files(&dir.path().join("state"));
+            work.report_failure(pass_error(&work));
             let said = failures.try_recv().expect("the failure is reported");
             assert!(
                 said.contains("the state in") && said.contains("fetches a peer's"),
                 "{said}"
             );
             assert!(dir.path().join("state.condemned").exists());
-            rot(&dir.path().join("journal"));
-            work.give_up(cut(&work));
+            corrupt_files(&dir.path().join("journal"));
+            work.report_failure(pass_error(&work));
             let said = failures.try_recv().expect("the failure is reported");
             assert!(said.contains("must not vote any more"), "{said}");
             let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
             assert!(said.contains(&kept), "{kept}");
-            assert_eq!(work.parts.progress.now().faults, 2);
+            assert_eq!(work.parts.progress.get().faults, 2);
         });
     }
 
@@ -400,8 +400,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         let (parts, mut failures) = node(dir.path(), false);
         scrubbing(parts, |work| {
-            rot(&dir.path().join("state"));
-            work.give_up(cut(&work));
+            corrupt_files(&dir.path().join("state"));
+            work.report_failure(pass_error(&work));
         });
         assert!(
             failures
@@ -422,9 +422,9 @@ mod tests {
             parts,
             stopped: &stopped,
         };
-        assert!(matches!(work.pass(), Err(Cut::Stopped)));
+        assert!(matches!(work.pass(), Err(PassError::Stopped)));
         parts = work.parts;
         parts.settings.rate_limit = None;
-        drop(Scrub::start(parts).expect("nothing to start"));
+        drop(ScrubHandle::start(parts).expect("nothing to start"));
     }
 }

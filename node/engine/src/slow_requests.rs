@@ -13,13 +13,13 @@ use settings::Settings;
 use settings::keyspace::DEFAULT;
 use tracing::warn;
 
-use crate::requests::Requests;
+use crate::requests::RequestHandle;
 
 /// The minimum time between two warnings of one keyspace.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A step is recorded if it takes at least the threshold divided by this number.
-const NOTED_FRACTION: u32 = 10;
+const RECORD_DIVISOR: u32 = 10;
 
 /// The number of slow steps that are kept.
 const MAX_STEPS: usize = 256;
@@ -29,7 +29,7 @@ const MAX_PENDING: usize = 4096;
 
 /// A step of the log that requests wait for.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-enum Step {
+enum LogStep {
     /// From proposing a slot until the vote that completed its quorum, which came from the given node.
     Quorum(NodeId),
     /// From submitting a write to the journal until its fsync.
@@ -39,45 +39,45 @@ enum Step {
 }
 
 /// Records the slow steps of one log, and rate-limits its warnings.
-pub struct SlowRequests {
+pub struct SlowRequestLog {
     keyspace: String,
     /// The duration from which a request is slow. Zero disables the warning.
     threshold: Duration,
-    state: Mutex<State>,
+    state: Mutex<SlowLogState>,
 }
 
 #[derive(Default)]
-struct State {
+struct SlowLogState {
     /// The slow steps with their end times and durations, oldest first.
-    steps: VecDeque<(Step, Instant, Duration)>,
+    steps: VecDeque<(LogStep, Instant, Duration)>,
     warned: Option<Instant>,
     /// Slow requests since the last warning.
     suppressed: u64,
 }
 
-impl SlowRequests {
+impl SlowRequestLog {
     /// Creates the recorder for the log with these settings.
     #[must_use]
-    pub fn new(settings: &Settings) -> SlowRequests {
-        SlowRequests {
+    pub fn new(settings: &Settings) -> SlowRequestLog {
+        SlowRequestLog {
             keyspace: settings.keyspace_name().unwrap_or(DEFAULT).to_owned(),
             threshold: settings.log.slow_request,
             state: Mutex::default(),
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SlowLogState> {
         // The state stays valid after a panic.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that a slot was chosen `took` after its proposal, by the vote of `last`.
-    pub(crate) fn note_quorum(&self, took: Duration, last: NodeId) {
-        self.note(Step::Quorum(last), took);
+    pub(crate) fn record_quorum(&self, took: Duration, last: NodeId) {
+        self.record(LogStep::Quorum(last), took);
     }
 
-    fn note(&self, step: Step, took: Duration) {
-        if self.threshold.is_zero() || took < self.threshold / NOTED_FRACTION {
+    fn record(&self, step: LogStep, took: Duration) {
+        if self.threshold.is_zero() || took < self.threshold / RECORD_DIVISOR {
             return;
         }
         let mut state = self.state();
@@ -88,7 +88,7 @@ impl SlowRequests {
     }
 }
 
-impl State {
+impl SlowLogState {
     /// Returns the number of suppressed warnings if another warning may be logged now, and `None` otherwise.
     fn admit_warning(&mut self, now: Instant) -> Option<u64> {
         if self.warned.is_some_and(|warned| now < warned + WARNING_INTERVAL) {
@@ -100,7 +100,7 @@ impl State {
     }
 
     /// Returns the longest step of a kind that finished at or after `since`.
-    fn longest(&self, since: Instant, is_kind: impl Fn(Step) -> bool) -> Option<(Step, Duration)> {
+    fn longest(&self, since: Instant, is_kind: impl Fn(LogStep) -> bool) -> Option<(LogStep, Duration)> {
         let steps = self
             .steps
             .iter()
@@ -134,14 +134,14 @@ impl StepTimer {
     }
 
     /// Records the step that `input` completes, if any.
-    pub(crate) fn observe(&mut self, input: &Input, slow: &SlowRequests) {
+    pub(crate) fn observe(&mut self, input: &Input, slow: &SlowRequestLog) {
         let ended = match input {
-            Input::Persisted(write) => finish(&mut self.writes, *write).map(|took| (Step::Fsync, took)),
-            Input::Applied(slot) => finish(&mut self.slots, *slot).map(|took| (Step::Apply, took)),
+            Input::Persisted(write) => finish(&mut self.writes, *write).map(|took| (LogStep::Fsync, took)),
+            Input::Applied(slot) => finish(&mut self.slots, *slot).map(|took| (LogStep::Apply, took)),
             _ => None,
         };
         if let Some((step, took)) = ended {
-            slow.note(step, took);
+            slow.record(step, took);
         }
     }
 }
@@ -154,7 +154,7 @@ fn finish<T: Ord + Copy>(pending: &mut VecDeque<(T, Instant)>, last: T) -> Optio
 
 /// The stages of a request, in their order.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Stage {
+pub enum RequestStage {
     /// The request waits for the write rate limit or for throttling.
     Queue,
     /// A write is committed and applied, or the state is confirmed for a linearizable read.
@@ -165,8 +165,8 @@ pub enum Stage {
 
 /// Measures one request. Dropping it logs a warning if the request was slow, even if its client has disconnected.
 pub struct RequestTimer<'r> {
-    slow: Option<&'r SlowRequests>,
-    requests: &'r Requests,
+    slow: Option<&'r SlowRequestLog>,
+    requests: &'r RequestHandle,
     method: &'static str,
     bytes: usize,
     begun: Instant,
@@ -178,8 +178,8 @@ impl<'r> RequestTimer<'r> {
     /// Starts timing a request of `bytes` bytes in [`RequestStage::Queue`].
     #[must_use]
     pub fn start(
-        slow: Option<&'r SlowRequests>,
-        requests: &'r Requests,
+        slow: Option<&'r SlowRequestLog>,
+        requests: &'r RequestHandle,
         method: &'static str,
         bytes: usize,
     ) -> RequestTimer<'r> {
@@ -194,15 +194,15 @@ impl<'r> RequestTimer<'r> {
     }
 
     /// The request enters a stage.
-    pub fn enter(&mut self, stage: Stage) {
+    pub fn enter(&mut self, stage: RequestStage) {
         match stage {
-            Stage::Queue => {}
-            Stage::Consensus => self.stages[0] = Some(Instant::now()),
-            Stage::Read => self.stages[1] = Some(Instant::now()),
+            RequestStage::Queue => {}
+            RequestStage::Consensus => self.stages[0] = Some(Instant::now()),
+            RequestStage::Read => self.stages[1] = Some(Instant::now()),
         }
     }
 
-    fn warn(&self, slow: &SlowRequests, now: Instant) {
+    fn warn(&self, slow: &SlowRequestLog, now: Instant) {
         let status = self.requests.status();
         // With local reads, an administrator has allowed writes to be delayed by `write_within`.
         if now - self.begun < slow.threshold + Duration::from_millis(status.reads.write_within_ms) {
@@ -212,16 +212,16 @@ impl<'r> RequestTimer<'r> {
         let Some(suppressed) = state.admit_warning(now) else {
             return;
         };
-        let quorum = state.longest(self.begun, |step| matches!(step, Step::Quorum(_)));
-        let [fsync, apply] = [Step::Fsync, Step::Apply].map(|kind| state.longest(self.begun, |step| step == kind));
+        let quorum = state.longest(self.begun, |step| matches!(step, LogStep::Quorum(_)));
+        let [fsync, apply] = [LogStep::Fsync, LogStep::Apply].map(|kind| state.longest(self.begun, |step| step == kind));
         drop(state);
 
         let read = self.stages[1].unwrap_or(now);
         let consensus = self.stages[0].unwrap_or(read);
-        let took = |step: Option<(Step, Duration)>| step.map(|(_, took)| took);
+        let took = |step: Option<(LogStep, Duration)>| step.map(|(_, took)| took);
         let name = |node: u64| status.member(node).map(|member| member.name.as_str());
         let waited_for = match quorum {
-            Some((Step::Quorum(node), _)) => name(node.0),
+            Some((LogStep::Quorum(node), _)) => name(node.0),
             _ => None,
         };
         let remote_leader = status.leader.filter(|leader| *leader != status.node);
@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn warnings_are_rate_limited_and_count_the_suppressed_ones() {
-        let (mut state, begun) = (State::default(), Instant::now());
+        let (mut state, begun) = (SlowLogState::default(), Instant::now());
         let seconds = [0, 1, 4, 5, 6, 60];
         let admitted = seconds.map(|second| state.admit_warning(begun + Duration::from_secs(second)));
         assert_eq!(admitted, [Some(0), None, None, Some(2), None, Some(1)]);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use api::listen::{self, ByteCounts, Doors, Port, Tls};
 use api::{Api, Names, Served};
 use base::failure::{FatalError, during};
-use engine::drain::{Drain, Signs};
-use engine::metrics::{ApiMetrics, NodeGauges, QuorumGauges, Quorums, Recent, RenewalMetrics};
+use engine::drain::{DrainHandle, DrainSignals};
+use engine::metrics::{ApiMetrics, NodeGauges, QuorumGauges, QuorumAnalyzer, RecentStats, RenewalMetrics};
 use prometheus::Registry;
 use settings::Settings;
 use storage::machine::RequestLimits;
@@ -53,7 +53,7 @@ pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
 /// The node-wide parts from which the client API and the admin routes of each log are built.
 #[derive(Clone)]
 pub(super) struct Edges {
-    pub(super) drain: Drain,
+    pub(super) drain: DrainHandle,
     pub(super) transport: Transport,
     pub(super) renewals: RenewalMetrics,
     pub(super) logs: Logs,
@@ -68,7 +68,7 @@ impl Edges {
         handles: Handles,
         registry: Registry,
         ports: Ports,
-        signs: Signs,
+        signs: DrainSignals,
         stopping: &watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + use<> {
         let (doors, bytes) = (Doors::new(&registry), ByteCounts::new(&registry));
@@ -110,7 +110,7 @@ impl Edges {
             names: names.clone(),
             ..ports.http.into()
         };
-        let Signs { shut, empty, .. } = signs;
+        let DrainSignals { shut, empty, .. } = signs;
         let mut keyspaces = Vec::new();
         for (name, listener) in ports.keyspaces {
             let port = Port {
@@ -232,9 +232,9 @@ impl Edges {
         .with_awaited(others.as_ref().map(|others| others.directory.awaited().clone()))
         .with_origins(settings.cors.clone());
         let transport = self.transport.clone();
-        let quorums = Arc::new(Quorums::new(Box::new(move |node| transport.round_trip(node))));
+        let quorums = Arc::new(QuorumAnalyzer::new(Box::new(move |node| transport.round_trip(node))));
         let pages = Pages {
-            recent: Recent::new(metrics, handles.requests.clone()),
+            recent: RecentStats::new(metrics, handles.requests.clone()),
             requests: handles.requests,
             gauges: NodeGauges::new(&registry),
             quorum_gauges: QuorumGauges::new(&registry, quorums.clone()),

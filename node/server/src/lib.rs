@@ -27,10 +27,10 @@ use std::time::Duration;
 
 use base::clock::Clock;
 use base::failure::during;
-use engine::builds::Builds;
-use engine::drain::{Drain, HAND_OVER, Timeouts};
-use engine::driver::Neighbours;
-use engine::metrics::{AbsenceMetrics, RenewalMetrics};
+use engine::builds::PeerVersions;
+use engine::drain::{DrainHandle, TRANSFER_TIMEOUT, DrainTimeouts};
+use engine::driver::NodePeers;
+use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
 use paxos::MemberId;
 use settings::Settings;
 use tokio::sync::watch;
@@ -104,13 +104,13 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     })
     .await?;
     let (stop, stopping) = watch::channel(false);
-    let (drain, signs) = Drain::new();
+    let (drain, signs) = DrainHandle::new();
     let on_leave = watch::Sender::default();
     let node = NodeParts {
         clock,
         transport: transport.clone(),
-        neighbours: Neighbours::default(),
-        builds: Builds::kept_in(&settings.data_dir),
+        neighbours: NodePeers::default(),
+        builds: PeerVersions::load(&settings.data_dir),
         switch,
         draining: signs.begun.clone(),
         on_leave: on_leave.subscribe(),
@@ -148,7 +148,7 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         transport.clone(),
         drain.clone(),
     ));
-    let absence = Arc::new(Absence::new(logs.clone(), on_leave, AbsenceMetrics::new(&registry)));
+    let absence = Arc::new(Absence::new(logs.clone(), on_leave, MaintenanceMetrics::new(&registry)));
     tokio::spawn(absence.clone().keep());
     let edges = Edges {
         drain: drain.clone(),
@@ -174,9 +174,9 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         info!(reason, "stopping node");
         // All other parts are still running, so requests in flight complete, through the next leader if this node was
         // the leader.
-        let timeouts = Timeouts {
+        let timeouts = DrainTimeouts {
             linger: Duration::ZERO,
-            timeout: HAND_OVER + GOODBYE,
+            timeout: TRANSFER_TIMEOUT + GOODBYE,
         };
         drain.run(&requests, timeouts).await
     };

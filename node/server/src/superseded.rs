@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use engine::drain::{Drain, Timeouts};
-use engine::requests::Requests;
+use engine::drain::{DrainHandle, DrainTimeouts};
+use engine::requests::RequestHandle;
 use paxos::MemberId;
 use status::NodeStatus;
 use tokio::time::{sleep, timeout};
@@ -24,19 +24,19 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// Checks repeatedly whether this process is superseded, and returns after disconnecting it. `default` is the log with
 /// the cluster's members, and `me` is this node's identity in it.
 pub(crate) async fn disconnect_when_superseded(
-    default: Requests,
+    default: RequestHandle,
     me: MemberId,
     caller: Caller,
     transport: Transport,
-    drain: Drain,
+    drain: DrainHandle,
 ) {
     let is_dismissed = |status: &NodeStatus| status.may_stop.is_some();
     loop {
         // While the leader talks to this process, it is the current member.
         default
-            .status_with(|status| status.leader.is_none() || is_dismissed(status))
+            .wait_for_status(|status| status.leader.is_none() || is_dismissed(status))
             .await;
-        let _ = timeout(CHECK_INTERVAL, default.status_with(is_dismissed)).await;
+        let _ = timeout(CHECK_INTERVAL, default.wait_for_status(is_dismissed)).await;
         let status = default.status();
         if status.leader.is_some() && !is_dismissed(&status) {
             continue;
@@ -54,7 +54,7 @@ pub(crate) async fn disconnect_when_superseded(
                 transport.shutdown().await;
                 // Drain the node, because its log may not have learned of the removal and would keep reporting that it
                 // is ready.
-                let at_once = Timeouts {
+                let at_once = DrainTimeouts {
                     linger: Duration::ZERO,
                     timeout: CHECK_INTERVAL,
                 };

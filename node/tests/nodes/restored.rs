@@ -168,7 +168,7 @@ fn secret_in(file: &Path) -> Vec<u8> {
     found
 }
 
-/// Returns the token `EXPIRES.SINCE.NAME.REFERENCE_TAG`, signed again with `secret`.
+/// Returns the token `EXPIRES.LEASES_SINCE.NAME.REFERENCE_TAG`, signed again with `secret`.
 fn forged(token: &str, secret: &[u8]) -> String {
     let (claim, _) = token.rsplit_once('.').expect("a tag");
     let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), claim.as_bytes());

@@ -159,7 +159,7 @@ where
     let mut full = None;
     let mut stopping = pin!(stopped(stop.clone()));
     loop {
-        let has_room = allowance::admits_connection(connections.len());
+        let has_room = allowance::can_accept_connection(connections.len());
         if !has_room && full.is_none() {
             let connections = *full.insert(connections.len());
             warn!(
@@ -179,7 +179,7 @@ where
                     let (tls, turned_away, serve) = (tls.clone(), turned_away.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
-                    let counted = allowance::OpenFile::count();
+                    let counted = allowance::ConnectionGuard::register();
                     connections.spawn(async move {
                         let _counted = counted;
                         // The future is boxed, so that the memory for the handshake is freed afterwards.

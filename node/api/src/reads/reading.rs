@@ -15,7 +15,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use engine::requests::Failure;
+use engine::requests::RequestError;
 use paxos::{UnknownOutcome, RejectionReason};
 use proto::etcdserverpb::RangeResponse;
 use storage::machine::{Range, Revision, RangeSummary, StillWanted};
@@ -173,10 +173,10 @@ impl Api {
     }
 
     fn full(&self) -> Status {
-        of_failure(Failure::Refused(RejectionReason::Overloaded), &self.status())
+        of_failure(RequestError::Refused(RejectionReason::Overloaded), &self.status())
     }
 
     fn late(&self) -> Status {
-        of_read_failure(Failure::Unknown(UnknownOutcome::TimedOut), &self.status())
+        of_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &self.status())
     }
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::survey::region::new_region_risk;
-use engine::requests::Failure;
+use engine::requests::RequestError;
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use proto::etcdserverpb::cluster_server::Cluster;
 use proto::etcdserverpb::{
@@ -223,8 +223,8 @@ enum ChangeKind {
 }
 
 /// Converts a failed change to etcd's matching error or, if there is none, to the reason and the next step.
-fn refusal(failure: Failure, kind: ChangeKind, status: &NodeStatus) -> Status {
-    let advised = failure.advised(status);
+fn refusal(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Status {
+    let advised = failure.with_advice(status);
     warn!(reason = %advised, "membership change failed");
     let own = format!("synod: {advised}");
     let unready = || match kind {
@@ -246,9 +246,9 @@ fn refusal(failure: Failure, kind: ChangeKind, status: &NodeStatus) -> Status {
         .iter()
         .all(|member| !member.voter || status.votes(member.node));
     match failure {
-        Failure::Unready(node) if is_permanent(node) => Status::failed_precondition(own),
-        Failure::Unready(_) => unready(),
-        Failure::Refused(RejectionReason::Change(objection)) => match objection {
+        RequestError::MemberNotReady(node) if is_permanent(node) => Status::failed_precondition(own),
+        RequestError::MemberNotReady(_) => unready(),
+        RequestError::Refused(RejectionReason::Change(objection)) => match objection {
             ChangeRejection::Behind { .. } if kind == ChangeKind::Add && all_vote => Status::failed_precondition(
                 "synod: every write would wait for the new voter, which has not started. Add it with --learner, write its join document \
                  (synod member join NAME), start it, and then promote it",

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::shares::Cost;
+use engine::shares::RequestCost;
 use futures_util::stream::{Stream, StreamExt, try_unfold};
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
@@ -115,7 +115,7 @@ fn named(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 impl Api {
     /// Updates a candidate's value, if its key still exists.
     async fn say(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
-        let turn = self.turn(Cost::Write(leader.key.len() + value.len()), deadline).await?;
+        let turn = self.turn(RequestCost::Write(leader.key.len() + value.len()), deadline).await?;
         let put = Put {
             key: leader.key.clone(),
             value,
@@ -130,7 +130,7 @@ impl Api {
             success: vec![Op::Put(put)],
             failure: vec![],
         };
-        let (revision, reply) = self.propose_plain(txn, turn.left).await?;
+        let (revision, reply) = self.propose_plain(txn, turn.remaining).await?;
         if reply.succeeded {
             Ok(revision)
         } else {

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
-use engine::probes::{Asked, Awaited, Only, ProbeError, UrlQuery, live_checks, ready_checks};
+use engine::probes::{ProbeRequest, StartingKeyspaces, CheckNameParam, ProbeError, UrlQuery, live_checks, ready_checks};
 use http::StatusCode;
 use proto::etcdserverpb::AlarmType;
 use serde_json::json;
@@ -52,8 +52,8 @@ pub(crate) fn single_checks(api: Api) -> Router {
     router.with_state(api)
 }
 
-async fn livez(State(api): State<Api>, only: Only, query: UrlQuery) -> Response {
-    let asked = Asked::new(only, query);
+async fn livez(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) -> Response {
+    let asked = ProbeRequest::new(only, query);
     let status = api.status();
     let mut checks = live_checks(&status);
     if asked.wants(SERIALIZABLE) {
@@ -62,15 +62,15 @@ async fn livez(State(api): State<Api>, only: Only, query: UrlQuery) -> Response 
         let read = if has_state { api.state_answers().await } else { Ok(()) };
         checks.push((SERIALIZABLE, read));
     }
-    asked.answer(checks)
+    asked.respond(checks)
 }
 
-async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response {
-    let asked = Asked::new(only, query);
+async fn readyz(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) -> Response {
+    let asked = ProbeRequest::new(only, query);
     let status = api.status();
     let mut checks = live_checks(&status);
     checks.extend(ready_checks(&status, api.ready_lag));
-    checks.extend(api.awaited.as_ref().map(Awaited::check));
+    checks.extend(api.awaited.as_ref().map(StartingKeyspaces::check));
     let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
     let undamaged = if corrupt { Err(ProbeError::Corrupt) } else { Ok(()) };
     checks.push((UNDAMAGED, undamaged));
@@ -87,7 +87,7 @@ async fn readyz(State(api): State<Api>, only: Only, query: UrlQuery) -> Response
     } else if asked.is_single() {
         checks.push((VOTER, Err(ProbeError::Learner)));
     }
-    asked.answer(checks)
+    asked.respond(checks)
 }
 
 impl Api {

@@ -102,7 +102,7 @@ impl Api {
             if requests.status().restoring {
                 let slot = requests.read_barrier(INQUIRY).await.map_or(u64::MAX, |slot| slot.0);
                 requests
-                    .status_with(|status| !status.restoring || status.applied >= slot)
+                    .wait_for_status(|status| !status.restoring || status.applied >= slot)
                     .await;
             }
         };
@@ -147,7 +147,7 @@ impl Api {
             .as_ref()
             .map(|watches| watches.intervals().leaderless + LOOK);
         let left = longest.map_or(Duration::ZERO, |longest| longest.saturating_sub(since.elapsed()));
-        let led = self.inner.requests.status_with(NodeStatus::has_healthy_leader);
+        let led = self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader);
         timeout(left, led).await.is_ok()
     }
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use engine::metrics::{Consistency, Operation};
-use engine::requests::Failure;
-use engine::shares::{Cost, Turn};
-use engine::slow_requests::Stage;
+use engine::metrics::{Consistency, ClientOperation};
+use engine::requests::RequestError;
+use engine::shares::{RequestCost, AdmissionPermit};
+use engine::slow_requests::RequestStage;
 use paxos::Slot;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -47,7 +47,7 @@ fn newest_asked(txn: &TxnRequest) -> i64 {
 impl Kv for Api {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let consistency = Consistency::of(request.get_ref().serializable);
-        self.measured(Operation::Range, consistency, self.serve_range(request))
+        self.measured(ClientOperation::Range, consistency, self.serve_range(request))
             .await
     }
 
@@ -55,12 +55,12 @@ impl Kv for Api {
 
     async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Pieces>, Status> {
         let consistency = Consistency::of(request.get_ref().serializable);
-        self.measured(Operation::Range, consistency, self.stream_range(request))
+        self.measured(ClientOperation::Range, consistency, self.stream_range(request))
             .await
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.measured(Operation::Put, Consistency::Linearizable, self.serve_put(request))
+        self.measured(ClientOperation::Put, Consistency::Linearizable, self.serve_put(request))
             .await
     }
 
@@ -69,7 +69,7 @@ impl Kv for Api {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         self.measured(
-            Operation::Delete,
+            ClientOperation::Delete,
             Consistency::Linearizable,
             self.serve_delete_range(request),
         )
@@ -78,13 +78,13 @@ impl Kv for Api {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let consistency = Consistency::of(is_serializable(request.get_ref()));
-        self.measured(Operation::Txn, consistency, self.serve_txn(request))
+        self.measured(ClientOperation::Txn, consistency, self.serve_txn(request))
             .await
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
         self.measured(
-            Operation::Compact,
+            ClientOperation::Compact,
             Consistency::Linearizable,
             self.serve_compact(request),
         )
@@ -100,10 +100,10 @@ impl Api {
         let range = convert::range(request).map_err(of_kv)?;
         validate_range(&range).map_err(of_kv)?;
         let mut timer = self.timer("Range", range.key.len() + range.range_end.len());
-        let turn = self.turn(Cost::Read, deadline).await?;
-        timer.enter(Stage::Consensus);
-        self.see(serializable, asked, turn.left).await?;
-        timer.enter(Stage::Read);
+        let turn = self.turn(RequestCost::Read, deadline).await?;
+        timer.enter(RequestStage::Consensus);
+        self.see(serializable, asked, turn.remaining).await?;
+        timer.enter(RequestStage::Read);
         let answer = self.answer(range, until).await?;
         self.may_tell()?;
         Ok(answer)
@@ -111,7 +111,7 @@ impl Api {
 
     async fn serve_put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (deadline, request) = self.admit(request)?;
-        let (revision, reply) = self.propose(Operation::Put, convert::put(request), deadline).await?;
+        let (revision, reply) = self.propose(ClientOperation::Put, convert::put(request), deadline).await?;
         Ok(Response::new(convert::put_response(self.header(revision), reply)))
     }
 
@@ -121,7 +121,7 @@ impl Api {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let (deadline, request) = self.admit(request)?;
         let delete = convert::delete_range(request);
-        let (revision, reply) = self.propose(Operation::Delete, delete, deadline).await?;
+        let (revision, reply) = self.propose(ClientOperation::Delete, delete, deadline).await?;
         let response = convert::delete_range_response(self.header(revision), reply);
         Ok(Response::new(response))
     }
@@ -135,16 +135,16 @@ impl Api {
         let (revision, reply) = if txn.is_read_only() {
             validate_txn(&txn, self.inner.limits).map_err(of_kv)?;
             let mut timer = self.timer("Txn", bytes);
-            let turn = self.turn(Cost::Read, deadline).await?;
-            timer.enter(Stage::Consensus);
-            self.see(serializable, asked, turn.left).await?;
-            timer.enter(Stage::Read);
+            let turn = self.turn(RequestCost::Read, deadline).await?;
+            timer.enter(RequestStage::Consensus);
+            self.see(serializable, asked, turn.remaining).await?;
+            timer.enter(RequestStage::Read);
             let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.read_txn(&txn, wanted);
             let (reply, revision) = self.read(until, read).await?;
             self.may_tell()?;
             (revision, reply)
         } else {
-            self.propose(Operation::Txn, txn, deadline).await?
+            self.propose(ClientOperation::Txn, txn, deadline).await?
         };
         Ok(Response::new(convert::txn_response(self.header(revision), reply)))
     }
@@ -155,7 +155,7 @@ impl Api {
         let (deadline, CompactionRequest { revision: at, physical }) = self.admit(request)?;
         self.hear_that_users_are_off(deadline).await?;
         let compact = Compact { revision: at };
-        let (revision, ()) = self.propose(Operation::Compact, compact, deadline).await?;
+        let (revision, ()) = self.propose(ClientOperation::Compact, compact, deadline).await?;
         if physical {
             let swept = self
                 .inner
@@ -164,7 +164,7 @@ impl Api {
                 .wait_for(|swept| *swept >= at)
                 .await
                 .map(|_| ());
-            swept.map_err(|_closed| of_failure(Failure::Stopping, &self.status()))?;
+            swept.map_err(|_closed| of_failure(RequestError::Stopping, &self.status()))?;
         }
         Ok(Response::new(CompactionResponse {
             header: Some(self.header(revision)),
@@ -187,7 +187,7 @@ impl Api {
     }
 
     /// Waits until the keyspace's share admits a request.
-    pub(crate) async fn turn(&self, cost: Cost, deadline: Duration) -> Result<Turn<'_>, Status> {
+    pub(crate) async fn turn(&self, cost: RequestCost, deadline: Duration) -> Result<AdmissionPermit<'_>, Status> {
         let admitted = self.share.admit(cost, deadline).await;
         admitted.map_err(|failure| of_failure(failure, &self.status()))
     }
@@ -230,7 +230,7 @@ impl Api {
 
     async fn measured<T>(
         &self,
-        operation: Operation,
+        operation: ClientOperation,
         consistency: Consistency,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<Response<T>, Status> {

@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::pin::Pin;
 use std::time::Duration;
 
-use engine::leases::too_old;
+use engine::leases::find_outdated_member;
 use futures_util::stream::{Stream, StreamExt};
 use proto::etcdserverpb::lease_server::Lease;
 use proto::etcdserverpb::{
@@ -48,7 +48,7 @@ impl Lease for Api {
         // Do not propose to revoke a lease that does not exist, because nodes of a version without leases would stop at
         // that command.
         self.barrier(deadline).await?;
-        if !self.inner.leases.keeper.knows(id) {
+        if !self.inner.leases.table.contains(id) {
             return Err(of_kv(KvError::LeaseNotFound));
         }
         let (revision, ()) = self.propose_plain(LeaseRevoke { id }, deadline).await?;
@@ -91,7 +91,7 @@ impl Lease for Api {
         request: Request<LeaseTimeToLiveRequest>,
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (deadline, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
-        let left = self.inner.leases.client.left(id, deadline).await;
+        let left = self.inner.leases.client.time_to_live(id, deadline).await;
         let left = left.map_err(|failure| of_read_failure(failure, &self.status()))?;
         let header = Some(self.header(self.inner.store.revision()));
         let Some((granted_ttl, ttl)) = left else {
@@ -124,7 +124,7 @@ impl Lease for Api {
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (deadline, _) = self.admit(request)?;
         self.barrier(deadline).await?;
-        let leases = self.inner.leases.keeper.names();
+        let leases = self.inner.leases.table.ids();
         self.may_tell()?;
         Ok(Response::new(LeaseLeasesResponse {
             header: Some(self.header(self.inner.store.revision())),
@@ -140,7 +140,7 @@ impl Api {
             return Err(of_kv(KvError::LeaseTtlTooLarge));
         }
         self.all_know("leases")?;
-        let ttl = ttl.max(self.inner.leases.shortest);
+        let ttl = ttl.max(self.inner.leases.min_ttl);
         loop {
             let name = if id == 0 { draw() } else { id };
             match self.propose_plain(LeaseGrant { id: name, ttl }, deadline).await {
@@ -154,7 +154,7 @@ impl Api {
 
     /// Rejects a feature's commands while any member runs a version that would stop at them.
     pub(crate) fn all_know(&self, what: &str) -> Result<(), Status> {
-        too_old(&self.status()).map_or(Ok(()), |member| {
+        find_outdated_member(&self.status()).map_or(Ok(()), |member| {
             Err(Status::failed_precondition(format!(
                 "synod: {what} are unavailable until every node runs a version that supports them: upgrade node {} ({})",
                 member.node, member.name

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use engine::shares::Cost;
+use engine::shares::RequestCost;
 use storage::machine::{
     Compare, CompareResult, CompareTarget, DeleteRange, KeyValue, Op, OpResult, Put, Range, Revision, SortOrder,
     SortTarget, Txn,
@@ -85,8 +85,8 @@ impl Api {
         deadline: Duration,
     ) -> Result<Place, Status> {
         // Throttle before granting the lease, so that a rejected request leaves no lease behind.
-        let turn = self.turn(Cost::Write(name.len() + value.len()), deadline).await?;
-        let deadline = turn.left;
+        let turn = self.turn(RequestCost::Write(name.len() + value.len()), deadline).await?;
+        let deadline = turn.remaining;
         let lease = match lease {
             0 => self.grant(0, OWN_LEASE, deadline).await?.1,
             lease => lease,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use archive::Encoder;
 use base::worker::lower_thread_priority;
 use bytes::Bytes;
-use engine::requests::Stayed;
+use engine::requests::TransferError;
 use futures_util::stream::{Stream, StreamExt, iter};
 use paxos::{ClusterId, TransferRejection};
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -175,12 +175,12 @@ impl Maintenance for Api {
         let (deadline, MoveLeaderRequest { target_id: target }) = self.admit(request)?;
         let to = (target != 0).then_some(NodeId(target));
         self.hear_of_users(deadline).await?;
-        match self.inner.requests.hand_over(to, deadline).await {
+        match self.inner.requests.transfer_leadership(to, deadline).await {
             Ok(_) => Ok(Response::new(MoveLeaderResponse {
                 header: Some(self.header(self.inner.store.revision())),
             })),
             // etcd returns an empty response in this case, from which clients can tell that leadership did not move.
-            Err(Stayed::Refused(TransferRejection::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
+            Err(TransferError::Refused(TransferRejection::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
             Err(error) => Err(of_stayed(error)),
         }
     }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use engine::metrics::Operation;
-use engine::requests::Failure;
-use engine::shares::Cost;
-use engine::slow_requests::Stage;
+use engine::metrics::ClientOperation;
+use engine::requests::RequestError;
+use engine::shares::RequestCost;
+use engine::slow_requests::RequestStage;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
     AlarmChange, CommandResult, Command, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
@@ -66,7 +66,7 @@ impl Api {
     /// Validates, throttles and proposes a KV command, and records its metrics.
     pub(crate) async fn propose<P: Proposal>(
         &self,
-        operation: Operation,
+        operation: ClientOperation,
         proposal: P,
         deadline: Duration,
     ) -> Result<(Revision, P::Reply), Status> {
@@ -77,9 +77,9 @@ impl Api {
         // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
         let mut timer = self.timer(P::METHOD, payload.len());
-        let turn = self.turn(Cost::Write(payload.len()), deadline).await?;
-        timer.enter(Stage::Consensus);
-        let proposed = self.inner.requests.propose(payload, turn.left);
+        let turn = self.turn(RequestCost::Write(payload.len()), deadline).await?;
+        timer.enter(RequestStage::Consensus);
+        let proposed = self.inner.requests.propose(payload, turn.remaining);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
         self.read_reply::<P>(self.inner.metrics.proposal(operation, forwarded, proposed).await)
     }
@@ -95,11 +95,11 @@ impl Api {
         self.has_room_for(&command, deadline).await?;
         let payload = self.encode(&command);
         let mut timer = self.timer(P::METHOD, payload.len());
-        timer.enter(Stage::Consensus);
+        timer.enter(RequestStage::Consensus);
         self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
     }
 
-    fn read_reply<P: Proposal>(&self, answer: Result<CommandResult, Failure>) -> Result<(Revision, P::Reply), Status> {
+    fn read_reply<P: Proposal>(&self, answer: Result<CommandResult, RequestError>) -> Result<(Revision, P::Reply), Status> {
         let CommandResult { revision, result } = answer.map_err(|failure| of_failure(failure, &self.status()))?;
         if matches!(result, Err(KvError::Corrupt)) {
             self.check_not_handed_back()?;

@@ -13,8 +13,8 @@ use std::pin::Pin;
 use std::time::Instant;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use engine::requests::Failure;
-use engine::shares::Cost;
+use engine::requests::RequestError;
+use engine::shares::RequestCost;
 use futures_util::stream::{Stream, StreamExt, empty, try_unfold};
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use proto::mvccpb::KeyValue;
@@ -44,8 +44,8 @@ impl Api {
         let mut range = convert::range(request).map_err(of_kv)?;
         validate_range(&range).map_err(of_kv)?;
         check(&range)?;
-        let turn = self.turn(Cost::Read, deadline).await?;
-        self.see(serializable, revision, turn.left).await?;
+        let turn = self.turn(RequestCost::Read, deadline).await?;
+        self.see(serializable, revision, turn.remaining).await?;
         if range.sort_target != SortTarget::Key {
             let answer = self.answer_as(Framing::Streamed, range, until).await?;
             self.may_tell()?;
@@ -120,7 +120,7 @@ impl Rest {
     /// Reads the next chunk. Also returns the cursor for the remainder, if any.
     async fn next(mut self) -> Result<(RangeStreamResponse, Option<Rest>), Status> {
         if *self.api.inner.leases.stopping.borrow() {
-            return Err(of_failure(Failure::Stopping, &self.api.status()));
+            return Err(of_failure(RequestError::Stopping, &self.api.status()));
         }
         let range = self.range.clone();
         let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {

@@ -20,7 +20,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
 use client::reach::{ClientCertificate, TlsOptions};
 use client::survey::get::{AdminCredentials, post};
-use engine::drain::Drained;
+use engine::drain::DrainResult;
 use server::http::drain::{DrainRequest, StopIntent};
 use settings::{SettingsLayers, Settings, parse_duration};
 use storage::machine::PermitKind;
@@ -143,17 +143,17 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> 
     if code != 200 {
         bail!("{endpoint}: HTTP status {code}: {}", body.trim());
     }
-    let drained: Drained = serde_json::from_str(&body).with_context(|| format!("{endpoint}: invalid response"))?;
+    let drained: DrainResult = serde_json::from_str(&body).with_context(|| format!("{endpoint}: invalid response"))?;
     match drained {
-        Drained {
+        DrainResult {
             done: false, waiting, ..
         } => Err(anyhow!(
             "timed out with clients still connected and {waiting} requests in flight"
         )),
-        Drained { leads: true, .. } => Err(anyhow!(
+        DrainResult { leads: true, .. } => Err(anyhow!(
             "no client is left, but no other node could take over: this node is still the leader"
         )),
-        Drained { .. } => Ok("drained: no client is left; the node still votes until it is stopped"),
+        DrainResult { .. } => Ok("drained: no client is left; the node still votes until it is stopped"),
     }
 }
 

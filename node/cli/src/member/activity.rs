@@ -9,7 +9,7 @@ use anyhow::Result;
 use client::survey::get::keyspace_of;
 use client::survey::live::{Endpoints, ClusterStatus};
 use client::survey::now::Availability;
-use engine::driver::ROLLS_SINCE;
+use engine::driver::VOTE_REPORTS_SINCE;
 use paxos::MemberId;
 use quorum::Member;
 use status::{Abstention, MemberStatus, NodeStatus};
@@ -92,7 +92,7 @@ fn judge(live: &ClusterStatus, member: &Member) -> (Activity, bool) {
     // A connection outlives its process by seconds, and a connection of an older version says nothing about a keyspace.
     if reports(live, member).any(|(status, _)| status.node == member.node.0) {
         (Activity::Running, true)
-    } else if informed.any(|(_, seen)| seen.wire_version >= Some(ROLLS_SINCE)) {
+    } else if informed.any(|(_, seen)| seen.wire_version >= Some(VOTE_REPORTS_SINCE)) {
         (Activity::Running, false)
     } else {
         (Activity::Away, true)

@@ -14,8 +14,8 @@ use tokio::sync::mpsc;
 use tracing::Span;
 
 use super::DriverError;
-use crate::leases::Keeper;
-use crate::requests::Waiters;
+use crate::leases::LeaseTable;
+use crate::requests::PendingRequests;
 
 /// The maximum number of entries in one write. It bounds how long the first entry waits for the last.
 const MAX_ENTRIES: usize = 64;
@@ -28,14 +28,14 @@ pub struct Applier {
 
 /// The reason why the applier thread exited on its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Stopped {
+pub enum ApplierError {
     /// The state machine failed.
     Failed(ApplyError),
     /// X1: a command of this process took no effect, because the cluster has seen a later process of this node.
     Superseded,
 }
 
-impl Stopped {
+impl ApplierError {
     /// The error message for [`ApplierError::Superseded`].
     pub const SUPERSEDED: &str = "a client's write took no effect, because the cluster has seen a later process of this node: \
                                   another node runs under its name, or the clock was set back while its disk was \
@@ -49,10 +49,10 @@ struct ApplierThread<T: Tables> {
     entries: Receiver<Entry>,
     me: MemberId,
     boot: u64,
-    waiters: Arc<Waiters>,
-    leases: Arc<Keeper>,
+    waiters: Arc<PendingRequests>,
+    leases: Arc<LeaseTable>,
     core: mpsc::Sender<Input>,
-    failed: Box<dyn Fn(Stopped) + Send>,
+    failed: Box<dyn Fn(ApplierError) + Send>,
 }
 
 impl Applier {
@@ -62,10 +62,10 @@ impl Applier {
         (machine, mark): (StateMachine<T>, Option<AppliedMark>),
         me: MemberId,
         boot: u64,
-        waiters: Arc<Waiters>,
-        leases: Arc<Keeper>,
+        waiters: Arc<PendingRequests>,
+        leases: Arc<LeaseTable>,
         core: mpsc::Sender<Input>,
-        failed: impl Fn(Stopped) + Send + 'static,
+        failed: impl Fn(ApplierError) + Send + 'static,
     ) -> std::io::Result<Applier> {
         #[expect(
             clippy::disallowed_methods,
@@ -128,15 +128,15 @@ impl<T: Tables> ApplierThread<T> {
                 },
             );
             batch.clear();
-            self.leases.tell(&self.machine.take_lease_events());
+            self.leases.apply_changes(&self.machine.take_lease_events());
             if let Err(error) = applied {
-                (self.failed)(Stopped::Failed(error));
+                (self.failed)(ApplierError::Failed(error));
                 return;
             }
             // X1: a late command has two possible causes. Either a newer process of this node exists, or the command
             // waited until too many later ones were applied.
             if !late.is_empty() && self.machine.newest_process(node) != boot {
-                (self.failed)(Stopped::Superseded);
+                (self.failed)(ApplierError::Superseded);
                 return;
             }
             late.drain(..).for_each(|(id, applied)| waiters.applied(id, applied));
@@ -162,13 +162,13 @@ mod tests {
 
     use super::*;
     use crate::metrics::LeaseMetrics;
-    use crate::requests::{self, Failure};
+    use crate::requests::{self, RequestError};
 
     const BOOT: u64 = 5;
 
     /// Returns the outcome of this process's first command, with a client waiting, after the log has applied the
     /// `earlier` commands (process, sequence number).
-    async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<CommandResult, Failure>, Option<Stopped>) {
+    async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<CommandResult, RequestError>, Option<ApplierError>) {
         let (requests, mut inbox) = requests::open(Clock::start(), 8, NodeStatus::default());
         let payload = Command::Put(Put::default()).encode();
         let client = tokio::spawn({
@@ -191,7 +191,7 @@ mod tests {
             me,
             BOOT,
             inbox.waiters.clone(),
-            Arc::new(Keeper::new(Clock::start(), 0, std::iter::empty(), metrics)),
+            Arc::new(LeaseTable::new(Clock::start(), 0, std::iter::empty(), metrics)),
             core,
             move |why| failed.send(why).expect("the test holds the receiver"),
         )
@@ -221,8 +221,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_ends_when_the_cluster_knows_a_later_process_of_it() {
+    async fn a_node_exits_when_the_cluster_knows_a_later_process_of_it() {
         let (answer, stopped) = first_after([(BOOT + 1, 1)].into_iter()).await;
-        assert_eq!((answer, stopped), (Err(Failure::Stopping), Some(Stopped::Superseded)));
+        assert_eq!((answer, stopped), (Err(RequestError::Stopping), Some(ApplierError::Superseded)));
     }
 }

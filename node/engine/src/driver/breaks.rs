@@ -7,11 +7,11 @@ use transport::Transport;
 
 /// For each peer, the transport's loss count that was last reported to the core.
 #[derive(Default)]
-pub struct Breaks(BTreeMap<NodeId, u64>);
+pub struct LossCounts(BTreeMap<NodeId, u64>);
 
-impl Breaks {
+impl LossCounts {
     /// Returns those `peers` whose loss count has changed since the last call.
-    pub(super) fn news(&mut self, transport: &Transport, peers: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
+    pub(super) fn take_changed(&mut self, transport: &Transport, peers: impl Iterator<Item = NodeId>) -> Vec<NodeId> {
         peers
             .filter(|peer| {
                 let now = transport.loss_count(*peer);

@@ -10,25 +10,25 @@ use status::Abstention;
 use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
 
-use super::roll_call::{Attendance, Roll, RollCall, reads_rolls};
-use crate::shares::Shares;
+use super::roll_call::{VoteStatus, VoteReport, VoteReports, supports_vote_reports};
+use crate::shares::FairScheduler;
 
 /// The peers of each log, in the order in which the logs started.
-type Logs = Vec<(ClusterId, Vec<PeerAddress>)>;
+type PeersByLog = Vec<(ClusterId, Vec<PeerAddress>)>;
 
 /// The peers of all logs of a node. Clones share the same data.
 #[derive(Clone, Default)]
-pub struct Neighbours {
-    logs: Arc<Mutex<Logs>>,
-    rolls: RollCall,
+pub struct NodePeers {
+    logs: Arc<Mutex<PeersByLog>>,
+    vote_reports: VoteReports,
     /// Divides the CPU between the logs.
-    pub shares: Shares,
+    pub shares: FairScheduler,
 }
 
-impl Neighbours {
+impl NodePeers {
     /// Sets the peers of `log`, and passes the peers of all logs to the transport. Must be called within the tokio
     /// runtime.
-    fn tell(&self, log: ClusterId, peers: &[PeerAddress], transport: &Transport) {
+    fn set_log_peers(&self, log: ClusterId, peers: &[PeerAddress], transport: &Transport) {
         let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
         match logs.iter_mut().find(|(known, _)| *known == log) {
             Some((_, known)) => *known = peers.to_vec(),
@@ -42,12 +42,12 @@ impl Neighbours {
         let mut logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
         logs.retain(|(known, _)| *known != log);
         self.set_peers(&all(&logs), transport);
-        self.rolls.end(log, transport);
+        self.vote_reports.remove_log(log, transport);
     }
 
     fn set_peers(&self, peers: &[PeerAddress], transport: &Transport) {
         transport.set_peers(peers);
-        self.rolls.set_peers(peers.iter().map(|peer| peer.node));
+        self.vote_reports.set_peers(peers.iter().map(|peer| peer.node));
     }
 }
 
@@ -63,29 +63,29 @@ fn all(logs: &[(ClusterId, Vec<PeerAddress>)]) -> Vec<PeerAddress> {
 }
 
 /// The peers of one log.
-pub struct Contacts {
+pub struct LogPeers {
     log: ClusterId,
     /// This node as a member of that log.
     me: MemberId,
     /// Addresses to dial instead of those in the configuration.
     dial: BTreeMap<NodeId, String>,
     known: Vec<PeerAddress>,
-    neighbours: Neighbours,
+    node_peers: NodePeers,
     /// Notified when a peer's vote status in this log changes.
-    pub(super) news: Arc<Notify>,
+    pub(super) changed: Arc<Notify>,
 }
 
-impl Contacts {
+impl LogPeers {
     /// Creates an empty peer set. The addresses in `dial` override those in the configuration.
     #[must_use]
-    pub fn new(log: ClusterId, me: MemberId, dial: BTreeMap<NodeId, String>, neighbours: Neighbours) -> Contacts {
-        Contacts {
+    pub fn new(log: ClusterId, me: MemberId, dial: BTreeMap<NodeId, String>, node_peers: NodePeers) -> LogPeers {
+        LogPeers {
             log,
             me,
             dial,
             known: Vec::new(),
-            news: neighbours.rolls.begin(log),
-            neighbours,
+            changed: node_peers.vote_reports.add_log(log),
+            node_peers,
         }
     }
 
@@ -96,7 +96,7 @@ impl Contacts {
     }
 
     /// Updates the transport's peers from the core. Must be called within the runtime.
-    pub fn follow(&mut self, replica: &Replica, transport: &Transport) {
+    pub fn sync_with_core(&mut self, replica: &Replica, transport: &Transport) {
         let mut peers: Vec<PeerAddress> = Vec::new();
         for member in replica.contacts() {
             // The first entry for a node is the newest; an earlier incarnation of the node has the same address.
@@ -109,39 +109,39 @@ impl Contacts {
             }
         }
         if peers != self.known {
-            self.neighbours.tell(self.log, &peers, transport);
+            self.node_peers.set_log_peers(self.log, &peers, transport);
             self.known = peers;
         }
     }
 
     /// Reports to the peers whether this node votes, and whether it leads a stalled log.
-    pub(super) fn attend(&self, abstention: Option<Abstention>, stalled: bool, transport: &Transport) {
-        let attendance = Attendance {
+    pub(super) fn report_vote_status(&self, abstention: Option<Abstention>, stalled: bool, transport: &Transport) {
+        let attendance = VoteStatus {
             incarnation: self.me.incarnation,
             abstention,
             stalled,
         };
-        self.neighbours.rolls.attend(self.log, Some(attendance), transport);
+        self.node_peers.vote_reports.set_own_status(self.log, Some(attendance), transport);
     }
 
     /// Reports to the peers how many bytes bulk writes may still use on this node's disk.
     pub(super) fn announce_headroom(&self, bytes: u64, transport: &Transport) {
-        self.neighbours.rolls.announce_headroom(bytes, transport);
+        self.node_peers.vote_reports.announce_headroom(bytes, transport);
     }
 
     /// Returns the disk headroom of a peer, if it is connected and reports one.
     pub(super) fn headroom(&self, peer: NodeId, transport: &Transport) -> Option<u64> {
-        let told = self.neighbours.rolls.headroom(peer);
+        let told = self.node_peers.vote_reports.headroom(peer);
         told.filter(|_| transport.is_connected(peer))
     }
 
     /// Stores the vote report of a peer.
-    pub(super) fn on_roll(&self, from: NodeId, roll: Roll) {
-        self.neighbours.rolls.receive(from, roll);
+    pub(super) fn on_vote_report(&self, from: NodeId, roll: VoteReport) {
+        self.node_peers.vote_reports.receive(from, roll);
     }
 
-    pub(super) fn shares(&self) -> &Shares {
-        &self.neighbours.shares
+    pub(super) fn shares(&self) -> &FairScheduler {
+        &self.node_peers.shares
     }
 
     /// Returns the reason that a member reports for not voting; `own` is this node's reason. Returns `None` if the
@@ -154,9 +154,9 @@ impl Contacts {
     ) -> Option<Abstention> {
         let (incarnation, abstention) = if member.node == self.me.node {
             (self.me.incarnation, own)
-        } else if !reads_rolls(transport, member.node) {
+        } else if !supports_vote_reports(transport, member.node) {
             return None;
-        } else if let Some(attendance) = self.neighbours.rolls.of(member.node, self.log)? {
+        } else if let Some(attendance) = self.node_peers.vote_reports.peer_status(member.node, self.log)? {
             (attendance.incarnation, attendance.abstention)
         } else {
             return Some(Abstention::Unserved);
@@ -170,13 +170,13 @@ impl Contacts {
 
     /// Returns whether the last vote report of `leader` marked the log as stalled.
     pub(super) fn reports_stall(&self, leader: NodeId) -> bool {
-        let attendance = self.neighbours.rolls.of(leader, self.log).flatten();
+        let attendance = self.node_peers.vote_reports.peer_status(leader, self.log).flatten();
         attendance.is_some_and(|attendance| attendance.stalled)
     }
 
     /// Returns whether the last vote report from the member's node carried the member's incarnation.
-    pub(super) fn has_attended(&self, member: &Member) -> bool {
-        let attendance = self.neighbours.rolls.of(member.node, self.log).flatten();
+    pub(super) fn has_reported(&self, member: &Member) -> bool {
+        let attendance = self.node_peers.vote_reports.peer_status(member.node, self.log).flatten();
         attendance.is_some_and(|attendance| attendance.incarnation == member.incarnation)
     }
 }

@@ -39,38 +39,38 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, info, warn};
 
-pub use applier::{Applier, Stopped};
-pub use breaks::Breaks;
-pub use contacts::{Contacts, Neighbours};
+pub use applier::{Applier, ApplierError};
+pub use breaks::LossCounts;
+pub use contacts::{LogPeers, NodePeers};
 pub use core_sender::CoreSender;
-pub use outbound::Outbound;
-pub use publish::Publisher;
-pub use roll_call::ROLLS_SINCE;
+pub use outbound::MessageSender;
+pub use publish::StatusPublisher;
+pub use roll_call::VOTE_REPORTS_SINCE;
 pub use vote_checks::VoteChecks;
 
 use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
 use transport::{InboundFrames, Transport};
 
-use self::roll_call::Roll;
+use self::roll_call::VoteReport;
 use self::vote_checks::LeaderView;
 use crate::builds;
-use crate::guard::JournalGuard;
-use crate::leases::Keeper;
+use crate::guard::JournalErrorHandler;
+use crate::leases::LeaseTable;
 use crate::metrics::ConsensusMetrics;
-use crate::requests::Waiters;
-use crate::shares::Share;
-use crate::slow_requests::{SlowRequests, StepTimer};
-use crate::snapshots::Snapshots;
+use crate::requests::PendingRequests;
+use crate::shares::KeyspaceThrottle;
+use crate::slow_requests::{SlowRequestLog, StepTimer};
+use crate::snapshots::SnapshotManager;
 
 /// The maximum number of inputs per channel that are stepped before the outputs are drained. It bounds the delay of
 /// outputs.
 const MAX_STEPS: usize = 2048;
 
 /// How often the driver passes round-trip times and losses to the core, and republishes the status.
-const ROUTINE: Duration = Duration::from_millis(250);
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 /// The same interval for keyspaces other than `default`. It is longer because there may be many of them.
-const SELDOM: Duration = Duration::from_secs(2);
+const KEYSPACE_STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The task that runs the core of one log, and everything that it needs.
 pub struct Driver {
@@ -79,39 +79,39 @@ pub struct Driver {
     /// Makes records durable.
     pub journal: Arc<Journal>,
     /// Handles a damaged journal.
-    pub journal_guard: JournalGuard,
+    pub journal_guard: JournalErrorHandler,
     /// Applies chosen entries.
     pub applier: Applier,
     /// Sends messages to peers.
-    pub outbound: Outbound,
+    pub outbound: MessageSender,
     /// The transport, which provides round-trip times and connection states.
     pub transport: Transport,
     /// The transport's loss counts that were last reported to the core.
-    pub breaks: Breaks,
+    pub loss_counts: LossCounts,
     /// The peers of this log.
-    pub contacts: Contacts,
+    pub peers: LogPeers,
     /// Frames from peers. The next driver inherits this channel.
     pub frames: mpsc::Receiver<InboundFrames>,
     /// Progress reports from the journal, the applier and other helper threads.
-    pub news: mpsc::Receiver<Input>,
+    pub internal_inputs: mpsc::Receiver<Input>,
     /// The sending side of `internal_inputs`.
     pub core: mpsc::Sender<Input>,
     /// Client requests.
     pub requests: mpsc::Receiver<Input>,
     /// Throttles and rate-limits client requests.
-    pub share: Share,
+    pub throttle: KeyspaceThrottle,
     /// The client requests that wait for a response.
-    pub waiters: Arc<Waiters>,
+    pub waiters: Arc<PendingRequests>,
     /// Answers queries about client leases.
-    pub leases: Arc<Keeper>,
+    pub leases: Arc<LeaseTable>,
     /// Answers queries about which members can vote.
     pub vote_checks: VoteChecks,
     /// Publishes the node's status.
-    pub publisher: Publisher,
+    pub publisher: StatusPublisher,
     /// Counts the core's events.
     pub metrics: Arc<ConsensusMetrics>,
     /// Records slow commits, fsyncs and applies.
-    pub slow_requests: Arc<SlowRequests>,
+    pub slow_requests: Arc<SlowRequestLog>,
     /// Measures the duration of fsyncs and applies.
     pub step_timer: StepTimer,
     /// The node's clock.
@@ -120,12 +120,12 @@ pub struct Driver {
     pub clock_difference: watch::Sender<Option<i64>>,
     /// Serves and fetches snapshots. Must be dropped after `internal_inputs`, because its threads exit only when that
     /// channel is closed.
-    pub snapshots: Snapshots,
+    pub snapshots: SnapshotManager,
 }
 
 /// The reason why a driver exited without an error.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Ending {
+pub enum ExitReason {
     /// The node told the driver to stop.
     Stopped,
     /// A peer's snapshot at this slot is staged. It replaces this node's state when the state is reopened.
@@ -144,32 +144,32 @@ pub enum DriverError {
 }
 
 /// The result of [`Driver::run`].
-pub struct Ended {
+pub struct DriverExit {
     /// The reason why the driver exited. After an error the node must stop.
-    pub ending: Result<Ending, DriverError>,
+    pub reason: Result<ExitReason, DriverError>,
     /// The channel with the frames that were not read yet, for the next driver.
     pub frames: mpsc::Receiver<InboundFrames>,
 }
 
 impl Driver {
     /// Runs until `stop` becomes true, a snapshot must be installed, or an error occurs.
-    pub async fn run(mut self, stop: watch::Receiver<bool>) -> Ended {
-        let ending = self.turn(stop).await;
-        let frames = tokio::task::block_in_place(|| self.end());
-        Ended { ending, frames }
+    pub async fn run(mut self, stop: watch::Receiver<bool>) -> DriverExit {
+        let reason = self.run_loop(stop).await;
+        let frames = tokio::task::block_in_place(|| self.shut_down());
+        DriverExit { reason, frames }
     }
 
     /// Stops the threads that use the state.
-    fn end(mut self) -> mpsc::Receiver<InboundFrames> {
-        self.turn_away();
-        drop(self.news);
+    fn shut_down(mut self) -> mpsc::Receiver<InboundFrames> {
+        self.reject_queued_requests();
+        drop(self.internal_inputs);
         drop(self.snapshots);
         self.applier.finish();
         self.frames
     }
 
     /// Rejects the commands that are still queued. The core never saw them, so they were certainly not executed.
-    fn turn_away(&mut self) {
+    fn reject_queued_requests(&mut self) {
         self.requests.close();
         while let Ok(request) = self.requests.try_recv() {
             if let Input::Propose { id, .. } = request {
@@ -178,47 +178,47 @@ impl Driver {
         }
     }
 
-    async fn turn(&mut self, mut stop: watch::Receiver<bool>) -> Result<Ending, DriverError> {
+    async fn run_loop(&mut self, mut stop: watch::Receiver<bool>) -> Result<ExitReason, DriverError> {
         let is_default = self.publisher.settings.keyspace.is_none();
-        let mut routine = interval(if is_default { ROUTINE } else { SELDOM });
-        routine.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut news = Vec::with_capacity(MAX_STEPS);
+        let mut run_periodic_tasks = interval(if is_default { STATUS_INTERVAL } else { KEYSPACE_STATUS_INTERVAL });
+        run_periodic_tasks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut internal_inputs = Vec::with_capacity(MAX_STEPS);
         let mut frames = Vec::with_capacity(MAX_STEPS);
         let mut requests = Vec::with_capacity(MAX_STEPS);
-        if let Some(slot) = self.drain()? {
-            return Ok(Ending::Install(slot));
+        if let Some(slot) = self.drain_outputs()? {
+            return Ok(ExitReason::Install(slot));
         }
         loop {
-            let wake = self.wake();
+            let next_wakeup = self.next_wakeup();
             tokio::select! {
                 biased;
-                _ = stop.wait_for(|stop| *stop) => return Ok(Ending::Stopped),
-                count = self.news.recv_many(&mut news, MAX_STEPS) => {
+                _ = stop.wait_for(|stop| *stop) => return Ok(ExitReason::Stopped),
+                count = self.internal_inputs.recv_many(&mut internal_inputs, MAX_STEPS) => {
                     if count == 0 {
-                        return Ok(Ending::Stopped);
+                        return Ok(ExitReason::Stopped);
                     }
                 }
                 count = self.frames.recv_many(&mut frames, MAX_STEPS) => {
                     if count == 0 {
-                        return Ok(Ending::Stopped);
+                        return Ok(ExitReason::Stopped);
                     }
                 }
                 count = self.requests.recv_many(&mut requests, MAX_STEPS) => {
                     if count == 0 {
-                        return Ok(Ending::Stopped);
+                        return Ok(ExitReason::Stopped);
                     }
                 }
-                _ = routine.tick() => self.routine(),
-                () = self.contacts.news.notified() => self.publish(),
-                () = sleep_until(wake) => {}
+                _ = run_periodic_tasks.tick() => self.run_periodic_tasks(),
+                () = self.peers.changed.notified() => self.publish(),
+                () = sleep_until(next_wakeup) => {}
             }
             // Let ready tasks run first, so that their inputs join this batch.
             tokio::task::yield_now().await;
-            gather(&mut self.news, &mut news);
-            gather(&mut self.frames, &mut frames);
-            gather(&mut self.requests, &mut requests);
+            receive_available(&mut self.internal_inputs, &mut internal_inputs);
+            receive_available(&mut self.frames, &mut frames);
+            receive_available(&mut self.requests, &mut requests);
             let now = self.clock.now();
-            for input in news.drain(..) {
+            for input in internal_inputs.drain(..) {
                 self.step_timer.observe(&input, &self.slow_requests);
                 if let Input::SnapshotRefused { snapshot } = input
                     && self.snapshots.lacks_space()
@@ -239,17 +239,17 @@ impl Driver {
             if self.replica.deadline().0 <= now {
                 self.replica.step(now, Input::Tick);
             }
-            if let Some(slot) = self.drain()? {
-                return Ok(Ending::Install(slot));
+            if let Some(slot) = self.drain_outputs()? {
+                return Ok(ExitReason::Install(slot));
             }
-            if !is_default && self.publisher.misleads_clients() {
+            if !is_default && self.publisher.is_import_status_stale() {
                 self.publish();
             }
         }
     }
 
     /// Returns when the driver must wake up even if no input arrives.
-    fn wake(&self) -> Instant {
+    fn next_wakeup(&self) -> Instant {
         let (at, _) = self.replica.deadline();
         let at = self.vote_checks.deadline().map_or(at, |deadline| deadline.min(at));
         self.clock
@@ -259,17 +259,17 @@ impl Driver {
 
     fn receive(&mut self, now: Time, inbound: InboundFrames) {
         for frame in inbound.frames {
-            if let Some(roll) = Roll::decode(&frame) {
-                self.contacts.on_roll(inbound.from, roll);
+            if let Some(roll) = VoteReport::decode(&frame) {
+                self.peers.on_vote_report(inbound.from, roll);
                 continue;
             }
-            if self.contacts.shares().hear(inbound.from, &frame) {
+            if self.peers.shares().receive_report(inbound.from, &frame) {
                 continue;
             }
             match frames::decode(inbound.from, frame) {
                 Ok(envelope) => self.replica.step(now, Input::Receive(envelope)),
                 Err(garbage) => {
-                    self.metrics.garbage();
+                    self.metrics.count_invalid_frame();
                     warn!(peer = %inbound.from, reason = %garbage, "dropped invalid frame from peer");
                 }
             }
@@ -278,7 +278,7 @@ impl Driver {
 
     /// Executes the core's outputs until none are left. Returns the slot of a staged snapshot, if one is ready to
     /// install.
-    fn drain(&mut self) -> Result<Option<Slot>, DriverError> {
+    fn drain_outputs(&mut self) -> Result<Option<Slot>, DriverError> {
         let mut install = None;
         let mut writes: Vec<Write> = Vec::new();
         while let Some(output) = self.replica.next_output() {
@@ -286,7 +286,7 @@ impl Driver {
                 Output::Write(write) => writes.push(write),
                 Output::Send(envelope) => self.outbound.send(&envelope),
                 Output::Apply(entry) => {
-                    self.share.note_chosen(&entry.value, self.publisher.settings.node);
+                    self.throttle.count_remote_writes(&entry.value, self.publisher.settings.node);
                     self.step_timer.begin_apply(entry.slot);
                     self.applier.apply(entry)?;
                 }
@@ -311,9 +311,9 @@ impl Driver {
                     payload,
                 } => self.snapshots.stage(snapshot, number, last, payload),
                 Output::InstallSnapshot { slot } => install = Some(slot),
-                Output::Condemn { by, remembered, held } => self.journal_guard.outdated(by.node, remembered, held),
+                Output::Condemn { by, remembered, held } => self.journal_guard.report_outdated(by.node, remembered, held),
                 Output::Trim(slot) => self.journal.trim(slot),
-                Output::Event(event) => self.tell(event),
+                Output::Event(event) => self.report_event(event),
             }
         }
         if let Some(first) = writes.first() {
@@ -369,7 +369,7 @@ impl Driver {
     }
 
     /// Passes the transport's measurements to the core and publishes the status. Called periodically.
-    fn routine(&mut self) {
+    fn run_periodic_tasks(&mut self) {
         let now = self.clock.now();
         let nodes: Vec<_> = self
             .replica
@@ -391,22 +391,22 @@ impl Driver {
         let settings = &self.publisher.settings;
         if settings.keyspace.is_none() {
             let (cluster, peers) = (settings.cluster_id(), nodes.iter().copied());
-            self.contacts.shares().tell(cluster, peers, &self.transport);
+            self.peers.shares().send_report(cluster, peers, &self.transport);
         }
-        for node in self.breaks.news(&self.transport, nodes.into_iter()) {
+        for node in self.loss_counts.take_changed(&self.transport, nodes.into_iter()) {
             self.replica.step(now, Input::Broken { node });
         }
-        self.contacts.follow(&self.replica, &self.transport);
+        self.peers.sync_with_core(&self.replica, &self.transport);
         self.publish();
     }
 
     fn publish(&self) {
         let unwritten = self.journal.queued_bytes();
         self.publisher
-            .publish(&self.replica, &self.transport, &self.contacts, unwritten);
+            .publish(&self.replica, &self.transport, &self.peers, unwritten);
         let status = self.publisher.status.borrow();
         self.metrics.update(&status);
-        self.share.limit_writes(status.write_limit);
+        self.throttle.limit_writes(status.write_limit);
         let difference = self.replica.clock_difference();
         self.clock_difference
             .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
@@ -417,13 +417,13 @@ impl Driver {
         }
     }
 
-    fn tell(&mut self, event: Event) {
+    fn report_event(&mut self, event: Event) {
         let configuration = self.replica.configuration();
         let region = |node| configuration.member(node).map_or("", |member| member.region.as_str());
         let now = self.clock.now();
         self.metrics.record(&event, now, region);
         if let Event::ChosenAt { proposed, last, .. } = &event {
-            self.slow_requests.note_quorum(now.since(*proposed), *last);
+            self.slow_requests.record_quorum(now.since(*proposed), *last);
         }
         match &event {
             Event::ChosenAt { .. } | Event::ReadsTaken { .. } | Event::PhaseOne { .. } | Event::Called(_) => return,
@@ -483,7 +483,7 @@ impl Driver {
                 self.snapshots.abandon(*peer, *reason, self.replica.status().applied);
             }
             Event::ChangeChosen { epoch, slot, from } => {
-                self.contacts.follow(&self.replica, &self.transport);
+                self.peers.sync_with_core(&self.replica, &self.transport);
                 info!(%epoch, %slot, %from, "configuration change committed, takes effect at a later slot");
             }
             Event::ChangeVoid { slot, objection } => {
@@ -508,7 +508,7 @@ impl Driver {
 }
 
 /// Moves all immediately available inputs to `to`, until it holds [`MAX_STEPS`].
-fn gather<T>(from: &mut mpsc::Receiver<T>, to: &mut Vec<T>) {
+fn receive_available<T>(from: &mut mpsc::Receiver<T>, to: &mut Vec<T>) {
     while to.len() < MAX_STEPS
         && let Ok(next) = from.try_recv()
     {

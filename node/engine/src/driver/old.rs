@@ -7,15 +7,15 @@ use paxos::{Slot, Value};
 use storage::journal::{Journal, LoadError};
 use tracing::debug;
 
-use crate::guard::JournalGuard;
+use crate::guard::JournalErrorHandler;
 
 /// The name of the operation in error messages.
-const WHAT: &str = "reading log entries for a lagging peer";
+const OPERATION: &str = "reading log entries for a lagging peer";
 
 /// Returns the values of consecutive slots starting at `from`, or `None` if they cannot be read.
 pub(super) fn load(
     journal: &Journal,
-    guard: &JournalGuard,
+    guard: &JournalErrorHandler,
     from: Slot,
     to: Slot,
     max_bytes: usize,
@@ -24,11 +24,11 @@ pub(super) fn load(
         Ok(values) => return Some(values),
         Err(LoadError::Missing { slot }) => match journal.trimmed() {
             Ok(trimmed) if slot <= trimmed => debug!(%slot, %trimmed, "peer requested slots that were just trimmed"),
-            Ok(_) => guard.damaged(WHAT, &format!("slot {slot} is missing from the journal")),
-            Err(error) => guard.unreadable(WHAT, &error.to_string()),
+            Ok(_) => guard.report_damaged(OPERATION, &format!("slot {slot} is missing from the journal")),
+            Err(error) => guard.report_unreadable(OPERATION, &error.to_string()),
         },
-        Err(error @ LoadError::Damaged { .. }) => guard.damaged(WHAT, &error.to_string()),
-        Err(error @ LoadError::Engine(_)) => guard.unreadable(WHAT, &error.to_string()),
+        Err(error @ LoadError::Damaged { .. }) => guard.report_damaged(OPERATION, &error.to_string()),
+        Err(error @ LoadError::Engine(_)) => guard.report_unreadable(OPERATION, &error.to_string()),
     }
     None
 }

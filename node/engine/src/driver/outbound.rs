@@ -9,15 +9,15 @@ use super::CoreSender;
 
 /// Encodes messages and hands them to the transport; cheap to clone, usable from any thread.
 #[derive(Clone)]
-pub struct Outbound {
+pub struct MessageSender {
     transport: Transport,
 }
 
-impl Outbound {
+impl MessageSender {
     /// Creates a sender that uses `transport`.
     #[must_use]
-    pub fn new(transport: Transport) -> Outbound {
-        Outbound { transport }
+    pub fn new(transport: Transport) -> MessageSender {
+        MessageSender { transport }
     }
 
     /// Sends one message. If the transport's queue is full, the message is dropped and counted; the protocol repeats it if necessary.

@@ -18,11 +18,11 @@ use tokio::sync::watch;
 use transport::Transport;
 use transport::wire::LOCAL_READS_SINCE;
 
-use super::Contacts;
-use crate::builds::Builds;
-use crate::requests::Waiters;
+use super::LogPeers;
+use crate::builds::PeerVersions;
+use crate::requests::PendingRequests;
 use crate::scrub::ScrubProgress;
-use crate::snapshots::Progress;
+use crate::snapshots::SnapshotProgress;
 
 /// The number of election timeouts without a response after which the leader counts a member as not voting, whatever
 /// the member reports.
@@ -32,7 +32,7 @@ const SILENT_TIMEOUTS: u32 = 3;
 const STALLED_TIMEOUTS: u32 = 3;
 
 /// Publishes [`NodeStatus`].
-pub struct Publisher {
+pub struct StatusPublisher {
     /// The fields of the status that never change.
     pub fixed: NodeStatus,
     /// The channel on which the status is published.
@@ -42,9 +42,9 @@ pub struct Publisher {
     /// Reads the applied state.
     pub reader: Reader<RocksTables>,
     /// The client requests that wait for a response.
-    pub waiters: Arc<Waiters>,
+    pub waiters: Arc<PendingRequests>,
     /// Progress of fetching a peer's snapshot.
-    pub progress: Arc<Progress>,
+    pub progress: Arc<SnapshotProgress>,
     /// Progress and faults of the scrub.
     pub scrub: Arc<ScrubProgress>,
     /// The disk usage.
@@ -52,17 +52,17 @@ pub struct Publisher {
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.
-    pub on_leave: watch::Receiver<BTreeSet<NodeId>>,
+    pub in_maintenance: watch::Receiver<BTreeSet<NodeId>>,
     /// The wire versions of the peers.
-    pub builds: Builds,
+    pub peer_versions: PeerVersions,
     /// The settings of the log, which include its initial home region.
     pub settings: Arc<Settings>,
 }
 
-impl Publisher {
+impl StatusPublisher {
     /// Publishes the current status of the core and the transport. `unwritten` is the number of bytes queued for the
     /// journal.
-    pub fn publish(&self, replica: &Replica, transport: &Transport, contacts: &Contacts, unwritten: usize) {
+    pub fn publish(&self, replica: &Replica, transport: &Transport, contacts: &LogPeers, unwritten: usize) {
         let status = replica.status();
         let configuration = replica.configuration();
         let role = match status.standing {
@@ -76,7 +76,7 @@ impl Publisher {
         let previous = self.status.borrow().clone();
         let waiting_since = waiting_since(&status, &previous);
         let stalled_here = self.is_stalled(&status, waiting_since);
-        contacts.attend(own, stalled_here, transport);
+        contacts.report_vote_status(own, stalled_here, transport);
         let stalled = stalled_here
             || status
                 .leader
@@ -126,18 +126,18 @@ impl Publisher {
             published: Some(Instant::now()),
             uptime_seconds: self.clock.now().0 / 1_000_000_000,
             members: self.members(&status, transport, contacts),
-            catching_up: self.progress.now(),
-            snapshot_trouble: self.progress.trouble(status.applied),
+            catching_up: self.progress.get(),
+            snapshot_trouble: self.progress.problem(status.applied),
             restoring: self.reader.copy_progress().map_or(self.fixed.restoring, |copied| !copied.open),
             take_over: self.reader.copy_progress().as_deref().and_then(take_over),
-            handed_back: self.is_handed_back(),
+            handed_back: self.is_rolled_back(),
             lease_ms: status.lease.map(millis),
             stale_ms: status.stale.map(millis),
             reads: self.reads(&status, transport),
             write_limit: self.reader.keyspaces().write_limit.map(Into::into),
             handing_over: status.handing_over.map(|node| node.0),
             draining: *self.draining.borrow(),
-            scrub: self.scrub.now(),
+            scrub: self.scrub.get(),
             queues: QueueLengths {
                 queued_commands: status.queued as u64,
                 unapplied_entries: status.chosen.0 - status.applied.0,
@@ -145,7 +145,7 @@ impl Publisher {
                 unwritten_bytes: unwritten as u64,
             },
             disk,
-            alarms: names(&self.reader.alarms()),
+            alarms: alarm_names(&self.reader.alarms()),
             ..self.fixed.clone()
         };
         self.status.send_replace(Arc::new(published));
@@ -176,16 +176,16 @@ impl Publisher {
 
     /// Returns whether an import has started, finished or been rolled back since the status was last published. Clients
     /// are served or rejected based on that status, so it must be republished at once.
-    pub(super) fn misleads_clients(&self) -> bool {
+    pub(super) fn is_import_status_stale(&self) -> bool {
         let (Some(copied), told) = (self.reader.copy_progress(), self.status.borrow()) else {
             return false;
         };
         let follows = !copied.open && copied.mirror.is_some();
-        let now = (!copied.open, follows, self.is_handed_back());
+        let now = (!copied.open, follows, self.is_rolled_back());
         now != (told.restoring, told.take_over.is_some(), told.handed_back)
     }
 
-    fn is_handed_back(&self) -> bool {
+    fn is_rolled_back(&self) -> bool {
         let copied = self.reader.copy_progress();
         copied.is_some_and(|copied| copied.is_rolled_back(&self.reader.alarms()))
     }
@@ -220,7 +220,7 @@ impl Publisher {
     }
 
     /// Returns the status of each member of the newest configuration.
-    fn members(&self, status: &paxos::Status, transport: &Transport, contacts: &Contacts) -> Vec<MemberStatus> {
+    fn members(&self, status: &paxos::Status, transport: &Transport, contacts: &LogPeers) -> Vec<MemberStatus> {
         let configuration = status.configurations.newest();
         let members = configuration.members().iter().zip(0_u8..);
         let members = members.map(|(member, index)| {
@@ -236,8 +236,8 @@ impl Publisher {
                 incarnation: member.incarnation.0,
                 voter: configuration.universe().contains(index),
                 connected: self.is_connected(member, transport),
-                started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_attended(member)),
-                on_leave: self.on_leave.borrow().contains(&member.node),
+                started: Some(status.remembered.contains(&MemberId::of(member)) || contacts.has_reported(member)),
+                on_leave: self.in_maintenance.borrow().contains(&member.node),
                 round_trip_ms: round_trip.map(|time| time.as_secs_f64() * 1000.0),
                 chosen: progress.map(|progress| progress.chosen.0),
                 kept: progress.map(|progress| progress.kept.0),
@@ -248,7 +248,7 @@ impl Publisher {
                     contacts.headroom(member.node, transport)
                 },
                 wire_version: transport.wire_version(member.node),
-                spoke: self.builds.last(member.node, transport.last_wire_version(member.node)),
+                spoke: self.peer_versions.last(member.node, transport.last_wire_version(member.node)),
             }
         });
         members.collect()
@@ -261,9 +261,9 @@ impl Publisher {
         status: &paxos::Status,
         own: Option<Abstention>,
         transport: &Transport,
-        contacts: &Contacts,
+        contacts: &LogPeers,
     ) -> BTreeMap<u64, Abstention> {
-        let patience = self.settings.timing.election_timeout * SILENT_TIMEOUTS;
+        let timeout = self.settings.timing.election_timeout * SILENT_TIMEOUTS;
         let members = status
             .configurations
             .entries()
@@ -271,7 +271,7 @@ impl Publisher {
             .flat_map(|(_, known)| known.members());
         let members: BTreeMap<u64, &Member> = members.map(|member| (member.node.0, member)).collect();
         let reason = |member: &Member| {
-            let is_silent = progress_of(status, member).is_some_and(|progress| progress.heard > patience);
+            let is_silent = progress_of(status, member).is_some_and(|progress| progress.heard > timeout);
             let told = contacts.abstention(member, own, transport);
             told.or(is_silent.then_some(Abstention::Silent))
         };
@@ -318,7 +318,7 @@ fn progress_of<'s>(status: &'s paxos::Status, member: &Member) -> Option<&'s Mem
 }
 
 /// Returns etcd's names of the raised alarms, each once.
-fn names(alarms: &Alarms) -> Vec<String> {
+fn alarm_names(alarms: &Alarms) -> Vec<String> {
     let known = [(Alarm::NoSpace, NO_SPACE), (Alarm::Corrupt, CORRUPT)];
     let raised = known.into_iter().filter(|(alarm, _)| alarms.has(*alarm));
     raised.map(|(_, name)| name.to_owned()).collect()

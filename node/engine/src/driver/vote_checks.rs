@@ -12,7 +12,7 @@ use paxos::{Ballot, QueryOrigin, MemberId, LeaderQuery, Slot, ReplicaRole, Time}
 use quorum::NodeId;
 use status::VOTING_WINDOWS;
 
-use crate::requests::members_asked_about;
+use crate::requests::decode_vote_check;
 
 /// How long the leader waits for a member. The requesting node waits at least twice as long.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -52,7 +52,7 @@ pub(super) struct LeaderView<'a> {
 
 /// Whether a member can vote.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-enum MemberState {
+enum VotingState {
     /// The member votes, and is this many slots behind.
     Voting(u64),
     Unavailable,
@@ -62,7 +62,7 @@ enum MemberState {
 impl VoteChecks {
     /// Queues the query if it is a vote check. `chosen` returns the leader's chosen prefix.
     pub(super) fn accept(&mut self, question: &LeaderQuery, chosen: impl FnOnce() -> Slot) {
-        if let Some(members) = members_asked_about(&question.text)
+        if let Some(members) = decode_vote_check(&question.text)
             && self.waiting.len() < MAX_WAITING
         {
             self.waiting.push(VoteCheck {
@@ -101,36 +101,36 @@ impl VoteChecks {
 impl VoteCheck {
     fn answer(&self, view: &LeaderView<'_>) -> Option<Bytes> {
         let behind = self.members.iter().map(|node| match self.state_of(*node, view) {
-            MemberState::Voting(behind) => Some(Some(behind)),
-            MemberState::Unavailable => Some(None),
-            MemberState::Undecided => None,
+            VotingState::Voting(behind) => Some(Some(behind)),
+            VotingState::Unavailable => Some(None),
+            VotingState::Undecided => None,
         });
         let behind: Vec<Option<u64>> = behind.collect::<Option<_>>()?;
         Some(serde_json::to_vec(&behind).expect("numbers are JSON").into())
     }
 
-    fn state_of(&self, node: NodeId, view: &LeaderView<'_>) -> MemberState {
+    fn state_of(&self, node: NodeId, view: &LeaderView<'_>) -> VotingState {
         if !(view.is_willing)(node) {
-            return MemberState::Unavailable;
+            return VotingState::Unavailable;
         }
         if node == self.ballot.leader {
-            return MemberState::Voting(0);
+            return VotingState::Voting(0);
         }
         let incarnations = view.core.members.iter().filter(|progress| progress.member.node == node);
         let Some(progress) = incarnations.max_by_key(|progress| -> MemberId { progress.member }) else {
-            return MemberState::Unavailable;
+            return VotingState::Unavailable;
         };
-        let evidence = Evidence {
+        let evidence = MemberObservation {
             waited: view.now.since(self.arrived),
             heard: progress.heard,
             behind: self.chosen.0.saturating_sub(progress.chosen.0),
         };
-        evidence.judge(view.core.configurations.alpha(), view.heartbeat_gap)
+        evidence.classify(view.core.configurations.alpha(), view.heartbeat_gap)
     }
 }
 
 /// What the leader has observed of a member that claims to vote.
-struct Evidence {
+struct MemberObservation {
     /// The age of the query.
     waited: Duration,
     /// The time since the member last responded.
@@ -139,17 +139,17 @@ struct Evidence {
     behind: u64,
 }
 
-impl Evidence {
-    fn judge(&self, window: u64, heartbeat_gap: Duration) -> MemberState {
+impl MemberObservation {
+    fn classify(&self, window: u64, heartbeat_gap: Duration) -> VotingState {
         let has_answered = self.heard < self.waited;
         if has_answered && self.behind <= window {
-            MemberState::Voting(self.behind)
+            VotingState::Voting(self.behind)
         } else if self.waited < ANSWER_TIMEOUT {
-            MemberState::Undecided
+            VotingState::Undecided
         } else if (has_answered || self.heard < heartbeat_gap) && self.behind <= VOTING_WINDOWS * window {
-            MemberState::Voting(self.behind)
+            VotingState::Voting(self.behind)
         } else {
-            MemberState::Unavailable
+            VotingState::Unavailable
         }
     }
 }
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn a_member_counts_only_if_it_has_answered_since_the_question_and_can_vote_in_new_slots() {
-        use MemberState::{Unavailable, Undecided, Voting};
+        use VotingState::{Unavailable, Undecided, Voting};
         let millis = Duration::from_millis;
         for (waited, heard, behind, heartbeat_gap, expected) in [
             (30, 10, 8, 500, Voting(8)),
@@ -173,12 +173,12 @@ mod tests {
             (1000, 10, 16, 500, Voting(16)),
             (1000, 10, 17, 500, Unavailable),
         ] {
-            let evidence = Evidence {
+            let evidence = MemberObservation {
                 waited: millis(waited),
                 heard: millis(heard),
                 behind,
             };
-            let state = evidence.judge(8, millis(heartbeat_gap));
+            let state = evidence.classify(8, millis(heartbeat_gap));
             assert_eq!(state, expected, "{waited} ms, heard {heard} ms ago, {behind} behind");
         }
     }

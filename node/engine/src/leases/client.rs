@@ -8,50 +8,50 @@ use paxos::{UnknownOutcome, TimeToLive, RejectionReason, RenewalResult};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::question::{LeaseQuestion, decode_left, decode_renewals, seconds};
+use super::question::{LeaseQuery, decode_left, decode_renewals, seconds};
 use crate::metrics::LeaseMetrics;
-use crate::requests::{Failure, Requests};
+use crate::requests::{RequestError, RequestHandle};
 
 /// Maximum number of keep-alives in one message.
-const BATCH: usize = 1024;
+const MAX_BATCH: usize = 1024;
 
 /// Maximum number of waiting keep-alives; further ones are refused.
-const WAITING: usize = 32 << 10;
+const MAX_WAITING: usize = 32 << 10;
 
 /// Maximum number of messages in flight.
-const AT_ONCE: usize = 64;
+const MAX_IN_FLIGHT: usize = 64;
 
 /// Minimum time between two messages, so that keep-alives are batched.
-const SPACING: Duration = Duration::from_millis(2);
+const BATCH_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The delay before retrying a query that the leader could not answer yet.
-const LATER: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A keep-alive request and the channel for its response.
-struct KeepAlive {
+struct KeepAliveRequest {
     lease: i64,
-    tell: oneshot::Sender<Result<Option<i64>, Failure>>,
+    responder: oneshot::Sender<Result<Option<i64>, RequestError>>,
 }
 
 /// Forwards keep-alives and TTL queries to the leader. Cheap to clone.
 #[derive(Clone)]
 pub struct LeaseClient {
-    requests: Requests,
-    waiting: mpsc::Sender<KeepAlive>,
-    patience: Duration,
+    requests: RequestHandle,
+    waiting: mpsc::Sender<KeepAliveRequest>,
+    timeout: Duration,
     metrics: LeaseMetrics,
 }
 
 impl LeaseClient {
     /// Starts the batching task. Keep-alives succeed or fail within `timeout`. Must be called within the tokio runtime.
     #[must_use]
-    pub fn open(requests: Requests, patience: Duration, metrics: LeaseMetrics) -> LeaseClient {
-        let (sender, waiting) = mpsc::channel(WAITING);
-        tokio::spawn(carry(requests.clone(), waiting, patience));
+    pub fn open(requests: RequestHandle, timeout: Duration, metrics: LeaseMetrics) -> LeaseClient {
+        let (sender, waiting) = mpsc::channel(MAX_WAITING);
+        tokio::spawn(send_batches(requests.clone(), waiting, timeout));
         LeaseClient {
             requests,
             waiting: sender,
-            patience,
+            timeout,
             metrics,
         }
     }
@@ -60,77 +60,77 @@ impl LeaseClient {
     ///
     /// # Errors
     /// After any [`RequestError`], the lease may or may not have been renewed.
-    pub async fn keep_alive(&self, lease: i64) -> Result<Option<i64>, Failure> {
-        let (tell, told) = oneshot::channel();
-        let answer = match self.waiting.try_send(KeepAlive { lease, tell }) {
-            Ok(()) => told.await.unwrap_or(Err(Failure::Stopping)),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(Failure::Refused(RejectionReason::Overloaded)),
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(Failure::Stopping),
+    pub async fn keep_alive(&self, lease: i64) -> Result<Option<i64>, RequestError> {
+        let (responder, told) = oneshot::channel();
+        let answer = match self.waiting.try_send(KeepAliveRequest { lease, responder }) {
+            Ok(()) => told.await.unwrap_or(Err(RequestError::Stopping)),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(RequestError::Refused(RejectionReason::Overloaded)),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(RequestError::Stopping),
         };
         self.metrics.keep_alive(&answer);
         answer
     }
 
     /// Returns the granted and the remaining TTL of a lease in seconds, or `None` if the lease does not exist.
-    pub async fn left(&self, lease: i64, deadline: Duration) -> Result<Option<(i64, i64)>, Failure> {
-        let end = Instant::now() + deadline.min(self.patience);
+    pub async fn time_to_live(&self, lease: i64, deadline: Duration) -> Result<Option<(i64, i64)>, RequestError> {
+        let end = Instant::now() + deadline.min(self.timeout);
         loop {
-            let question = LeaseQuestion::Left(lease).encode();
-            let answer = self.requests.ask(question, remaining(end)?).await?;
+            let question = LeaseQuery::TimeToLive(lease).encode();
+            let answer = self.requests.query_leader(question, remaining(end)?).await?;
             match decode_left(&answer) {
-                Some(TimeToLive::TimeToLive { ttl, left }) => return Ok(Some((seconds(ttl), seconds(left)))),
+                Some(TimeToLive::TimeToLive { ttl, left: time_to_live }) => return Ok(Some((seconds(ttl), seconds(time_to_live)))),
                 Some(TimeToLive::Unknown) => return Ok(None),
-                Some(TimeToLive::Later) | None => sleep(LATER).await,
+                Some(TimeToLive::Later) | None => sleep(RETRY_DELAY).await,
             }
         }
     }
 }
 
 /// Returns the time until `end`, or a timeout error if it has passed.
-fn remaining(end: Instant) -> Result<Duration, Failure> {
+fn remaining(end: Instant) -> Result<Duration, RequestError> {
     match end.saturating_duration_since(Instant::now()) {
-        Duration::ZERO => Err(Failure::Unknown(UnknownOutcome::TimedOut)),
+        Duration::ZERO => Err(RequestError::Unknown(UnknownOutcome::TimedOut)),
         left => Ok(left),
     }
 }
 
 /// Collects the waiting keep-alives into batches and sends them to the leader.
-async fn carry(requests: Requests, mut waiting: mpsc::Receiver<KeepAlive>, patience: Duration) {
-    let room = Arc::new(Semaphore::new(AT_ONCE));
+async fn send_batches(requests: RequestHandle, mut waiting: mpsc::Receiver<KeepAliveRequest>, timeout: Duration) {
+    let room = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     let mut batch = Vec::new();
-    while waiting.recv_many(&mut batch, BATCH).await > 0 {
+    while waiting.recv_many(&mut batch, MAX_BATCH).await > 0 {
         let Ok(place) = room.clone().acquire_owned().await else {
             return;
         };
-        let renewal = renew(requests.clone(), std::mem::take(&mut batch), patience);
+        let renewal = renew(requests.clone(), std::mem::take(&mut batch), timeout);
         tokio::spawn(async move {
             renewal.await;
             drop(place);
         });
-        sleep(SPACING).await;
+        sleep(BATCH_INTERVAL).await;
     }
 }
 
 /// Retries until every keep-alive in the batch is answered or the timeout expires. Several keep-alives for one lease
 /// each get a response.
-async fn renew(requests: Requests, batch: Vec<KeepAlive>, patience: Duration) {
-    let end = Instant::now() + patience;
+async fn renew(requests: RequestHandle, batch: Vec<KeepAliveRequest>, timeout: Duration) {
+    let end = Instant::now() + timeout;
     let mut clients: HashMap<i64, Vec<oneshot::Sender<_>>> = HashMap::with_capacity(batch.len());
-    for KeepAlive { lease, tell } in batch {
-        clients.entry(lease).or_default().push(tell);
+    for KeepAliveRequest { lease, responder } in batch {
+        clients.entry(lease).or_default().push(responder);
     }
     while !clients.is_empty() {
         let leases: Vec<i64> = clients.keys().copied().collect();
         let answered = match remaining(end) {
-            Ok(left) => requests.ask(LeaseQuestion::Renew(leases.clone()).encode(), left).await,
+            Ok(left) => requests.query_leader(LeaseQuery::Renew(leases.clone()).encode(), left).await,
             Err(failure) => Err(failure),
         };
         let answer = match answered {
             Ok(answer) => decode_renewals(&answer).unwrap_or_default(),
             Err(failure) => {
-                for tell in clients.into_values().flatten() {
+                for responder in clients.into_values().flatten() {
                     // The client may have disconnected.
-                    let _ = tell.send(Err(failure));
+                    let _ = responder.send(Err(failure));
                 }
                 return;
             }
@@ -141,12 +141,12 @@ async fn renew(requests: Requests, batch: Vec<KeepAlive>, patience: Duration) {
                 RenewalResult::Unknown => None,
                 RenewalResult::Later => continue,
             };
-            for tell in clients.remove(&lease).into_iter().flatten() {
-                let _ = tell.send(Ok(ttl));
+            for responder in clients.remove(&lease).into_iter().flatten() {
+                let _ = responder.send(Ok(ttl));
             }
         }
         if !clients.is_empty() {
-            sleep(LATER).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }

@@ -12,20 +12,20 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::Keeper;
-use crate::requests::Requests;
+use super::LeaseTable;
+use crate::requests::RequestHandle;
 
 /// The maximum number of leases in one command. Each lease deletes its keys, and clients wait meanwhile.
-const BATCH: usize = 200;
+const MAX_BATCH: usize = 200;
 
 /// The maximum number of commands in flight. Further expired leases wait, and continue to exist.
-const AT_ONCE: usize = 4;
+const MAX_IN_FLIGHT: usize = 4;
 
 /// The delay before retrying after the state machine has rejected an expiry.
-const REFUSED: Duration = Duration::from_secs(5);
+const REJECTED_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Runs until `stop` becomes true.
-pub async fn run(keeper: Arc<Keeper>, requests: Requests, patience: Duration, mut stop: watch::Receiver<bool>) {
+pub async fn run(keeper: Arc<LeaseTable>, requests: RequestHandle, timeout: Duration, mut stop: watch::Receiver<bool>) {
     let mut ends = FuturesUnordered::new();
     let mut beginning = FuturesUnordered::new();
     loop {
@@ -33,29 +33,29 @@ pub async fn run(keeper: Arc<Keeper>, requests: Requests, patience: Duration, mu
             _ = stop.wait_for(|stop| *stop) => return,
             Some(()) = ends.next() => continue,
             Some(()) = beginning.next() => continue,
-            () = keeper.rest() => {}
+            () = keeper.wait_for_next_check() => {}
         }
         let status = requests.status();
-        if let Some(term) = keeper.lead(leads(&status))
+        if let Some(term) = keeper.set_leader_ballot(leader_ballot(&status))
             && beginning.is_empty()
         {
-            beginning.push(begin(term, requests.clone(), patience));
+            beginning.push(propose_term(term, requests.clone(), timeout));
         }
         // Without a quorum no keep-alive can be confirmed either, so no lease may expire (K1). A keyspace whose
         // migration was rolled back must stay equal to its backup.
         if !status.healthy || status.handed_back {
             continue;
         }
-        while ends.len() < AT_ONCE
-            && let Some((by, leases)) = keeper.overdue(BATCH)
+        while ends.len() < MAX_IN_FLIGHT
+            && let Some((by, leases)) = keeper.take_expired(MAX_BATCH)
         {
-            ends.push(end(by, leases, keeper.clone(), requests.clone(), patience));
+            ends.push(propose_expiry(by, leases, keeper.clone(), requests.clone(), timeout));
         }
     }
 }
 
 /// Returns this node's ballot if it is the leader.
-fn leads(status: &NodeStatus) -> Option<Ballot> {
+fn leader_ballot(status: &NodeStatus) -> Option<Ballot> {
     let leader = status.leader.filter(|_| status.role == Role::Leader)?;
     Some(Ballot {
         round: status.ballot_round,
@@ -71,33 +71,33 @@ fn term(ballot: Ballot) -> LeaseTerm {
 }
 
 /// K3: proposes this leader's lease term.
-async fn begin(ballot: Ballot, requests: Requests, patience: Duration) {
+async fn propose_term(ballot: Ballot, requests: RequestHandle, timeout: Duration) {
     let command = Command::LeaseTerm(term(ballot));
-    match requests.propose(command.encode(), patience).await {
+    match requests.propose(command.encode(), timeout).await {
         Ok(_) => info!(%ballot, "leader started tracking lease expiry"),
         Err(failure) => warn!(%ballot, %failure, "failed to start tracking lease expiry, will retry"),
     }
 }
 
 /// K4: proposes to revoke expired leases.
-async fn end(by: Ballot, leases: Vec<(i64, Slot)>, keeper: Arc<Keeper>, requests: Requests, patience: Duration) {
+async fn propose_expiry(by: Ballot, leases: Vec<(i64, Slot)>, keeper: Arc<LeaseTable>, requests: RequestHandle, timeout: Duration) {
     let command = Command::LeaseExpire(LeaseExpire {
         term: term(by),
         leases: leases.iter().map(|(id, born)| (*id, born.0)).collect(),
     });
-    match requests.propose(command.encode(), patience).await {
+    match requests.propose(command.encode(), timeout).await {
         Ok(CommandResult {
             result: Ok(Reply::LeaseExpire { ended }),
             ..
-        }) => keeper.expired(ended),
+        }) => keeper.count_expired(ended),
         // A deleted keyspace rejects the command until it is undeleted.
         Ok(_) => {
-            sleep(REFUSED).await;
-            keeper.again(&leases);
+            sleep(REJECTED_RETRY_DELAY).await;
+            keeper.retry_expiry(&leases);
         }
         Err(failure) => {
             warn!(leases = leases.len(), %failure, "failed to revoke expired leases, will retry");
-            keeper.again(&leases);
+            keeper.retry_expiry(&leases);
         }
     }
 }

@@ -18,7 +18,7 @@ mod question;
 
 pub use client::LeaseClient;
 pub use expiry::run as expire;
-pub use keeper::Keeper;
+pub use keeper::LeaseTable;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,24 +28,24 @@ use tokio::sync::watch;
 
 /// The client API's handle to leases. Cheap to clone.
 #[derive(Clone)]
-pub struct Leases {
+pub struct LeaseHandle {
     /// The table of all leases.
-    pub keeper: Arc<Keeper>,
+    pub table: Arc<LeaseTable>,
     /// Forwards keep-alives and TTL queries to the leader.
     pub client: LeaseClient,
     /// The minimum TTL of a lease in seconds, long enough to survive a leader change.
-    pub shortest: i64,
+    pub min_ttl: i64,
     /// Becomes true when client streams must close.
     pub stopping: watch::Receiver<bool>,
 }
 
 /// The first wire version that supports leases.
-const SINCE: u16 = 6;
+const LEASES_SINCE: u16 = 6;
 
 /// Returns the minimum TTL of a lease in seconds. This is etcd's rule, which leaves time for a keep-alive after a
 /// leader change.
 #[must_use]
-pub fn shortest(election_timeout: Duration) -> i64 {
+pub fn min_ttl(election_timeout: Duration) -> i64 {
     let millis = (election_timeout * 3 / 2).as_millis();
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
 }
@@ -53,7 +53,7 @@ pub fn shortest(election_timeout: Duration) -> i64 {
 /// Returns a member whose build would stop at the first lease in the log. No lease is granted until that member is
 /// upgraded.
 #[must_use]
-pub fn too_old(status: &NodeStatus) -> Option<&MemberStatus> {
-    let old = |member: &&MemberStatus| member.spoke.is_some_and(|version| version < SINCE);
+pub fn find_outdated_member(status: &NodeStatus) -> Option<&MemberStatus> {
+    let old = |member: &&MemberStatus| member.spoke.is_some_and(|version| version < LEASES_SINCE);
     status.members.iter().find(old)
 }

@@ -10,11 +10,11 @@ use paxos::{TimeToLive, RenewalResult};
 
 /// A lease query to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum LeaseQuestion {
+pub(super) enum LeaseQuery {
     /// Renews these leases. The response is a list of [`RenewalResult`]s in the same order.
     Renew(Vec<i64>),
-    /// Requests the remaining time of a lease. The response is a [`Left`].
-    Left(i64),
+    /// Requests the remaining time of a lease. The response is a [`TimeToLive`].
+    TimeToLive(i64),
 }
 
 const RENEW: u8 = b'k';
@@ -24,19 +24,19 @@ const LEFT: u8 = b't';
 const UNKNOWN: i64 = -1;
 const LATER: i64 = -2;
 
-impl LeaseQuestion {
+impl LeaseQuery {
     pub(super) fn encode(&self) -> Bytes {
         match self {
-            LeaseQuestion::Renew(leases) => numbers(RENEW, leases),
-            LeaseQuestion::Left(lease) => numbers(LEFT, &[*lease]),
+            LeaseQuery::Renew(leases) => numbers(RENEW, leases),
+            LeaseQuery::TimeToLive(lease) => numbers(LEFT, &[*lease]),
         }
     }
 
-    pub(super) fn decode(bytes: &Bytes) -> Option<LeaseQuestion> {
+    pub(super) fn decode(bytes: &Bytes) -> Option<LeaseQuery> {
         let (letter, numbers) = parse(bytes)?;
         match (letter, &numbers[..]) {
-            (RENEW, _) => Some(LeaseQuestion::Renew(numbers)),
-            (LEFT, [lease]) => Some(LeaseQuestion::Left(*lease)),
+            (RENEW, _) => Some(LeaseQuery::Renew(numbers)),
+            (LEFT, [lease]) => Some(LeaseQuery::TimeToLive(*lease)),
             _ => None,
         }
     }
@@ -56,7 +56,7 @@ pub(super) fn decode_renewals(bytes: &Bytes) -> Option<Vec<RenewalResult>> {
     let renewal = |time| match time {
         UNKNOWN => RenewalResult::Unknown,
         LATER => RenewalResult::Later,
-        ttl => RenewalResult::Renewed { ttl: span(ttl) },
+        ttl => RenewalResult::Renewed { ttl: duration(ttl) },
     };
     (letter == RENEW).then(|| times.into_iter().map(renewal).collect())
 }
@@ -73,8 +73,8 @@ pub(super) fn decode_left(bytes: &Bytes) -> Option<TimeToLive> {
     let (letter, numbers) = parse(bytes)?;
     match (letter, &numbers[..]) {
         (LEFT, [ttl, left]) => Some(TimeToLive::TimeToLive {
-            ttl: span(*ttl),
-            left: span(*left),
+            ttl: duration(*ttl),
+            left: duration(*left),
         }),
         (LEFT, [UNKNOWN]) => Some(TimeToLive::Unknown),
         (LEFT, [LATER]) => Some(TimeToLive::Later),
@@ -83,11 +83,11 @@ pub(super) fn decode_left(bytes: &Bytes) -> Option<TimeToLive> {
 }
 
 /// Times are sent in whole seconds.
-pub(super) fn seconds(span: Duration) -> i64 {
-    i64::try_from(span.as_secs()).unwrap_or(i64::MAX)
+pub(super) fn seconds(duration: Duration) -> i64 {
+    i64::try_from(duration.as_secs()).unwrap_or(i64::MAX)
 }
 
-pub(super) fn span(seconds: i64) -> Duration {
+pub(super) fn duration(seconds: i64) -> Duration {
     Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
 }
 
@@ -109,23 +109,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_asked_and_answered_comes_back_from_its_bytes() {
+    fn queries_and_responses_round_trip() {
         for question in [
-            LeaseQuestion::Renew(vec![1, -5, i64::MAX]),
-            LeaseQuestion::Renew(vec![]),
-            LeaseQuestion::Left(i64::MIN),
+            LeaseQuery::Renew(vec![1, -5, i64::MAX]),
+            LeaseQuery::Renew(vec![]),
+            LeaseQuery::TimeToLive(i64::MIN),
         ] {
-            assert_eq!(LeaseQuestion::decode(&question.encode()), Some(question));
+            assert_eq!(LeaseQuery::decode(&question.encode()), Some(question));
         }
-        let renewals = vec![RenewalResult::Renewed { ttl: span(9) }, RenewalResult::Unknown, RenewalResult::Later];
+        let renewals = vec![RenewalResult::Renewed { ttl: duration(9) }, RenewalResult::Unknown, RenewalResult::Later];
         assert_eq!(
             decode_renewals(&encode_renewals(renewals.iter().copied())),
             Some(renewals)
         );
         for left in [
             TimeToLive::TimeToLive {
-                ttl: span(9),
-                left: span(0),
+                ttl: duration(9),
+                left: duration(0),
             },
             TimeToLive::Unknown,
             TimeToLive::Later,
@@ -133,7 +133,7 @@ mod tests {
             assert_eq!(decode_left(&encode_left(left)), Some(left));
         }
         for rubbish in ["", "k1234567", "t", "x12345678"] {
-            assert_eq!(LeaseQuestion::decode(&rubbish.into()), None, "{rubbish}");
+            assert_eq!(LeaseQuery::decode(&rubbish.into()), None, "{rubbish}");
         }
     }
 }

@@ -8,16 +8,16 @@ use storage::machine::{PermitKind, MaintenancePermits};
 use super::{gauge, gauges};
 
 /// The cluster's maintenance permits, and how long nodes have waited for one at this node.
-pub struct AbsenceMetrics {
+pub struct MaintenanceMetrics {
     leaves: IntGaugeVec,
     wait: IntGauge,
 }
 
-impl AbsenceMetrics {
+impl MaintenanceMetrics {
     /// Registers the metrics.
     #[must_use]
-    pub fn new(registry: &Registry) -> AbsenceMetrics {
-        AbsenceMetrics {
+    pub fn new(registry: &Registry) -> MaintenanceMetrics {
+        MaintenanceMetrics {
             leaves: gauges(
                 registry,
                 "synod_leaves",

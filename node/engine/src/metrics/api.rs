@@ -11,14 +11,14 @@ use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, R
 use storage::machine::CommandResult;
 
 use super::{counters, gauge, geo_histograms};
-use crate::requests::Failure;
+use crate::requests::RequestError;
 use reads::ReadMetrics;
-pub use streams::OpenStream;
+pub use streams::StreamGuard;
 use streams::StreamMetrics;
 
 /// The kind of a client request.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum ClientOperation {
     /// A read.
     Range,
     /// A write of one key.
@@ -31,13 +31,13 @@ pub enum Operation {
     Compact,
 }
 
-impl Operation {
-    const ALL: [(Operation, &'static str); 5] = [
-        (Operation::Range, "range"),
-        (Operation::Put, "put"),
-        (Operation::Delete, "delete"),
-        (Operation::Txn, "txn"),
-        (Operation::Compact, "compact"),
+impl ClientOperation {
+    const ALL: [(ClientOperation, &'static str); 5] = [
+        (ClientOperation::Range, "range"),
+        (ClientOperation::Put, "put"),
+        (ClientOperation::Delete, "delete"),
+        (ClientOperation::Txn, "txn"),
+        (ClientOperation::Compact, "compact"),
     ];
 }
 
@@ -69,7 +69,7 @@ impl Consistency {
 
 /// The result of a request. The last three variants count as service failures.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Code {
+pub enum ResultCode {
     /// The request succeeded.
     Ok,
     /// The request is invalid and can never succeed.
@@ -85,28 +85,28 @@ pub enum Code {
 /// The prefix of etcd's timeout errors. etcd's API reports them as `UNAVAILABLE`, so only this fixed text identifies them.
 const ETCD_TIMEOUT: &str = "etcdserver: request timed out";
 
-impl Code {
-    const ALL: [(Code, &'static str); 5] = [
-        (Code::Ok, "ok"),
-        (Code::Invalid, "invalid"),
-        (Code::Unavailable, "unavailable"),
-        (Code::Timeout, "timeout"),
-        (Code::Overloaded, "overloaded"),
+impl ResultCode {
+    const ALL: [(ResultCode, &'static str); 5] = [
+        (ResultCode::Ok, "ok"),
+        (ResultCode::Invalid, "invalid"),
+        (ResultCode::Unavailable, "unavailable"),
+        (ResultCode::Timeout, "timeout"),
+        (ResultCode::Overloaded, "overloaded"),
     ];
 
-    fn of(status: &tonic::Status) -> Code {
+    fn of(status: &tonic::Status) -> ResultCode {
         match status.code() {
-            tonic::Code::Unavailable if status.message().starts_with(ETCD_TIMEOUT) => Code::Timeout,
-            tonic::Code::DeadlineExceeded => Code::Timeout,
-            tonic::Code::Unavailable | tonic::Code::Internal | tonic::Code::DataLoss => Code::Unavailable,
-            tonic::Code::ResourceExhausted => Code::Overloaded,
-            _ => Code::Invalid,
+            tonic::Code::Unavailable if status.message().starts_with(ETCD_TIMEOUT) => ResultCode::Timeout,
+            tonic::Code::DeadlineExceeded => ResultCode::Timeout,
+            tonic::Code::Unavailable | tonic::Code::Internal | tonic::Code::DataLoss => ResultCode::Unavailable,
+            tonic::Code::ResourceExhausted => ResultCode::Overloaded,
+            _ => ResultCode::Invalid,
         }
     }
 }
 
 /// Reasons for refused proposals. `stale_ballot`, `epoch_mismatch` and `draining` are reserved.
-const REJECTIONS: [&str; 9] = [
+const REJECTION_REASONS: [&str; 9] = [
     "no_leader",
     "not_leader",
     "no_quorum",
@@ -133,10 +133,10 @@ fn rejection(refusal: RejectionReason) -> &'static str {
 /// The metrics of the client API. Cheap to clone.
 #[derive(Clone)]
 pub struct ApiMetrics {
-    inner: Arc<Inner>,
+    inner: Arc<ApiMetricsInner>,
 }
 
-struct Inner {
+struct ApiMetricsInner {
     /// Indexed by operation, then by result code.
     requests: [[IntCounter; 5]; 5],
     /// Indexed by operation, then by consistency.
@@ -195,13 +195,13 @@ impl ApiMetrics {
             "Rejected logins by reason: wrong name or password, or too many logins waiting.",
             &["reason"],
         );
-        for reason in REJECTIONS {
+        for reason in REJECTION_REASONS {
             rejections.with_label_values(&[reason]);
         }
-        let duration = |(operation, op): (Operation, &'static str)| {
+        let duration = |(operation, op): (ClientOperation, &'static str)| {
             Consistency::ALL.map(|(consistency, name)| {
                 // Only reads may be stale.
-                let reads = matches!(operation, Operation::Range | Operation::Txn);
+                let reads = matches!(operation, ClientOperation::Range | ClientOperation::Txn);
                 let possible = reads || consistency == Consistency::Linearizable;
                 if possible {
                     durations.with_label_values(&[op, name])
@@ -211,11 +211,11 @@ impl ApiMetrics {
             })
         };
         let outcome = |outcome: &str| proposals.with_label_values(&[outcome]);
-        let inner = Inner {
-            requests: Operation::ALL.map(|(_, op)| Code::ALL.map(|(_, code)| requests.with_label_values(&[op, code]))),
-            durations: Operation::ALL.map(duration),
+        let inner = ApiMetricsInner {
+            requests: ClientOperation::ALL.map(|(_, op)| ResultCode::ALL.map(|(_, code)| requests.with_label_values(&[op, code]))),
+            durations: ClientOperation::ALL.map(duration),
             inflight,
-            consensus: Operation::ALL.map(|(operation, op)| consensus_pair(&consensus, operation, op)),
+            consensus: ClientOperation::ALL.map(|(operation, op)| consensus_pair(&consensus, operation, op)),
             committed: outcome("committed"),
             rejected: outcome("rejected"),
             timed_out: outcome("timeout"),
@@ -249,15 +249,15 @@ impl ApiMetrics {
     /// Counts and times one request. If the client disconnects, the request only leaves the in-flight gauge.
     pub async fn request<T>(
         &self,
-        operation: Operation,
+        operation: ClientOperation,
         consistency: Consistency,
         call: impl Future<Output = Result<T, tonic::Status>>,
     ) -> Result<T, tonic::Status> {
         let begin = Instant::now();
-        let inflight = Inflight::enter(&self.inner.inflight);
+        let inflight = InflightGuard::enter(&self.inner.inflight);
         let result = call.await;
         drop(inflight);
-        let code = result.as_ref().map_or_else(Code::of, |_| Code::Ok);
+        let code = result.as_ref().map_or_else(ResultCode::of, |_| ResultCode::Ok);
         self.inner.requests[operation as usize][code as usize].inc();
         self.inner.durations[operation as usize][consistency as usize].observe(begin.elapsed().as_secs_f64());
         result
@@ -266,13 +266,13 @@ impl ApiMetrics {
     /// Counts and times one proposal.
     pub async fn proposal(
         &self,
-        operation: Operation,
+        operation: ClientOperation,
         forwarded: bool,
-        proposal: impl Future<Output = Result<CommandResult, Failure>>,
-    ) -> Result<CommandResult, Failure> {
+        proposal: impl Future<Output = Result<CommandResult, RequestError>>,
+    ) -> Result<CommandResult, RequestError> {
         let inner = &*self.inner;
         let begin = Instant::now();
-        let mut abandoned = Abandoned {
+        let mut abandoned = AbandonGuard {
             counter: &inner.abandoned,
             armed: true,
         };
@@ -283,31 +283,31 @@ impl ApiMetrics {
                 inner.committed.inc();
                 inner.consensus[operation as usize][usize::from(forwarded)].observe(begin.elapsed().as_secs_f64());
             }
-            Err(Failure::Refused(refusal)) => {
+            Err(RequestError::Refused(refusal)) => {
                 inner.rejected.inc();
                 inner.rejections.with_label_values(&[rejection(*refusal)]).inc();
             }
-            Err(Failure::Unready(_) | Failure::FollowsCluster(_)) => inner.rejected.inc(),
-            Err(Failure::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
-            Err(Failure::Unknown(UnknownOutcome::LeaderChanged) | Failure::Stopping) => inner.abandoned.inc(),
+            Err(RequestError::MemberNotReady(_) | RequestError::FollowsCluster(_)) => inner.rejected.inc(),
+            Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => inner.timed_out.inc(),
+            Err(RequestError::Unknown(UnknownOutcome::LeaderChanged) | RequestError::Stopping) => inner.abandoned.inc(),
         }
         result
     }
 
     /// Returns the current counter values, from which the summary of the last minute is computed.
-    pub(super) fn totals(&self) -> Totals {
+    pub(super) fn totals(&self) -> RequestTotals {
         let inner = &*self.inner;
-        let sum = |code: Code| {
+        let sum = |code: ResultCode| {
             inner
                 .requests
                 .iter()
                 .map(|codes| codes[code as usize].get())
                 .sum::<u64>()
         };
-        let failed = sum(Code::Unavailable) + sum(Code::Timeout) + sum(Code::Overloaded);
+        let failed = sum(ResultCode::Unavailable) + sum(ResultCode::Timeout) + sum(ResultCode::Overloaded);
         let proposals = inner.committed.get() + inner.rejected.get() + inner.timed_out.get() + inner.abandoned.get();
-        Totals {
-            ok: sum(Code::Ok),
+        RequestTotals {
+            ok: sum(ResultCode::Ok),
             failed,
             proposals,
             rejected: inner.rejected.get(),
@@ -317,9 +317,9 @@ impl ApiMetrics {
     }
 }
 
-fn consensus_pair(consensus: &HistogramVec, operation: Operation, op: &str) -> [Histogram; 2] {
+fn consensus_pair(consensus: &HistogramVec, operation: ClientOperation, op: &str) -> [Histogram; 2] {
     // Reads are not proposed.
-    if operation == Operation::Range {
+    if operation == ClientOperation::Range {
         return [unregistered(), unregistered()];
     }
     ["leader", "forwarded"].map(|path| consensus.with_label_values(&[path, op]))
@@ -350,7 +350,7 @@ fn cumulative<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Vec<u64> {
 
 /// The values of the request counters at one point in time.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Totals {
+pub(super) struct RequestTotals {
     pub(super) ok: u64,
     pub(super) failed: u64,
     pub(super) proposals: u64,
@@ -360,28 +360,28 @@ pub(super) struct Totals {
     pub(super) revision: i64,
 }
 
-struct Inflight<'a>(&'a IntGauge);
+struct InflightGuard<'a>(&'a IntGauge);
 
-impl Inflight<'_> {
-    fn enter(gauge: &IntGauge) -> Inflight<'_> {
+impl InflightGuard<'_> {
+    fn enter(gauge: &IntGauge) -> InflightGuard<'_> {
         gauge.inc();
-        Inflight(gauge)
+        InflightGuard(gauge)
     }
 }
 
-impl Drop for Inflight<'_> {
+impl Drop for InflightGuard<'_> {
     fn drop(&mut self) {
         self.0.dec();
     }
 }
 
 /// Counts a proposal as abandoned if its client disconnects before the response.
-struct Abandoned<'a> {
+struct AbandonGuard<'a> {
     counter: &'a IntCounter,
     armed: bool,
 }
 
-impl Drop for Abandoned<'_> {
+impl Drop for AbandonGuard<'_> {
     fn drop(&mut self) {
         if self.armed {
             self.counter.inc();
@@ -401,27 +401,27 @@ mod tests {
         let metrics = ApiMetrics::new(&registry);
         let done = async { Ok::<_, tonic::Status>(()) };
         metrics
-            .request(Operation::Put, Consistency::Linearizable, done)
+            .request(ClientOperation::Put, Consistency::Linearizable, done)
             .await
             .expect("it is done");
         let late = async { Err::<(), _>(tonic::Status::unavailable("etcdserver: request timed out")) };
         metrics
-            .request(Operation::Range, Consistency::Stale, late)
+            .request(ClientOperation::Range, Consistency::Stale, late)
             .await
             .expect_err("it is late");
         let mut corrupt = tonic::Status::data_loss(KvError::Corrupt.to_string());
         corrupt.set_source(std::sync::Arc::new(KvError::Corrupt));
         let corrupt = async { Err::<(), _>(corrupt) };
         metrics
-            .request(Operation::Delete, Consistency::Linearizable, corrupt)
+            .request(ClientOperation::Delete, Consistency::Linearizable, corrupt)
             .await
             .expect_err("no client may write");
-        let refused = async { Err(Failure::Refused(RejectionReason::NoQuorum)) };
+        let refused = async { Err(RequestError::Refused(RejectionReason::NoQuorum)) };
         metrics
-            .proposal(Operation::Put, true, refused)
+            .proposal(ClientOperation::Put, true, refused)
             .await
             .expect_err("it is refused");
-        drop(metrics.proposal(Operation::Put, true, std::future::pending()));
+        drop(metrics.proposal(ClientOperation::Put, true, std::future::pending()));
         let totals = metrics.totals();
         assert_eq!(
             (totals.ok, totals.failed, totals.proposals, totals.rejected),

@@ -6,7 +6,7 @@ use prometheus::{Histogram, IntCounter, Registry};
 use storage::machine::CommandResult;
 
 use super::{GEO_BUCKETS, counters, registered};
-use crate::requests::Failure;
+use crate::requests::RequestError;
 
 /// Counts and times the canary.
 #[derive(Clone)]
@@ -39,7 +39,7 @@ impl CanaryMetrics {
     }
 
     /// Counts and times one canary write, and passes its error on. A write that is cancelled is not counted.
-    pub async fn probe(&self, write: impl Future<Output = Result<CommandResult, Failure>>) -> Result<(), Failure> {
+    pub async fn probe(&self, write: impl Future<Output = Result<CommandResult, RequestError>>) -> Result<(), RequestError> {
         let begin = Instant::now();
         let written = write.await;
         match &written {
@@ -69,7 +69,7 @@ mod tests {
             result: Ok(Reply::Put(PutReply::default())),
         };
         metrics.probe(async { Ok(done) }).await.expect("it is done");
-        let refused = Failure::Refused(RejectionReason::NoQuorum);
+        let refused = RequestError::Refused(RejectionReason::NoQuorum);
         assert_eq!(metrics.probe(async { Err(refused) }).await, Err(refused));
         drop(metrics.probe(std::future::pending()));
         assert_eq!((metrics.ok.get(), metrics.failed.get()), (1, 1));

@@ -10,7 +10,7 @@ use status::{NodeStatus, Role};
 
 /// The last commit of this node as the leader, as the core reported it.
 #[derive(Copy, Clone, Debug)]
-pub(super) struct Commit {
+pub(super) struct CommitRecord {
     pub(super) slot: Slot,
     pub(super) took: Duration,
     pub(super) last: NodeId,
@@ -20,7 +20,7 @@ pub(super) struct Commit {
 
 /// Stores the last commit. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Commits(Arc<Mutex<Option<Commit>>>);
+pub struct CommitTracker(Arc<Mutex<Option<CommitRecord>>>);
 
 /// The last commit and the quorum that chose it: the field `last_commit` of `/v1/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -35,15 +35,15 @@ pub struct LastCommit {
     pub voters: Vec<u64>,
 }
 
-impl Commits {
-    pub(super) fn note(&self, commit: Commit) {
-        *self.kept() = Some(commit);
+impl CommitTracker {
+    pub(super) fn record(&self, commit: CommitRecord) {
+        *self.lock() = Some(commit);
     }
 
     /// Returns the last commit, or `None` if this node is not the leader.
     #[must_use]
     pub fn last(&self, status: &NodeStatus) -> Option<LastCommit> {
-        let commit = self.kept().filter(|_| status.role == Role::Leader)?;
+        let commit = self.lock().filter(|_| status.role == Role::Leader)?;
         let governing = status.configurations.iter().rev();
         let governing = governing
             .map(|entry| (entry.from_slot, &entry.configuration))
@@ -63,7 +63,7 @@ impl Commits {
         })
     }
 
-    fn kept(&self) -> MutexGuard<'_, Option<Commit>> {
+    fn lock(&self) -> MutexGuard<'_, Option<CommitRecord>> {
         // Poisoning is harmless, because the value is only ever replaced as a whole.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -6,8 +6,8 @@ use paxos::{Ballot, Event, Time};
 use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Registry};
 use status::{NodeStatus, Role};
 
-use super::commits::{Commit, Commits};
-use super::lending::LendingMetrics;
+use super::commits::{CommitRecord, CommitTracker};
+use super::lending::LocalReadMetrics;
 use super::{counters, gauge, gauges, geo_histograms, registered};
 
 /// Counts the core's events. The driver passes them on.
@@ -20,17 +20,17 @@ pub struct ConsensusMetrics {
     events: IntCounterVec,
     reluctance: IntGauge,
     clocks: IntGaugeVec,
-    lending: LendingMetrics,
-    ballots: Mutex<Ballots>,
-    commits: Commits,
+    lending: LocalReadMetrics,
+    ballots: Mutex<SeenBallots>,
+    commits: CommitTracker,
 }
 
 #[derive(Default)]
-struct Ballots {
+struct SeenBallots {
     /// The ballot of the last leader that this node has followed.
     last: Ballot,
     /// The last ballot that was started by a leadership transfer.
-    called: Ballot,
+    transferred: Ballot,
 }
 
 impl ConsensusMetrics {
@@ -80,20 +80,20 @@ impl ConsensusMetrics {
                 "Lower bound on a peer's clock drift relative to the leader, in ppm; positive if the peer is faster. Reported by the leader.",
                 &["peer"],
             ),
-            lending: LendingMetrics::new(registry),
+            lending: LocalReadMetrics::new(registry),
             ballots: Mutex::default(),
-            commits: Commits::default(),
+            commits: CommitTracker::default(),
         }
     }
 
     /// Returns the tracker of the last commit.
     #[must_use]
-    pub fn commits(&self) -> Commits {
+    pub fn commits(&self) -> CommitTracker {
         self.commits.clone()
     }
 
     /// Counts an invalid frame from a peer.
-    pub fn garbage(&self) {
+    pub fn count_invalid_frame(&self) {
         self.events.with_label_values(&["garbage"]).inc();
     }
 
@@ -108,7 +108,7 @@ impl ConsensusMetrics {
             } => {
                 let took = now.since(*proposed);
                 let seconds = took.as_secs_f64();
-                self.commits.note(Commit {
+                self.commits.record(CommitRecord {
                     slot: *slot,
                     took,
                     last: *last,
@@ -129,13 +129,13 @@ impl ConsensusMetrics {
                 let mut ballots = self.ballots();
                 if *ballot > ballots.last {
                     ballots.last = *ballot;
-                    let handed = ballots.called == *ballot;
+                    let handed = ballots.transferred == *ballot;
                     if handed { &self.hand_offs } else { &self.elections }.inc();
                 }
                 return;
             }
             Event::Called(ballot) => {
-                self.ballots().called = *ballot;
+                self.ballots().transferred = *ballot;
                 return;
             }
             Event::Canvassing => "canvass",
@@ -185,7 +185,7 @@ impl ConsensusMetrics {
         }
     }
 
-    fn ballots(&self) -> MutexGuard<'_, Ballots> {
+    fn ballots(&self) -> MutexGuard<'_, SeenBallots> {
         // The two numbers stay valid after a panic.
         self.ballots.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -199,7 +199,7 @@ mod tests {
 
     /// A rolling upgrade transfers leadership once per node, which must not fire an alert.
     #[test]
-    fn leadership_that_is_handed_over_is_no_election() {
+    fn a_leadership_transfer_is_not_counted_as_an_election() {
         let metrics = ConsensusMetrics::new(&Registry::new());
         let ballot = |round, leader| Ballot {
             round,

@@ -5,7 +5,7 @@
 
 use prometheus::proto::{LabelPair, MetricFamily, MetricType};
 
-use super::sums::{added_up, family, gauge_of};
+use super::sums::{sum_by_labels, family, gauge_of};
 
 /// One of etcd's metrics, and the Synod metric that it is derived from.
 struct Name {
@@ -13,16 +13,16 @@ struct Name {
     help: &'static str,
     kind: MetricType,
     from: &'static str,
-    labels: Labels,
+    labels: LabelMapper,
 }
 
 /// Maps the labels of a Synod series to etcd's labels. `None` omits the series; series with equal results are summed.
-type Labels = fn(&Own<'_>) -> Option<Vec<(&'static str, String)>>;
+type LabelMapper = fn(&SourceLabels<'_>) -> Option<Vec<(&'static str, String)>>;
 
 /// The labels of a Synod series.
-struct Own<'a>(&'a [LabelPair]);
+struct SourceLabels<'a>(&'a [LabelPair]);
 
-impl Own<'_> {
+impl SourceLabels<'_> {
     fn is(&self, label: &str, values: &[&str]) -> Option<Vec<(&'static str, String)>> {
         values.contains(&self.get(label)).then(Vec::new)
     }
@@ -149,7 +149,7 @@ names! {
 
 /// Returns the node's own metrics under etcd's names.
 #[must_use]
-pub fn renamed(own: &[MetricFamily]) -> Vec<MetricFamily> {
+pub fn with_etcd_names(own: &[MetricFamily]) -> Vec<MetricFamily> {
     let find = |name: &str| own.iter().find(|family| family.name() == name);
     let mut families: Vec<MetricFamily> = NAMES
         .iter()
@@ -174,7 +174,7 @@ pub fn renamed(own: &[MetricFamily]) -> Vec<MetricFamily> {
 fn quota<'a>(find: impl Fn(&str) -> Option<&'a MetricFamily>) -> Option<MetricFamily> {
     let sum = |name: &str, kind: &str| {
         let series = find(name)?.get_metric().iter();
-        let counted = series.filter(|metric| Own(metric.get_label()).get("kind") == kind);
+        let counted = series.filter(|metric| SourceLabels(metric.get_label()).get("kind") == kind);
         Some(counted.map(|metric| metric.get_gauge().get_value()).sum::<f64>())
     };
     let room = sum("synod_disk_free_bytes", "")? - sum("synod_disk_reserve_bytes", "")?;
@@ -192,7 +192,7 @@ fn quota<'a>(find: impl Fn(&str) -> Option<&'a MetricFamily>) -> Option<MetricFa
 
 impl Name {
     fn family(&self, from: &MetricFamily) -> MetricFamily {
-        let metrics = added_up(from, self.kind, |labels| (self.labels)(&Own(labels)));
+        let metrics = sum_by_labels(from, self.kind, |labels| (self.labels)(&SourceLabels(labels)));
         family(self.etcd, self.help, self.kind, metrics)
     }
 }
@@ -231,7 +231,7 @@ mod tests {
         times.with_label_values(&["range", "stale"]).observe(0.25);
         times.with_label_values(&["range", "linearizable"]).observe(0.75);
         let page = TextEncoder::new()
-            .encode_to_string(&renamed(&registry.gather()))
+            .encode_to_string(&with_etcd_names(&registry.gather()))
             .expect("valid");
         for line in [
             r#"etcd_network_peer_sent_bytes_total{To="1a"} 12"#,
@@ -264,7 +264,7 @@ mod tests {
             gauge.set(bytes);
         }
         let found = |name: &str| {
-            let families = renamed(&registry.gather());
+            let families = with_etcd_names(&registry.gather());
             let family = families
                 .iter()
                 .find(|family| family.name() == name)

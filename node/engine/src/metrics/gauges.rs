@@ -3,7 +3,7 @@
 use prometheus::{IntGauge, IntGaugeVec, Registry};
 use status::{CORRUPT, NO_SPACE, NodeStatus, Role};
 
-use super::{gauge, gauges, names::NameGauges, registered, take_over::TakeOverGauges};
+use super::{gauge, gauges, names::InfoGauges, registered, take_over::MigrationGauges};
 
 /// Gauges from [`NodeStatus`]. The transport has its own gauges for peers.
 pub struct NodeGauges {
@@ -28,8 +28,8 @@ pub struct NodeGauges {
     disk_reserve: IntGauge,
     alarm: IntGaugeVec,
     raised: IntGaugeVec,
-    names: NameGauges,
-    take_over: TakeOverGauges,
+    names: InfoGauges,
+    take_over: MigrationGauges,
 }
 
 impl NodeGauges {
@@ -141,8 +141,8 @@ impl NodeGauges {
                 "Whether a cluster-wide alarm is raised: NOSPACE (storage.quota_bytes) blocks writes that add data, CORRUPT blocks all writes.",
                 &["alarm"],
             ),
-            names: NameGauges::new(registry),
-            take_over: TakeOverGauges::new(registry),
+            names: InfoGauges::new(registry),
+            take_over: MigrationGauges::new(registry),
         }
     }
 

@@ -6,10 +6,10 @@
 
 use prometheus::proto::{Metric, MetricFamily, MetricType};
 
-use super::sums::{added_up, family, gauge_of};
+use super::sums::{sum_by_labels, family, gauge_of};
 
 /// The maximum number of keyspaces in the node's `/metrics`.
-pub const MOST: usize = 100;
+pub const MAX_KEYSPACES: usize = 100;
 
 /// The families exported for each keyspace, and the labels over which their series are summed.
 const FAMILIES: [(&str, &[&str]); 32] = [
@@ -63,21 +63,21 @@ pub fn add(
                 continue;
             };
             let series = of_keyspace(own, &keyspace, summed);
-            put(page, family(name, own.help(), own.get_field_type(), series));
+            merge_family(page, family(name, own.help(), own.get_field_type(), series));
         }
     }
     let help = "Whether this node serves a keyspace of which it is a member.";
-    put(page, family("synod_keyspace_served", help, MetricType::GAUGE, served));
+    merge_family(page, family("synod_keyspace_served", help, MetricType::GAUGE, served));
     let help = "Keyspaces omitted from this endpoint, which covers only the first 100; see /keyspaces/NAME/metrics.";
     let left_out = vec![gauge_of(Vec::new(), left_out as f64)];
-    put(
+    merge_family(
         page,
         family("synod_keyspaces_left_out", help, MetricType::GAUGE, left_out),
     );
 }
 
 fn of_keyspace(own: &MetricFamily, keyspace: &str, summed: &[&str]) -> Vec<Metric> {
-    added_up(own, own.get_field_type(), |labels| {
+    sum_by_labels(own, own.get_field_type(), |labels| {
         let kept = labels.iter().filter(|label| !summed.contains(&label.name()));
         let mut labels: Vec<_> = kept.map(|label| (label.name(), label.value().to_owned())).collect();
         labels.push(("keyspace", keyspace.to_owned()));
@@ -87,7 +87,7 @@ fn of_keyspace(own: &MetricFamily, keyspace: &str, summed: &[&str]) -> Vec<Metri
 }
 
 /// Merges a family into `page`, which is sorted by name and may contain each family only once.
-fn put(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
+fn merge_family(page: &mut Vec<MetricFamily>, mut family: MetricFamily) {
     if family.get_metric().is_empty() {
         // A family without series is invalid in the exposition format.
         return;
@@ -107,7 +107,7 @@ mod tests {
     use crate::metrics::{ApiMetrics, ConsensusMetrics, NodeGauges, openmetrics};
 
     /// Returns the metrics of a log whose store has this revision.
-    fn told(revision: i64, leader: Option<u64>) -> Vec<MetricFamily> {
+    fn sample_metrics(revision: i64, leader: Option<u64>) -> Vec<MetricFamily> {
         let registry = Registry::new();
         let (gauges, _counters) = (NodeGauges::new(&registry), ApiMetrics::new(&registry));
         let _events = ConsensusMetrics::new(&registry);
@@ -126,9 +126,9 @@ mod tests {
 
     #[test]
     fn the_series_of_default_stay_and_those_of_others_have_their_keyspaces_name() {
-        let before = told(7, Some(1));
+        let before = sample_metrics(7, Some(1));
         let mut page = before.clone();
-        let others = [("orders", Some(told(9, None))), ("lost", None)];
+        let others = [("orders", Some(sample_metrics(9, None))), ("lost", None)];
         let others = others.into_iter().map(|(name, own)| (name.to_owned(), own));
         add(&mut page, others, 3);
         let (before, after) = (text(&before), text(&page));
@@ -158,9 +158,9 @@ mod tests {
     }
 
     #[test]
-    fn a_family_stands_on_the_page_once_and_in_its_place() {
-        let mut page = told(7, None);
-        let others = ["a", "b"].map(|name| (name.to_owned(), Some(told(9, Some(1)))));
+    fn families_are_unique_and_sorted() {
+        let mut page = sample_metrics(7, None);
+        let others = ["a", "b"].map(|name| (name.to_owned(), Some(sample_metrics(9, Some(1)))));
         add(&mut page, others.into_iter(), 0);
         let names: Vec<&str> = page.iter().map(MetricFamily::name).collect();
         let mut sorted = names.clone();

@@ -9,15 +9,15 @@ use status::ReadsStatus;
 use super::{counters, registered};
 
 /// Counts the linearizable reads of a log while local reads are enabled.
-pub(super) struct LendingMetrics {
+pub(super) struct LocalReadMetrics {
     itself: IntCounter,
     itself_later: IntCounter,
     leader: IntCounter,
     length: Gauge,
 }
 
-impl LendingMetrics {
-    pub(super) fn new(registry: &Registry) -> LendingMetrics {
+impl LocalReadMetrics {
+    pub(super) fn new(registry: &Registry) -> LocalReadMetrics {
         let reads = counters(
             registry,
             "synod_linearizable_reads_total",
@@ -28,7 +28,7 @@ impl LendingMetrics {
             "synod_read_lease_seconds",
             "Duration of a read lease, which a write may have to wait out. Reported by the leader while local reads are enabled; otherwise 0.",
         );
-        LendingMetrics {
+        LocalReadMetrics {
             itself: reads.with_label_values(&["itself"]),
             itself_later: reads.with_label_values(&["itself_later"]),
             leader: reads.with_label_values(&["leader"]),

@@ -47,20 +47,20 @@ mod take_over;
 mod watches;
 mod writes;
 
-pub use absence::AbsenceMetrics;
-pub use api::{ApiMetrics, Code, Consistency, OpenStream, Operation};
+pub use absence::MaintenanceMetrics;
+pub use api::{ApiMetrics, ResultCode, Consistency, StreamGuard, ClientOperation};
 pub use canary::CanaryMetrics;
-pub use commits::{Commits, LastCommit};
+pub use commits::{CommitTracker, LastCommit};
 pub use consensus::ConsensusMetrics;
 pub use gauges::NodeGauges;
 pub use leases::LeaseMetrics;
-pub use quorums::{Outlook, QuorumGauges, Quorums, Reach};
-pub use recent::Recent;
+pub use quorums::{QuorumHealth, QuorumGauges, QuorumAnalyzer, RoundTripFn};
+pub use recent::RecentStats;
 pub use renewals::RenewalMetrics;
 pub use scrub::ScrubMetrics;
-pub(crate) use shares::{Hold, ShareMetrics};
+pub(crate) use shares::{DelayReason, ThrottleMetrics};
 pub use snapshots::SnapshotMetrics;
-pub use sweeps::SweepMetrics;
+pub use sweeps::GcMetrics;
 pub use watches::WatchMetrics;
 pub use writes::store_writes;
 

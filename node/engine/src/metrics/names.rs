@@ -11,19 +11,19 @@ use status::NodeStatus;
 use super::gauges;
 
 /// The label values of all series: the peers, the leader, and the home region.
-type Labels = (Vec<[String; 4]>, Option<[String; 2]>, Option<String>);
+type InfoLabels = (Vec<[String; 4]>, Option<[String; 2]>, Option<String>);
 
 /// `synod_peer_info`, `synod_leader_info` and `synod_home_info`.
-pub(super) struct NameGauges {
+pub(super) struct InfoGauges {
     peers: IntGaugeVec,
     leader: IntGaugeVec,
     home: IntGaugeVec,
-    shown: Mutex<Labels>,
+    shown: Mutex<InfoLabels>,
 }
 
-impl NameGauges {
-    pub(super) fn new(registry: &Registry) -> NameGauges {
-        NameGauges {
+impl InfoGauges {
+    pub(super) fn new(registry: &Registry) -> InfoGauges {
+        InfoGauges {
             peers: gauges(
                 registry,
                 "synod_peer_info",
@@ -71,7 +71,7 @@ impl NameGauges {
     }
 }
 
-fn labels(status: &NodeStatus) -> Labels {
+fn labels(status: &NodeStatus) -> InfoLabels {
     let peers = status.members.iter().filter(|member| member.node != status.node);
     let peers = peers.map(|peer| {
         let way = if peer.region == status.region {
@@ -112,7 +112,7 @@ mod tests {
     #[test]
     fn peers_and_leader_are_named_as_long_as_they_are_known() {
         let registry = Registry::new();
-        let names = NameGauges::new(&registry);
+        let names = InfoGauges::new(&registry);
         let text = || {
             prometheus::TextEncoder::new()
                 .encode_to_string(&registry.gather())

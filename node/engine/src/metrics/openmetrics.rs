@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_is_what_the_standard_asks_for() {
+    fn the_output_follows_the_standard() {
         let registry = Registry::new();
         let counters = IntCounterVec::new(Opts::new("a_total", "So \"many\"."), &["why"]).expect("valid");
         counters.with_label_values(&["back\\slash"]).inc_by(3);
@@ -127,7 +127,7 @@ c_seconds_sum 77.3
     }
 
     #[test]
-    fn only_a_scraper_that_asks_for_it_gets_it() {
+    fn the_format_is_used_only_when_accepted() {
         let prometheus = "application/openmetrics-text;version=1.0.0;q=0.5,text/plain;version=0.0.4;q=0.3,*/*;q=0.2";
         assert!(is_accepted(prometheus));
         assert!(is_accepted("application/openmetrics-text"));

@@ -16,7 +16,7 @@ use status::{ConfigurationStatus, NodeStatus};
 use super::{gauge, gauges, registered};
 
 /// Returns the round-trip time to a peer, or `None` if it is not connected.
-pub type Reach = Box<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
+pub type RoundTripFn = Box<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
 
 /// Both phases, each with its label.
 const PHASES: [(Phase, &str); 2] = [(Phase::One, "1"), (Phase::Two, "2")];
@@ -24,7 +24,7 @@ const PHASES: [(Phase, &str); 2] = [(Phase::One, "1"), (Phase::Two, "2")];
 /// How many more nodes, zones or regions can fail, in the worst case, before a phase has no quorum. -1 means that it
 /// has none now.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Slack {
+pub struct FaultTolerance {
     /// The number of further nodes that may fail; `None` if there are too many combinations to compute it.
     pub node: Option<i64>,
     /// The number of further zones that may fail; `None` if there are too many combinations to compute it.
@@ -33,10 +33,10 @@ pub struct Slack {
     pub region: Option<i64>,
 }
 
-impl Slack {
-    fn new(voters: &Voters, phase: Phase) -> Slack {
+impl FaultTolerance {
+    fn new(voters: &Voters, phase: Phase) -> FaultTolerance {
         let of = |domain| Some(voters.slack(phase, domain).ok()?.map_or(-1, i64::from));
-        Slack {
+        FaultTolerance {
             node: of(FailureDomain::Node),
             zone: of(FailureDomain::Zone),
             region: of(FailureDomain::Region),
@@ -50,13 +50,13 @@ impl Slack {
 
 /// The current health of the quorums of one phase.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize)]
-pub struct PhaseOutlook {
+pub struct PhaseHealth {
     /// Whether the voting members that this node can reach, including itself, form a quorum.
     pub reachable: bool,
     /// The current fault tolerance.
-    pub slack: Slack,
+    pub slack: FaultTolerance,
     /// The fault tolerance if all members were up.
-    pub slack_of_all: Slack,
+    pub slack_of_all: FaultTolerance,
     /// The number of members in the smallest quorum.
     pub smallest_quorum: Option<u32>,
     /// The round-trip time from this node to the nearest quorum in milliseconds; `None` if no quorum is reachable.
@@ -65,44 +65,44 @@ pub struct PhaseOutlook {
 
 /// The health of both quorums as seen from this node: the field `outlook` of `/v1/status`.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize)]
-pub struct Outlook {
+pub struct QuorumHealth {
     /// The quorums for electing a leader.
-    pub phase1: PhaseOutlook,
+    pub phase1: PhaseHealth,
     /// The quorums for committing.
-    pub phase2: PhaseOutlook,
+    pub phase2: PhaseHealth,
 }
 
 /// The cache key: the configurations, and the reachable voting nodes.
-type Basis = (Vec<ConfigurationStatus>, Vec<NodeId>);
+type CacheKey = (Vec<ConfigurationStatus>, Vec<NodeId>);
 /// The cached results for each phase: the current tolerance, the tolerance with all members, and the size of the
 /// smallest quorum.
-type Counted = [(Slack, Slack, Option<u32>); 2];
+type PhaseResults = [(FaultTolerance, FaultTolerance, Option<u32>); 2];
 
-struct Kept {
-    basis: Basis,
+struct CachedAnalysis {
+    basis: CacheKey,
     voters: Voters,
-    counted: Counted,
+    counted: PhaseResults,
 }
 
 /// Computes [`QuorumHealth`], and caches the parts that do not depend on round-trip times.
-pub struct Quorums {
-    reach: Reach,
-    kept: Mutex<Option<Kept>>,
+pub struct QuorumAnalyzer {
+    reach: RoundTripFn,
+    cache: Mutex<Option<CachedAnalysis>>,
 }
 
-impl Quorums {
+impl QuorumAnalyzer {
     /// Creates an analyzer with an empty cache.
     #[must_use]
-    pub fn new(reach: Reach) -> Quorums {
-        Quorums {
+    pub fn new(reach: RoundTripFn) -> QuorumAnalyzer {
+        QuorumAnalyzer {
             reach,
-            kept: Mutex::new(None),
+            cache: Mutex::new(None),
         }
     }
 
     /// Returns the current quorum health, or `None` before the node knows a configuration. The first call may be slow.
     #[must_use]
-    pub fn outlook(&self, status: &NodeStatus) -> Option<Outlook> {
+    pub fn health(&self, status: &NodeStatus) -> Option<QuorumHealth> {
         let me = NodeId(status.node);
         let reach = |node: NodeId| {
             if status.abstention(node.0).is_some() {
@@ -121,36 +121,36 @@ impl Quorums {
         nodes.dedup();
         let basis = (status.configurations.clone(), nodes);
         // After a panic, the next computation replaces the whole value.
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        if kept.as_ref().is_none_or(|kept| kept.basis != basis) {
-            *kept = count(basis);
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.as_ref().is_none_or(|cache| cache.basis != basis) {
+            *cache = analyze(basis);
         }
-        let kept = kept.as_ref()?;
-        let phase = |phase: Phase, (slack, slack_of_all, smallest_quorum): (Slack, Slack, Option<u32>)| {
-            let costs = kept
+        let cache = cache.as_ref()?;
+        let phase = |phase: Phase, (slack, slack_of_all, smallest_quorum): (FaultTolerance, FaultTolerance, Option<u32>)| {
+            let costs = cache
                 .voters
                 .iter()
                 .map(|(configuration, _)| cost(configuration, phase, me, reach));
             let cost = costs
                 .collect::<Option<Vec<u64>>>()
                 .and_then(|costs| costs.into_iter().max());
-            PhaseOutlook {
-                reachable: kept.voters.has_quorum(phase),
+            PhaseHealth {
+                reachable: cache.voters.has_quorum(phase),
                 slack,
                 slack_of_all,
                 smallest_quorum,
                 round_trip_ms: cost.map(|micros| micros as f64 / 1000.0),
             }
         };
-        let [one, two] = kept.counted;
-        Some(Outlook {
+        let [one, two] = cache.counted;
+        Some(QuorumHealth {
             phase1: phase(Phase::One, one),
             phase2: phase(Phase::Two, two),
         })
     }
 }
 
-fn count(basis: Basis) -> Option<Kept> {
+fn analyze(basis: CacheKey) -> Option<CachedAnalysis> {
     let configurations: Result<Vec<_>, _> = (basis.0.iter())
         .map(|entry| Configuration::new(entry.configuration.clone()))
         .collect();
@@ -167,9 +167,9 @@ fn count(basis: Basis) -> Option<Kept> {
         let smallest = smallest
             .collect::<Option<Vec<u32>>>()
             .and_then(|sizes| sizes.into_iter().max());
-        (Slack::new(&voters, phase), Slack::new(&all, phase), smallest)
+        (FaultTolerance::new(&voters, phase), FaultTolerance::new(&all, phase), smallest)
     });
-    Some(Kept { basis, voters, counted })
+    Some(CachedAnalysis { basis, voters, counted })
 }
 
 /// Returns the round-trip time to the nearest quorum, in microseconds.
@@ -193,7 +193,7 @@ fn cost(
 
 /// [`QuorumHealth`] as gauges.
 pub struct QuorumGauges {
-    quorums: Arc<Quorums>,
+    quorums: Arc<QuorumAnalyzer>,
     reachable: IntGaugeVec,
     slack: IntGaugeVec,
     slack_of_all: IntGaugeVec,
@@ -206,7 +206,7 @@ pub struct QuorumGauges {
 impl QuorumGauges {
     /// Registers the gauges.
     #[must_use]
-    pub fn new(registry: &Registry, quorums: Arc<Quorums>) -> QuorumGauges {
+    pub fn new(registry: &Registry, quorums: Arc<QuorumAnalyzer>) -> QuorumGauges {
         let predicted = Opts::new(
             "synod_quorum_round_trip_seconds",
             "Round-trip time to the nearest quorum of the phase. For phase 2 at the leader, this is the commit latency without disk time.",
@@ -262,7 +262,7 @@ impl QuorumGauges {
             let labels = [configuration.epoch.to_string(), configuration.system.to_string()];
             self.info.with_label_values(&[&labels[0], &labels[1]]).set(1);
         }
-        let Some(outlook) = self.quorums.outlook(status) else {
+        let Some(outlook) = self.quorums.health(status) else {
             return;
         };
         for (label, phase) in [("1", outlook.phase1), ("2", outlook.phase2)] {
@@ -329,9 +329,9 @@ mod tests {
     }
 
     /// Returns an analyzer for which the peers with a bit set in `up` are reachable, node `n` in `10 n` milliseconds.
-    fn quorums(up: &Arc<AtomicU64>) -> Arc<Quorums> {
+    fn quorums(up: &Arc<AtomicU64>) -> Arc<QuorumAnalyzer> {
         let up = up.clone();
-        Arc::new(Quorums::new(Box::new(move |node| {
+        Arc::new(QuorumAnalyzer::new(Box::new(move |node| {
             let there = up.load(Ordering::Relaxed) >> node.0 & 1 == 1;
             there.then(|| Duration::from_millis(10 * node.0))
         })))
@@ -345,7 +345,7 @@ mod tests {
         let quorums = quorums(&up);
         let status = status(vec![proposal(1, &FIVE, "majority")]);
         let seen = || {
-            let outlook = quorums.outlook(&status).expect("there is a configuration").phase2;
+            let outlook = quorums.health(&status).expect("there is a configuration").phase2;
             let slack = outlook.slack;
             (outlook.reachable, slack.node, slack.region, outlook.round_trip_ms)
         };
@@ -362,13 +362,13 @@ mod tests {
     fn while_a_change_is_under_way_the_worse_configuration_counts() {
         let quorums = quorums(&Arc::new(AtomicU64::new(0b11_1110)));
         let (old, new) = (proposal(1, &FIVE, "majority"), proposal(2, &FIVE, "counts 4/2"));
-        let both = quorums.outlook(&status(vec![old, new])).expect("there are two");
+        let both = quorums.health(&status(vec![old, new])).expect("there are two");
         assert_eq!((both.phase1.slack.node, both.phase2.slack.node), (Some(1), Some(2)));
         assert_eq!(
             (both.phase1.smallest_quorum, both.phase2.smallest_quorum),
             (Some(4), Some(3))
         );
-        assert_eq!(quorums.outlook(&NodeStatus::default()), None);
+        assert_eq!(quorums.health(&NodeStatus::default()), None);
     }
 
     #[test]

@@ -7,26 +7,26 @@ use std::time::{Duration, Instant};
 use status::{LatencyQuantiles, RequestSummary};
 
 use super::GEO_BUCKETS;
-use super::api::{ApiMetrics, Totals};
-use crate::requests::Requests;
+use super::api::{ApiMetrics, RequestTotals};
+use crate::requests::RequestHandle;
 
 /// The period that the summary covers.
-const SPAN: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_secs(60);
 /// How often the counters are sampled.
-const STEP: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Samples of the request counters over the last minute, one per second.
-pub struct Recent {
+pub struct RecentStats {
     metrics: ApiMetrics,
-    requests: Requests,
-    samples: Mutex<VecDeque<(Instant, Totals)>>,
+    requests: RequestHandle,
+    samples: Mutex<VecDeque<(Instant, RequestTotals)>>,
 }
 
-impl Recent {
+impl RecentStats {
     /// Creates the statistics with the current counter values as the first sample.
     #[must_use]
-    pub fn new(metrics: ApiMetrics, requests: Requests) -> Recent {
-        let recent = Recent {
+    pub fn new(metrics: ApiMetrics, requests: RequestHandle) -> RecentStats {
+        let recent = RecentStats {
             metrics,
             requests,
             samples: Mutex::default(),
@@ -36,21 +36,21 @@ impl Recent {
         recent
     }
 
-    fn totals(&self) -> Totals {
+    fn totals(&self) -> RequestTotals {
         let status = self.requests.status();
-        Totals {
+        RequestTotals {
             revision: if status.restoring { 0 } else { status.revision },
             ..self.metrics.totals()
         }
     }
 
-    fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, Totals)>> {
+    fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, RequestTotals)>> {
         self.samples.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Takes a sample every second, for as long as the future is polled.
-    pub async fn keep(&self) {
-        let mut ticks = tokio::time::interval(STEP);
+    pub async fn run_sampler(&self) {
+        let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
         loop {
             ticks.tick().await;
             let now = Instant::now();
@@ -58,7 +58,7 @@ impl Recent {
             let mut samples = self.samples();
             samples.push_back((now, totals));
             // Keep one sample from before the window as the baseline.
-            while samples.len() > 2 && now - samples[1].0 >= SPAN {
+            while samples.len() > 2 && now - samples[1].0 >= WINDOW {
                 samples.pop_front();
             }
         }
@@ -73,22 +73,22 @@ impl Recent {
             return RequestSummary::default();
         };
         RequestSummary {
-            writes_per_second: written(&samples, totals.revision, Instant::now()),
-            ..between(before, &totals, since.elapsed())
+            writes_per_second: write_rate(&samples, totals.revision, Instant::now()),
+            ..summarize(before, &totals, since.elapsed())
         }
     }
 }
 
 /// Returns the revisions per second. The baseline is the first sample of a store with data, because a starting node
 /// knows no revision until it has read its disk, and an empty store may jump to the revision of a backup.
-fn written(samples: &VecDeque<(Instant, Totals)>, revision: i64, now: Instant) -> f64 {
+fn write_rate(samples: &VecDeque<(Instant, RequestTotals)>, revision: i64, now: Instant) -> f64 {
     let known = samples.iter().find(|(_, totals)| totals.revision > 1);
     known.map_or(0.0, |(at, totals)| {
-        (revision - totals.revision) as f64 / (now - *at).max(STEP).as_secs_f64()
+        (revision - totals.revision) as f64 / (now - *at).max(SAMPLE_INTERVAL).as_secs_f64()
     })
 }
 
-fn between(before: &Totals, after: &Totals, span: Duration) -> RequestSummary {
+fn summarize(before: &RequestTotals, after: &RequestTotals, span: Duration) -> RequestSummary {
     let (ok, failed) = (after.ok - before.ok, after.failed - before.failed);
     let (proposals, rejected) = (after.proposals - before.proposals, after.rejected - before.rejected);
     let share = |part: u64, all: u64| if all == 0 { 0.0 } else { part as f64 / all as f64 };
@@ -138,7 +138,7 @@ mod tests {
         for count in &mut after[7..] {
             *count = 100;
         }
-        let before = Totals {
+        let before = RequestTotals {
             ok: 10,
             failed: 0,
             proposals: 10,
@@ -146,7 +146,7 @@ mod tests {
             consensus: vec![0; after.len()],
             revision: 0,
         };
-        let after = Totals {
+        let after = RequestTotals {
             ok: 100,
             failed: 10,
             proposals: 110,
@@ -154,29 +154,29 @@ mod tests {
             consensus: after,
             revision: 0,
         };
-        let summary = between(&before, &after, Duration::from_secs(9));
+        let summary = summarize(&before, &after, Duration::from_secs(9));
         assert!((summary.throughput_rps - 10.0).abs() < 1e-9);
         assert!((summary.availability_pct - 90.0).abs() < 1e-9);
         assert!((summary.proposal_rejection_rate - 0.25).abs() < 1e-9);
         let latency = summary.consensus_latency_ms.expect("there are samples");
         assert!((latency.p50 - 11.25).abs() < 1e-9, "{latency:?}");
-        assert_eq!(between(&after, &after, SPAN).consensus_latency_ms, None);
+        assert_eq!(summarize(&after, &after, WINDOW).consensus_latency_ms, None);
     }
 
     #[test]
     fn revisions_count_from_the_first_one_that_is_known() {
         let begin = Instant::now();
         let sample = |second, revision| {
-            let totals = Totals {
+            let totals = RequestTotals {
                 revision,
-                ..Totals::default()
+                ..RequestTotals::default()
             };
             (begin + Duration::from_secs(second), totals)
         };
         let samples = VecDeque::from([sample(0, 0), sample(10, 1_000_000), sample(20, 1_000_050)]);
-        let rate = written(&samples, 1_000_060, begin + Duration::from_secs(30));
+        let rate = write_rate(&samples, 1_000_060, begin + Duration::from_secs(30));
         assert!((rate - 3.0).abs() < 1e-9, "{rate}");
         let nothing = VecDeque::from([sample(0, 0)]);
-        assert!(written(&nothing, 5, begin).abs() < 1e-9);
+        assert!(write_rate(&nothing, 5, begin).abs() < 1e-9);
     }
 }

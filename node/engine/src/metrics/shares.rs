@@ -8,22 +8,22 @@ use super::registered;
 
 /// The reason why a request is delayed.
 #[derive(Copy, Clone, Debug)]
-pub(crate) enum Hold {
+pub(crate) enum DelayReason {
     /// The keyspace is busy, and is throttled in favour of a quiet one.
-    Turn,
+    Throttled,
     /// The keyspace has reached its write rate limit.
-    Limit,
+    RateLimited,
 }
 
 /// Counts the delays of one keyspace.
-pub(crate) struct ShareMetrics {
+pub(crate) struct ThrottleMetrics {
     turn: Counter,
     limit: Counter,
     refused: IntCounter,
 }
 
-impl ShareMetrics {
-    pub(crate) fn new(registry: &Registry) -> ShareMetrics {
+impl ThrottleMetrics {
+    pub(crate) fn new(registry: &Registry) -> ThrottleMetrics {
         let held = Opts::new(
             "synod_requests_held_seconds_total",
             "Time that requests were delayed, by reason: throttling in favour of quieter keyspaces (turn), or the write rate limit (limit).",
@@ -33,17 +33,17 @@ impl ShareMetrics {
             "synod_writes_over_limit_total",
             "Writes rejected because their keyspace was far above its write rate limit.",
         );
-        ShareMetrics {
+        ThrottleMetrics {
             turn: held.with_label_values(&["turn"]),
             limit: held.with_label_values(&["limit"]),
             refused: registered(registry, refused),
         }
     }
 
-    pub(crate) fn held(&self, why: Hold, wait: Duration) {
+    pub(crate) fn held(&self, why: DelayReason, wait: Duration) {
         let counter = match why {
-            Hold::Turn => &self.turn,
-            Hold::Limit => &self.limit,
+            DelayReason::Throttled => &self.turn,
+            DelayReason::RateLimited => &self.limit,
         };
         counter.inc_by(wait.as_secs_f64());
     }

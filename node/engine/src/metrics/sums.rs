@@ -9,7 +9,7 @@ pub(super) type Label<'a> = (&'a str, String);
 
 /// Relabels the series of a family. Series that get the same labels are summed, and those for which `labels` returns
 /// `None` are omitted.
-pub(super) fn added_up<'a>(
+pub(super) fn sum_by_labels<'a>(
     from: &'a MetricFamily,
     kind: MetricType,
     labels: impl Fn(&'a [LabelPair]) -> Option<Vec<Label<'a>>>,
@@ -24,7 +24,7 @@ pub(super) fn added_up<'a>(
         let mut metric = Metric::from_label(labels.into_iter().map(pair).collect());
         let sum = || group.iter().map(|metric| value(metric, from.get_field_type())).sum();
         match kind {
-            MetricType::HISTOGRAM => metric.set_histogram(together(&group)),
+            MetricType::HISTOGRAM => metric.set_histogram(sum_histograms(&group)),
             MetricType::COUNTER => {
                 let mut counter = Counter::default();
                 counter.set_value(sum());
@@ -45,7 +45,7 @@ fn value(metric: &Metric, kind: MetricType) -> f64 {
 }
 
 /// Sums histograms of one family, which all have the same buckets.
-fn together(group: &[&Metric]) -> Histogram {
+fn sum_histograms(group: &[&Metric]) -> Histogram {
     let mut all = Histogram::default();
     all.set_sample_count(
         group

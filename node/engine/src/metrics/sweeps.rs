@@ -12,16 +12,16 @@ const BUCKETS: [f64; 10] = [0.01, 0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 180.0, 600.0, 
 
 /// Counts removed versions. Cheap to clone.
 #[derive(Clone)]
-pub struct SweepMetrics {
+pub struct GcMetrics {
     removed: IntCounter,
     durations: Histogram,
 }
 
-impl SweepMetrics {
+impl GcMetrics {
     /// Registers the metrics.
     #[must_use]
-    pub fn new(registry: &Registry) -> SweepMetrics {
-        SweepMetrics {
+    pub fn new(registry: &Registry) -> GcMetrics {
+        GcMetrics {
             removed: registered(
                 registry,
                 IntCounter::new(

@@ -5,10 +5,10 @@ use status::MigrationStatus;
 
 use super::gauges;
 
-pub(super) struct TakeOverGauges([IntGaugeVec; 3]);
+pub(super) struct MigrationGauges([IntGaugeVec; 3]);
 
-impl TakeOverGauges {
-    pub(super) fn new(registry: &Registry) -> TakeOverGauges {
+impl MigrationGauges {
+    pub(super) fn new(registry: &Registry) -> MigrationGauges {
         let families = [
             (
                 "synod_take_over_behind_revisions",
@@ -23,7 +23,7 @@ impl TakeOverGauges {
                 "Unix time at which all keys were last verified equal to the source etcd; 0 if never, or if a change was missed since.",
             ),
         ];
-        TakeOverGauges(families.map(|(name, help)| gauges(registry, name, help, &["source"])))
+        MigrationGauges(families.map(|(name, help)| gauges(registry, name, help, &["source"])))
     }
 
     pub(super) fn update(&self, take_over: Option<&MigrationStatus>) {

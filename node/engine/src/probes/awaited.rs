@@ -7,13 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Check, ProbeError};
+use super::{CheckResult, ProbeError};
 
 /// The names of the keyspaces that readiness waits for. Clones share the same set.
 #[derive(Clone, Default)]
-pub struct Awaited(Arc<Mutex<BTreeSet<String>>>);
+pub struct StartingKeyspaces(Arc<Mutex<BTreeSet<String>>>);
 
-impl Awaited {
+impl StartingKeyspaces {
     /// Makes readiness wait for this keyspace.
     pub fn add(&self, name: &str) {
         self.names().insert(name.to_owned());
@@ -30,7 +30,7 @@ impl Awaited {
     }
 
     /// Runs the `keyspaces` check of `/readyz`.
-    pub fn check(&self) -> Check {
+    pub fn check(&self) -> CheckResult {
         let names = self.names();
         let result = match names.first() {
             None => Ok(()),

@@ -3,23 +3,23 @@
 use paxos::{ChangeRejection, RejectionReason};
 use status::NodeStatus;
 
-use super::Failure;
+use super::RequestError;
 
-impl Failure {
+impl RequestError {
     /// Returns the error message for a failed configuration change, followed by the next step.
     #[must_use]
-    pub fn advised(self, status: &NodeStatus) -> String {
+    pub fn with_advice(self, status: &NodeStatus) -> String {
         let next = match self {
-            Failure::Unready(node) => return format!("{self}. {}", status.wait_advice(node.0)),
-            Failure::FollowsCluster(_) => "Make the change without --keyspace, and all keyspaces follow",
-            Failure::Refused(RejectionReason::Change(objection)) => overcoming(objection),
-            Failure::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {
+            RequestError::MemberNotReady(node) => return format!("{self}. {}", status.wait_advice(node.0)),
+            RequestError::FollowsCluster(_) => "Make the change without --keyspace, and all keyspaces follow",
+            RequestError::Refused(RejectionReason::Change(objection)) => advice_for(objection),
+            RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) => {
                 "Bring back the nodes that `synod status` names. If their disks are lost, see `synod recover`"
             }
-            Failure::Refused(RejectionReason::NotLeader | RejectionReason::Overloaded) => "Try again",
-            Failure::Refused(RejectionReason::NoSpace) => "Use another node, or free disk space on this one",
-            Failure::Refused(RejectionReason::TooLarge) => "Use fewer members, or a shorter quorum system",
-            Failure::Unknown(_) | Failure::Stopping => {
+            RequestError::Refused(RejectionReason::NotLeader | RejectionReason::Overloaded) => "Try again",
+            RequestError::Refused(RejectionReason::NoSpace) => "Use another node, or free disk space on this one",
+            RequestError::Refused(RejectionReason::TooLarge) => "Use fewer members, or a shorter quorum system",
+            RequestError::Unknown(_) | RequestError::Stopping => {
                 "`synod member list` shows whether the change was made; if not, repeat it"
             }
         };
@@ -27,7 +27,7 @@ impl Failure {
     }
 }
 
-fn overcoming(objection: ChangeRejection) -> &'static str {
+fn advice_for(objection: ChangeRejection) -> &'static str {
     match objection {
         ChangeRejection::Epoch { .. } => {
             "`synod member list` shows that configuration; repeat the change if it is still wanted"
@@ -84,7 +84,7 @@ mod tests {
                 abstaining: abstention.map(|reason| (2, reason)).into_iter().collect(),
                 ..NodeStatus::default()
             };
-            let advice = Failure::Unready(NodeId(2)).advised(&status);
+            let advice = RequestError::MemberNotReady(NodeId(2)).with_advice(&status);
             assert!(advice.contains(next), "{advice}");
             assert_eq!(advice.contains("member join"), started == Some(false), "{advice}");
         }

@@ -6,42 +6,42 @@ use std::time::Duration;
 use paxos::{UnknownOutcome, TransferRejection};
 use quorum::NodeId;
 
-use super::{Failure, Requests, request};
+use super::{RequestError, RequestHandle, request};
 
 /// The reason why a leadership transfer failed.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Stayed {
+pub enum TransferError {
     /// The core rejected the transfer.
     Refused(TransferRejection),
     /// The request never reached the core, because the node is overloaded or stopping.
-    Unasked,
+    NotSubmitted,
     /// The transfer timed out.
     TimedOut,
 }
 
-impl fmt::Display for Stayed {
+impl fmt::Display for TransferError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Stayed::Refused(reason) => reason.fmt(f),
-            Stayed::Unasked => f.write_str("the node is overloaded or stopping"),
-            Stayed::TimedOut => f.write_str("the request timed out"),
+            TransferError::Refused(reason) => reason.fmt(f),
+            TransferError::NotSubmitted => f.write_str("the node is overloaded or stopping"),
+            TransferError::TimedOut => f.write_str("the request timed out"),
         }
     }
 }
 
-impl std::error::Error for Stayed {}
+impl std::error::Error for TransferError {}
 
-impl Requests {
+impl RequestHandle {
     /// Transfers leadership to `to`, or by default to the best candidate (E4). Resolves when this node follows the new
     /// leader.
     ///
     /// # Errors
     /// After [`TransferError::TimedOut`] the outcome is unknown. After any other error the leader has not changed.
-    pub async fn hand_over(&self, to: Option<NodeId>, deadline: Duration) -> Result<NodeId, Stayed> {
-        match self.call(request::HandOver(to), self.until(deadline)).await {
-            Ok(answer) => answer.map_err(Stayed::Refused),
-            Err(Failure::Unknown(UnknownOutcome::TimedOut)) => Err(Stayed::TimedOut),
-            Err(_) => Err(Stayed::Unasked),
+    pub async fn transfer_leadership(&self, to: Option<NodeId>, deadline: Duration) -> Result<NodeId, TransferError> {
+        match self.call(request::TransferRequest(to), self.deadlines(deadline)).await {
+            Ok(answer) => answer.map_err(TransferError::Refused),
+            Err(RequestError::Unknown(UnknownOutcome::TimedOut)) => Err(TransferError::TimedOut),
+            Err(_) => Err(TransferError::NotSubmitted),
         }
     }
 }
@@ -55,13 +55,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_wish_is_told_its_own_outcome() {
+    async fn each_transfer_request_gets_its_own_outcome() {
         let (requests, mut inbox) = crate::requests::open(Clock::start(), 8, NodeStatus::default());
-        let wish = |to: u64| {
+        let request_transfer = |to: u64| {
             let requests = requests.clone();
-            tokio::spawn(async move { requests.hand_over(Some(NodeId(to)), Duration::from_secs(60)).await })
+            tokio::spawn(async move { requests.transfer_leadership(Some(NodeId(to)), Duration::from_secs(60)).await })
         };
-        let (two, three) = (wish(2), wish(3));
+        let (two, three) = (request_transfer(2), request_transfer(3));
         for _ in 0..2 {
             let Some(Input::HandOver { id, to: Some(to) }) = inbox.inputs.recv().await else {
                 panic!("expected a transfer request")
@@ -73,14 +73,14 @@ mod tests {
             inbox.waiters.outcome(id, outcome);
         }
         assert_eq!(two.await.expect("no panic"), Ok(NodeId(2)));
-        assert_eq!(three.await.expect("no panic"), Err(Stayed::Refused(TransferRejection::Busy)));
-        let late = requests.hand_over(None, Duration::from_millis(1)).await;
-        assert_eq!(late, Err(Stayed::TimedOut));
+        assert_eq!(three.await.expect("no panic"), Err(TransferError::Refused(TransferRejection::Busy)));
+        let late = requests.transfer_leadership(None, Duration::from_millis(1)).await;
+        assert_eq!(late, Err(TransferError::TimedOut));
         requests.close();
         drop(inbox);
         assert_eq!(
-            requests.hand_over(None, Duration::from_secs(60)).await,
-            Err(Stayed::Unasked)
+            requests.transfer_leadership(None, Duration::from_secs(60)).await,
+            Err(TransferError::NotSubmitted)
         );
     }
 }

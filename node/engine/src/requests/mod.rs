@@ -34,30 +34,30 @@ use storage::machine::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
-pub use failure::Failure;
-pub use hand_over::Stayed;
-pub(crate) use readiness::members_asked_about;
-use request::{Ask, Propose, ReadBarrier, Reconfigure, Request};
-use waiters::Waiter;
-pub use waiters::{Answer, Waiters};
+pub use failure::RequestError;
+pub use hand_over::TransferError;
+pub(crate) use readiness::decode_vote_check;
+use request::{LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest, CoreRequest};
+use waiters::PendingRequest;
+pub use waiters::{CoreResponse, PendingRequests};
 
 use base::clock::Clock;
 use status::NodeStatus;
 
 /// How long a waiter waits beyond the core's deadline, because the core's own error is more precise than a timeout.
-const GRACE: Duration = Duration::from_millis(75);
+const DEADLINE_GRACE: Duration = Duration::from_millis(75);
 
 /// The handle through which the API submits requests to a log. Cheap to clone.
 #[derive(Clone)]
-pub struct Requests {
-    shared: Arc<Shared>,
+pub struct RequestHandle {
+    shared: Arc<SharedState>,
 }
 
-struct Shared {
+struct SharedState {
     clock: Clock,
     /// The maximum number of requests that wait for the driver or for an inbox.
     capacity: usize,
-    gate: Mutex<Gate>,
+    queue: Mutex<SubmitQueue>,
     /// Notifies of every new inbox. The value is false once there will be no further inbox.
     open: watch::Sender<bool>,
     /// Permits for requests that wait for an inbox.
@@ -71,23 +71,23 @@ struct Shared {
 type ChangeFilter = dyn Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
 /// The state for queueing inputs, under one lock so that they are queued in the order of their numbers.
-struct Gate {
-    numbers: Numbers,
+struct SubmitQueue {
+    numbers: SequenceNumbers,
     inputs: mpsc::Sender<Input>,
-    waiters: Arc<Waiters>,
+    waiters: Arc<PendingRequests>,
 }
 
-impl Gate {
+impl SubmitQueue {
     /// Creates a submission queue and the inbox that it feeds.
-    fn to_inbox(capacity: usize, status: watch::Sender<Arc<NodeStatus>>) -> (Gate, Inbox) {
+    fn to_inbox(capacity: usize, status: watch::Sender<Arc<NodeStatus>>) -> (SubmitQueue, RequestInbox) {
         let (sender, inputs) = mpsc::channel(capacity);
-        let waiters = Arc::new(Waiters::default());
-        let gate = Gate {
-            numbers: Numbers::default(),
+        let waiters = Arc::new(PendingRequests::default());
+        let gate = SubmitQueue {
+            numbers: SequenceNumbers::default(),
             inputs: sender,
             waiters: waiters.clone(),
         };
-        let inbox = Inbox {
+        let inbox = RequestInbox {
             inputs,
             waiters,
             status,
@@ -98,33 +98,33 @@ impl Gate {
 
 /// The last sequence numbers of commands and of other requests, which are numbered separately.
 #[derive(Default)]
-struct Numbers {
+struct SequenceNumbers {
     commands: u64,
-    apart: u64,
+    next_other: u64,
 }
 
-impl Numbers {
-    fn command(&mut self) -> RequestId {
+impl SequenceNumbers {
+    fn next_command(&mut self) -> RequestId {
         self.commands += 1;
         RequestId(self.commands)
     }
 
-    fn apart(&mut self) -> RequestId {
-        self.apart += 1;
-        RequestId::non_command(self.apart)
+    fn next_other(&mut self) -> RequestId {
+        self.next_other += 1;
+        RequestId::non_command(self.next_other)
     }
 }
 
 /// The deadlines of a request, on the core's clock and on the waiter's clock.
 #[derive(Copy, Clone)]
-struct Until {
+struct RequestDeadlines {
     core: Time,
     client: Instant,
 }
 
 /// A configuration change that was chosen and takes effect.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Reconfigured {
+pub struct ConfigChange {
     /// The epoch of the new configuration.
     pub epoch: Epoch,
     /// The slot in which the change was chosen.
@@ -134,11 +134,11 @@ pub struct Reconfigured {
 }
 
 /// The driver's side of a [`RequestHandle`].
-pub struct Inbox {
+pub struct RequestInbox {
     /// Requests in ascending order of their numbers.
     pub inputs: mpsc::Receiver<Input>,
     /// The waiting requests; the applier and the driver answer them.
-    pub waiters: Arc<Waiters>,
+    pub waiters: Arc<PendingRequests>,
     /// The channel for the status.
     pub status: watch::Sender<Arc<NodeStatus>>,
 }
@@ -146,27 +146,27 @@ pub struct Inbox {
 /// Creates a request handle and its inbox. At most `capacity` requests wait for the driver; further ones are rejected
 /// as overload.
 #[must_use]
-pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (Requests, Inbox) {
+pub fn open(clock: Clock, capacity: usize, status: NodeStatus) -> (RequestHandle, RequestInbox) {
     let status = watch::Sender::new(Arc::new(status));
-    let (gate, inbox) = Gate::to_inbox(capacity, status.clone());
-    let shared = Arc::new(Shared {
+    let (lock_queue, inbox) = SubmitQueue::to_inbox(capacity, status.clone());
+    let shared = Arc::new(SharedState {
         clock,
         capacity,
-        gate: Mutex::new(gate),
+        queue: Mutex::new(lock_queue),
         open: watch::Sender::new(true),
         early: Semaphore::new(capacity),
         status,
         change_filter: OnceLock::new(),
     });
-    (Requests { shared }, inbox)
+    (RequestHandle { shared }, inbox)
 }
 
-impl Requests {
+impl RequestHandle {
     /// Opens an inbox for the next core. The previous inbox must be dropped, and its waiters closed.
     #[must_use]
-    pub fn open_inbox(&self) -> Inbox {
-        let (gate, inbox) = Gate::to_inbox(self.shared.capacity, self.shared.status.clone());
-        *self.gate() = gate;
+    pub fn open_inbox(&self) -> RequestInbox {
+        let (lock_queue, inbox) = SubmitQueue::to_inbox(self.shared.capacity, self.shared.status.clone());
+        *self.lock_queue() = lock_queue;
         self.shared.open.send_replace(true);
         inbox
     }
@@ -174,7 +174,7 @@ impl Requests {
     /// Fails all pending and future requests with [`RequestError::Stopping`].
     pub fn close(&self) {
         self.shared.open.send_replace(false);
-        self.gate().waiters.close();
+        self.lock_queue().waiters.close();
     }
 
     /// Proposes a command, and resolves when this node has applied it. `deadline` counts from now.
@@ -182,47 +182,47 @@ impl Requests {
     /// # Errors
     /// After [`RequestError::Refused`] the command was certainly not executed. After [`RequestError::Unknown`] or
     /// [`RequestError::Stopping`] it may have been.
-    pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<CommandResult, Failure> {
-        self.call(Propose(command), self.until(deadline)).await
+    pub async fn propose(&self, command: Bytes, deadline: Duration) -> Result<CommandResult, RequestError> {
+        self.call(ProposeRequest(command), self.deadlines(deadline)).await
     }
 
     /// Waits until this node's state includes every write that was acknowledged before this call.
     ///
     /// # Errors
-    /// As [`Requests::propose`]; a read has no effect, so the difference between refused and unknown does not matter.
-    pub async fn read_barrier(&self, deadline: Duration) -> Result<Slot, Failure> {
-        self.inquire(ReadBarrier, self.until(deadline)).await
+    /// As [`RequestHandle::propose`]; a read has no effect, so the difference between refused and unknown does not matter.
+    pub async fn read_barrier(&self, deadline: Duration) -> Result<Slot, RequestError> {
+        self.call_idempotent(ReadBarrier, self.deadlines(deadline)).await
     }
 
     /// Sends a query to the leader's node (K2). The query may be resent, so it must be idempotent.
     ///
     /// # Errors
-    /// As [`Requests::read_barrier`].
-    pub async fn ask(&self, question: Bytes, deadline: Duration) -> Result<Bytes, Failure> {
-        self.inquire(Ask(question), self.until(deadline)).await
+    /// As [`RequestHandle::read_barrier`].
+    pub async fn query_leader(&self, question: Bytes, deadline: Duration) -> Result<Bytes, RequestError> {
+        self.call_idempotent(LeaderQuery(question), self.deadlines(deadline)).await
     }
 
     /// Changes the configuration, and resolves when the change is chosen and takes effect. The new configuration must
     /// not depend on members that are down, unless `waivers` accepts that risk.
     ///
     /// # Errors
-    /// As [`Requests::propose`]. The request may be repeated, because the epoch names the configuration that it follows (R2).
+    /// As [`RequestHandle::propose`]. The request may be repeated, because the epoch names the configuration that it follows (R2).
     pub async fn reconfigure(
         &self,
         configuration: Configuration,
         waivers: RiskWaivers,
         deadline: Duration,
-    ) -> Result<Reconfigured, Failure> {
+    ) -> Result<ConfigChange, RequestError> {
         if let Some(filter) = self.shared.change_filter.get()
             && let Some(newest) = self.status().active_configurations().pop()
             && let Some(node) = filter(&newest, &configuration)
         {
-            return Err(Failure::FollowsCluster(node));
+            return Err(RequestError::FollowsCluster(node));
         }
         if !waivers.behind {
-            self.find_ready(&configuration, deadline).await?;
+            self.check_members_ready(&configuration, deadline).await?;
         }
-        self.call(Reconfigure(configuration, waivers), self.until(deadline))
+        self.call(ReconfigureRequest(configuration, waivers), self.deadlines(deadline))
             .await
     }
 
@@ -240,7 +240,7 @@ impl Requests {
     }
 
     /// Waits until the node's status satisfies `wanted`.
-    pub async fn status_with(&self, wanted: impl Fn(&NodeStatus) -> bool) {
+    pub async fn wait_for_status(&self, wanted: impl Fn(&NodeStatus) -> bool) {
         let mut status = self.shared.status.subscribe();
         // The sender lives as long as `self`.
         let _ = status.wait_for(|status| wanted(status)).await;
@@ -250,90 +250,90 @@ impl Requests {
     #[must_use]
     pub fn waiting(&self) -> usize {
         let early = self.shared.capacity - self.shared.early.available_permits();
-        self.gate().waiters.len() + early
+        self.lock_queue().waiters.len() + early
     }
 
     /// Returns the deadlines of a request that starts now.
-    fn until(&self, deadline: Duration) -> Until {
-        Until {
+    fn deadlines(&self, deadline: Duration) -> RequestDeadlines {
+        RequestDeadlines {
             core: self.shared.clock.now() + deadline,
             client: Instant::now() + deadline,
         }
     }
 
-    fn gate(&self) -> MutexGuard<'_, Gate> {
+    fn lock_queue(&self) -> MutexGuard<'_, SubmitQueue> {
         // The counter stays valid after a panic.
-        self.shared.gate.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends a request to the core, and waits for the response.
-    async fn call<R: Request>(&self, request: R, until: Until) -> Result<R::Answer, Failure> {
-        let waiter = self.submit(request, until).await?;
-        wait::<R>(waiter, until).await
+    async fn call<R: CoreRequest>(&self, request: R, deadlines: RequestDeadlines) -> Result<R::Answer, RequestError> {
+        let waiter = self.submit(request, deadlines).await?;
+        wait::<R>(waiter, deadlines).await
     }
 
     /// Sends an idempotent request, and resends it to each new core until one responds.
-    async fn inquire<R: Request + Clone>(&self, request: R, until: Until) -> Result<R::Answer, Failure> {
+    async fn call_idempotent<R: CoreRequest + Clone>(&self, request: R, deadlines: RequestDeadlines) -> Result<R::Answer, RequestError> {
         loop {
-            match self.call(request.clone(), until).await {
-                Err(Failure::Stopping) if *self.shared.open.borrow() => {}
+            match self.call(request.clone(), deadlines).await {
+                Err(RequestError::Stopping) if *self.shared.open.borrow() => {}
                 answer => return answer,
             }
         }
     }
 
     /// Queues a request for the core, waiting for a core if necessary.
-    async fn submit<R: Request>(&self, request: R, until: Until) -> Result<Waiter, Failure> {
-        match self.enter(request, until) {
+    async fn submit<R: CoreRequest>(&self, request: R, deadlines: RequestDeadlines) -> Result<PendingRequest, RequestError> {
+        match self.try_enqueue(request, deadlines) {
             Ok(entered) => entered,
-            Err(request) => Box::pin(self.enter_later(request, until)).await,
+            Err(request) => Box::pin(self.enqueue_later(request, deadlines)).await,
         }
     }
 
     /// Queues a request. If there is no core, returns the request in `Err`.
-    fn enter<R: Request>(&self, request: R, until: Until) -> Result<Result<Waiter, Failure>, R> {
-        let mut gate = self.gate();
-        let Gate {
+    fn try_enqueue<R: CoreRequest>(&self, request: R, deadlines: RequestDeadlines) -> Result<Result<PendingRequest, RequestError>, R> {
+        let mut lock_queue = self.lock_queue();
+        let SubmitQueue {
             numbers,
             inputs,
             waiters,
-        } = &mut *gate;
+        } = &mut *lock_queue;
         let permit = match inputs.try_reserve() {
             Ok(permit) => permit,
-            Err(mpsc::error::TrySendError::Full(())) => return Ok(Err(Failure::Refused(RejectionReason::Overloaded))),
+            Err(mpsc::error::TrySendError::Full(())) => return Ok(Err(RequestError::Refused(RejectionReason::Overloaded))),
             Err(mpsc::error::TrySendError::Closed(())) => return Err(request),
         };
         let id = R::NUMBER(numbers);
-        let waiter = Waiters::register(waiters, id);
-        permit.send(request.input(id, until.core));
+        let waiter = PendingRequests::register(waiters, id);
+        permit.send(request.input(id, deadlines.core));
         Ok(Ok(waiter))
     }
 
     /// Waits for the next inbox, and queues the request there.
-    async fn enter_later<R: Request>(&self, mut request: R, until: Until) -> Result<Waiter, Failure> {
+    async fn enqueue_later<R: CoreRequest>(&self, mut request: R, deadlines: RequestDeadlines) -> Result<PendingRequest, RequestError> {
         let place = self.shared.early.try_acquire();
-        let _place = place.map_err(|_full| Failure::Refused(RejectionReason::Overloaded))?;
+        let _place = place.map_err(|_full| RequestError::Refused(RejectionReason::Overloaded))?;
         let mut open = self.shared.open.subscribe();
         while *open.borrow_and_update() {
-            request = match self.enter(request, until) {
+            request = match self.try_enqueue(request, deadlines) {
                 Ok(entered) => return entered,
                 Err(request) => request,
             };
-            if timeout_at(until.client, open.changed()).await.is_err() {
-                return Err(Failure::Refused(RejectionReason::NoLeader));
+            if timeout_at(deadlines.client, open.changed()).await.is_err() {
+                return Err(RequestError::Refused(RejectionReason::NoLeader));
             }
         }
-        Err(Failure::Stopping)
+        Err(RequestError::Stopping)
     }
 }
 
-async fn wait<R: Request>(mut waiter: Waiter, until: Until) -> Result<R::Answer, Failure> {
-    match timeout_at(until.client + GRACE, waiter.answer()).await {
-        Ok(Some(Answer::Outcome(Outcome::Refused(refusal)))) => Err(Failure::Refused(refusal)),
-        Ok(Some(Answer::Outcome(Outcome::Unknown(doubt)))) => Err(Failure::Unknown(doubt)),
+async fn wait<R: CoreRequest>(mut waiter: PendingRequest, until: RequestDeadlines) -> Result<R::Answer, RequestError> {
+    match timeout_at(until.client + DEADLINE_GRACE, waiter.answer()).await {
+        Ok(Some(CoreResponse::Outcome(Outcome::Refused(refusal)))) => Err(RequestError::Refused(refusal)),
+        Ok(Some(CoreResponse::Outcome(Outcome::Unknown(doubt)))) => Err(RequestError::Unknown(doubt)),
         Ok(Some(answer)) => Ok(R::read(answer).expect("the core's response matches the request type")),
-        Ok(None) => Err(Failure::Stopping),
-        Err(_elapsed) => Err(Failure::Unknown(UnknownOutcome::TimedOut)),
+        Ok(None) => Err(RequestError::Stopping),
+        Err(_elapsed) => Err(RequestError::Unknown(UnknownOutcome::TimedOut)),
     }
 }
 
@@ -343,7 +343,7 @@ mod tests {
 
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(60);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
     fn applied(revision: i64) -> CommandResult {
         CommandResult {
@@ -355,7 +355,7 @@ mod tests {
     #[tokio::test]
     async fn a_command_is_answered_when_it_is_applied() {
         let (requests, mut inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let call = tokio::spawn(async move { requests.propose(Bytes::from_static(b"x"), LONG).await });
+        let call = tokio::spawn(async move { requests.propose(Bytes::from_static(b"x"), LONG_TIMEOUT).await });
         let Some(Input::Propose { id, payload, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
         };
@@ -366,18 +366,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refusals_and_doubts_reach_their_client() {
+    async fn rejections_and_unknown_outcomes_reach_their_client() {
         let (requests, mut inbox) = open(Clock::start(), 8, NodeStatus::default());
         let read = tokio::spawn({
             let requests = requests.clone();
-            async move { requests.read_barrier(LONG).await }
+            async move { requests.read_barrier(LONG_TIMEOUT).await }
         });
         let Some(Input::Read { id, .. }) = inbox.inputs.recv().await else {
             panic!("no read")
         };
         inbox.waiters.outcome(id, Outcome::Refused(RejectionReason::NoQuorum));
-        assert_eq!(read.await.expect("no panic"), Err(Failure::Refused(RejectionReason::NoQuorum)));
-        let put = tokio::spawn(async move { requests.propose(Bytes::new(), LONG).await });
+        assert_eq!(read.await.expect("no panic"), Err(RequestError::Refused(RejectionReason::NoQuorum)));
+        let put = tokio::spawn(async move { requests.propose(Bytes::new(), LONG_TIMEOUT).await });
         let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
         };
@@ -385,17 +385,17 @@ mod tests {
         inbox.waiters.outcome(id, Outcome::Unknown(UnknownOutcome::LeaderChanged));
         assert_eq!(
             put.await.expect("no panic"),
-            Err(Failure::Unknown(UnknownOutcome::LeaderChanged))
+            Err(RequestError::Unknown(UnknownOutcome::LeaderChanged))
         );
     }
 
     #[tokio::test]
-    async fn a_full_queue_is_an_answer_and_leaves_no_waiter() {
+    async fn a_full_queue_rejects_the_request_and_leaves_no_waiter() {
         let (requests, mut inbox) = open(Clock::start(), 1, NodeStatus::default());
-        let mut first = Box::pin(requests.propose(Bytes::new(), LONG));
+        let mut first = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
         assert!(futures_pending(&mut first).await);
-        let second = requests.propose(Bytes::new(), LONG).await;
-        assert_eq!(second, Err(Failure::Refused(RejectionReason::Overloaded)));
+        let second = requests.propose(Bytes::new(), LONG_TIMEOUT).await;
+        assert_eq!(second, Err(RequestError::Refused(RejectionReason::Overloaded)));
         assert_eq!(inbox.waiters.len(), 1);
         let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
@@ -405,9 +405,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_hangs_up_takes_its_waiter_along() {
+    async fn a_disconnected_client_leaves_no_waiter() {
         let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let mut call = Box::pin(requests.propose(Bytes::new(), LONG));
+        let mut call = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
         assert!(futures_pending(&mut call).await);
         assert_eq!(inbox.waiters.len(), 1);
         drop(call);
@@ -419,41 +419,41 @@ mod tests {
     #[tokio::test]
     async fn a_stopping_node_answers_every_request() {
         let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
-        let mut call = Box::pin(requests.propose(Bytes::new(), LONG));
+        let mut call = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
         assert!(futures_pending(&mut call).await);
         requests.close();
-        assert_eq!(call.await, Err(Failure::Stopping));
-        assert_eq!(requests.propose(Bytes::new(), LONG).await, Err(Failure::Stopping));
+        assert_eq!(call.await, Err(RequestError::Stopping));
+        assert_eq!(requests.propose(Bytes::new(), LONG_TIMEOUT).await, Err(RequestError::Stopping));
         drop(inbox);
-        assert_eq!(requests.read_barrier(LONG).await, Err(Failure::Stopping));
+        assert_eq!(requests.read_barrier(LONG_TIMEOUT).await, Err(RequestError::Stopping));
     }
 
     /// A node installs a snapshot, so one core stops and another starts.
     #[tokio::test]
     async fn a_request_between_two_cores_is_served_by_the_second() {
         let (requests, mut first) = open(Clock::start(), 2, NodeStatus::default());
-        let mut read = Box::pin(requests.read_barrier(LONG));
-        let mut under_way = Box::pin(requests.propose(Bytes::new(), LONG));
+        let mut read = Box::pin(requests.read_barrier(LONG_TIMEOUT));
+        let mut under_way = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
         assert!(futures_pending(&mut read).await && futures_pending(&mut under_way).await);
         first.inputs.close();
-        let mut early = Box::pin(requests.propose(Bytes::new(), LONG));
+        let mut early = Box::pin(requests.propose(Bytes::new(), LONG_TIMEOUT));
         assert!(futures_pending(&mut early).await);
         let waiters = first.waiters.clone();
         drop(first);
         waiters.close();
         assert_eq!(
             under_way.await,
-            Err(Failure::Stopping),
+            Err(RequestError::Stopping),
             "it is unknown whether it was done"
         );
         assert!(futures_pending(&mut read).await, "the read is resubmitted");
-        let third = requests.propose(Bytes::new(), LONG).await;
-        assert_eq!(third, Err(Failure::Refused(RejectionReason::Overloaded)), "two wait already");
+        let third = requests.propose(Bytes::new(), LONG_TIMEOUT).await;
+        assert_eq!(third, Err(RequestError::Refused(RejectionReason::Overloaded)), "two wait already");
         let late = Box::pin(requests.propose(Bytes::new(), Duration::ZERO));
         drop(read);
         assert_eq!(
             late.await,
-            Err(Failure::Refused(RejectionReason::NoLeader)),
+            Err(RequestError::Refused(RejectionReason::NoLeader)),
             "certainly not done"
         );
 
@@ -471,7 +471,7 @@ mod tests {
     async fn a_silent_core_does_not_hold_a_client_beyond_its_deadline() {
         let (requests, inbox) = open(Clock::start(), 8, NodeStatus::default());
         let answer = requests.propose(Bytes::new(), Duration::from_millis(1)).await;
-        assert_eq!(answer, Err(Failure::Unknown(UnknownOutcome::TimedOut)));
+        assert_eq!(answer, Err(RequestError::Unknown(UnknownOutcome::TimedOut)));
         assert_eq!(inbox.waiters.len(), 0);
     }
 

@@ -15,24 +15,24 @@ use paxos::MemberId;
 use quorum::{Configuration, Member, NodeId, Phase, Proposal, Role, Voters};
 use status::{NodeStatus, short_of_votes};
 
-use super::{Failure, Requests};
+use super::{RequestError, RequestHandle};
 
 /// The tag byte of a vote check, distinct from the tags of lease queries. The query is a JSON list of node numbers. The
 /// response lists how many slots each is behind, or `null` if it would not vote.
-const MEMBERS: &[u8] = b"m";
+const VOTE_CHECK_TAG: &[u8] = b"m";
 
 /// How long to wait for the leader. A leader with an older build never responds.
-const PATIENCE: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
-impl Requests {
+impl RequestHandle {
     /// Checks every member on which `next` newly depends.
-    pub(super) async fn find_ready(&self, next: &Configuration, deadline: Duration) -> Result<(), Failure> {
+    pub(super) async fn check_members_ready(&self, next: &Configuration, deadline: Duration) -> Result<(), RequestError> {
         let status = self.status();
         let Some(newest) = status.newest() else {
             return Ok(());
         };
         if let Some(node) = needed_abstainer(&status, &newest.configuration, next) {
-            return Err(Failure::Unready(node));
+            return Err(RequestError::MemberNotReady(node));
         }
         let role = |node: NodeId| {
             let mut members = newest.configuration.members.iter();
@@ -54,34 +54,34 @@ impl Requests {
             return Ok(());
         }
         let asked: Vec<NodeId> = promoted.iter().chain(&present).copied().collect();
-        let behind = self.ask_how_far(&asked, deadline.min(PATIENCE)).await;
+        let behind = self.query_lag(&asked, deadline.min(LEADER_TIMEOUT)).await;
         for (index, (node, behind)) in asked.into_iter().zip(behind).enumerate() {
             let most = if index < promoted.len() { next.alpha() } else { u64::MAX };
             if behind.is_none_or(|behind| behind > most) || status.is_in_maintenance(node.0) {
-                return Err(Failure::Unready(node));
+                return Err(RequestError::MemberNotReady(node));
             }
         }
         Ok(())
     }
 
     /// Returns those `members` whose votes the leader would get, or `None` if no leader responds.
-    pub async fn ask_who_votes(&self, members: &[NodeId], patience: Duration) -> Option<BTreeSet<NodeId>> {
-        let told = members.iter().zip(self.ask_leader(members, patience).await?);
+    pub async fn query_voters(&self, members: &[NodeId], timeout: Duration) -> Option<BTreeSet<NodeId>> {
+        let told = members.iter().zip(self.send_vote_check(members, timeout).await?);
         Some(told.filter_map(|(node, behind)| behind.map(|_| *node)).collect())
     }
 
     /// Returns how many slots each of `members` is behind, or `None` for a member that would not vote.
-    async fn ask_how_far(&self, members: &[NodeId], patience: Duration) -> Vec<Option<u64>> {
-        self.ask_leader(members, patience).await.unwrap_or_else(|| {
+    async fn query_lag(&self, members: &[NodeId], timeout: Duration) -> Vec<Option<u64>> {
+        self.send_vote_check(members, timeout).await.unwrap_or_else(|| {
             // Without a response, fall back to this node's own view of the members.
             let status = self.status();
             members.iter().map(|node| status.votes(node.0).then_some(0)).collect()
         })
     }
 
-    async fn ask_leader(&self, members: &[NodeId], patience: Duration) -> Option<Vec<Option<u64>>> {
+    async fn send_vote_check(&self, members: &[NodeId], timeout: Duration) -> Option<Vec<Option<u64>>> {
         let question = serde_json::to_vec(members).expect("numbers are JSON");
-        let answer = self.ask([MEMBERS, &question].concat().into(), patience).await.ok()?;
+        let answer = self.query_leader([VOTE_CHECK_TAG, &question].concat().into(), timeout).await.ok()?;
         let told: Vec<_> = serde_json::from_slice(&answer).ok()?;
         (told.len() == members.len()).then_some(told)
     }
@@ -114,8 +114,8 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
 }
 
 /// Decodes the members from a vote check. Returns `None` for other queries.
-pub(crate) fn members_asked_about(question: &[u8]) -> Option<Vec<NodeId>> {
-    serde_json::from_slice(question.strip_prefix(MEMBERS)?).ok()
+pub(crate) fn decode_vote_check(question: &[u8]) -> Option<Vec<NodeId>> {
+    serde_json::from_slice(question.strip_prefix(VOTE_CHECK_TAG)?).ok()
 }
 
 #[cfg(test)]
@@ -125,10 +125,10 @@ mod tests {
     use quorum::Epoch;
     use status::{Abstention, ConfigurationStatus, MemberStatus};
 
-    use super::super::{Inbox, Reconfigured, open};
+    use super::super::{RequestInbox, ConfigChange, open};
     use super::*;
 
-    const LONG: Duration = Duration::from_secs(60);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
     fn proposal(epoch: u64, roles: &[&str]) -> Proposal {
         let mut text = format!("epoch = {epoch}\nalpha = 16\n");
@@ -162,11 +162,11 @@ mod tests {
     }
 
     /// Accepts every change that reaches the core.
-    async fn serve(mut inbox: Inbox, status: NodeStatus) {
+    async fn serve(mut inbox: RequestInbox, status: NodeStatus) {
         while let Some(input) = inbox.inputs.recv().await {
             match input {
                 Input::Ask { id, question, .. } => {
-                    let members = members_asked_about(&question).expect("a question of this build");
+                    let members = decode_vote_check(&question).expect("a question of this build");
                     let behind = Vec::from_iter(members.iter().map(|node| status.lag_of(node.0)));
                     let answer = serde_json::to_vec(&behind).expect("numbers are JSON");
                     inbox.waiters.outcome(id, Outcome::Told(answer.into()));
@@ -180,11 +180,11 @@ mod tests {
         }
     }
 
-    async fn change(status: NodeStatus, roles: &[&str], waivers: RiskWaivers) -> Result<Reconfigured, Failure> {
+    async fn change(status: NodeStatus, roles: &[&str], waivers: RiskWaivers) -> Result<ConfigChange, RequestError> {
         let (requests, inbox) = open(Clock::start(), 8, status.clone());
         tokio::spawn(serve(inbox, status));
         let next = Configuration::new(proposal(2, roles)).expect("safe");
-        requests.reconfigure(next, waivers, LONG).await
+        requests.reconfigure(next, waivers, LONG_TIMEOUT).await
     }
 
     const VOTER: &str = "voter";
@@ -197,7 +197,7 @@ mod tests {
         let with = |learner| leader(&before, &[Some(100), Some(99), None, learner]);
         for late in [None, Some(0), Some(83)] {
             let refused = change(with(late), &after, RiskWaivers::NONE).await;
-            assert_eq!(refused, Err(Failure::Unready(NodeId(4))), "{late:?}");
+            assert_eq!(refused, Err(RequestError::MemberNotReady(NodeId(4))), "{late:?}");
         }
         assert!(change(with(Some(84)), &after, RiskWaivers::NONE).await.is_ok());
         let accepted = RiskWaivers {
@@ -210,20 +210,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stranger_votes_at_once_only_while_every_voter_is_there() {
+    async fn a_new_node_is_added_as_a_voter_only_while_all_voters_are_up() {
         let before = [VOTER, VOTER, VOTER];
         let whole = leader(&before, &[Some(100), Some(1), Some(90)]);
         assert!(change(whole, &[VOTER; 4], RiskWaivers::NONE).await.is_ok());
         let torn = || leader(&before, &[Some(100), Some(99), None]);
         let refused = change(torn(), &[VOTER; 4], RiskWaivers::NONE).await;
-        assert_eq!(refused, Err(Failure::Unready(NodeId(3))));
+        assert_eq!(refused, Err(RequestError::MemberNotReady(NodeId(3))));
         let listens = [VOTER, VOTER, VOTER, LEARNER];
         assert!(change(torn(), &listens, RiskWaivers::NONE).await.is_ok());
     }
 
     #[tokio::test]
     async fn no_change_depends_on_a_member_that_answers_and_does_not_vote() {
-        let refused = Err(Failure::Unready(NodeId(3)));
+        let refused = Err(RequestError::MemberNotReady(NodeId(3)));
         for (before, after, is_done) in [
             (&[VOTER, VOTER, VOTER][..], &[VOTER, LEARNER, VOTER][..], false),
             (&[VOTER, VOTER, VOTER], &[VOTER; 4], false),
@@ -247,12 +247,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_leader_that_does_not_understand_leaves_it_to_what_this_node_sees() {
+    async fn without_a_leader_response_the_local_view_is_used() {
         let before = [VOTER, VOTER, VOTER, LEARNER];
         for (learner, seen) in [(Some(0), Some(0)), (None, None)] {
             let status = leader(&before, &[Some(100), Some(99), Some(99), learner]);
             let (requests, _silent) = open(Clock::start(), 8, status);
-            let told = requests.ask_how_far(&[NodeId(4)], Duration::from_millis(1)).await;
+            let told = requests.query_lag(&[NodeId(4)], Duration::from_millis(1)).await;
             assert_eq!(told, [seen]);
         }
     }

@@ -5,40 +5,40 @@ use paxos::{Input, Outcome, RequestId, Slot, TransferRejection, Time, RiskWaiver
 use quorum::{Configuration, NodeId};
 use storage::machine::CommandResult;
 
-use super::{Answer, Numbers, Reconfigured};
+use super::{CoreResponse, SequenceNumbers, ConfigChange};
 
 /// A request to the core.
-pub(super) trait Request: Sized {
+pub(super) trait CoreRequest: Sized {
     /// The response to a successful request.
     type Answer;
 
     /// Returns the request's sequence number. Commands have a sequence of their own.
-    const NUMBER: fn(&mut Numbers) -> RequestId = Numbers::apart;
+    const NUMBER: fn(&mut SequenceNumbers) -> RequestId = SequenceNumbers::next_other;
 
     /// Converts the request into an input for the core.
     fn input(self, id: RequestId, deadline: Time) -> Input;
 
     /// Extracts the typed response. Returns a response to another kind of request unchanged in `Err`.
-    fn read(answer: Answer) -> Result<Self::Answer, Answer>;
+    fn read(answer: CoreResponse) -> Result<Self::Answer, CoreResponse>;
 }
 
 /// An encoded command for the log.
-pub(super) struct Propose(pub(super) Bytes);
+pub(super) struct ProposeRequest(pub(super) Bytes);
 
-impl Request for Propose {
+impl CoreRequest for ProposeRequest {
     type Answer = CommandResult;
 
-    const NUMBER: fn(&mut Numbers) -> RequestId = Numbers::command;
+    const NUMBER: fn(&mut SequenceNumbers) -> RequestId = SequenceNumbers::next_command;
 
     fn input(self, id: RequestId, deadline: Time) -> Input {
         let payload = self.0;
         Input::Propose { id, payload, deadline }
     }
 
-    fn read(answer: Answer) -> Result<CommandResult, Answer> {
+    fn read(answer: CoreResponse) -> Result<CommandResult, CoreResponse> {
         match answer {
-            Answer::Applied(applied) => Ok(applied),
-            other @ Answer::Outcome(_) => Err(other),
+            CoreResponse::Applied(applied) => Ok(applied),
+            other @ CoreResponse::Outcome(_) => Err(other),
         }
     }
 }
@@ -47,16 +47,16 @@ impl Request for Propose {
 #[derive(Copy, Clone)]
 pub(super) struct ReadBarrier;
 
-impl Request for ReadBarrier {
+impl CoreRequest for ReadBarrier {
     type Answer = Slot;
 
     fn input(self, id: RequestId, deadline: Time) -> Input {
         Input::Read { id, deadline }
     }
 
-    fn read(answer: Answer) -> Result<Slot, Answer> {
+    fn read(answer: CoreResponse) -> Result<Slot, CoreResponse> {
         match answer {
-            Answer::Outcome(Outcome::Read(slot)) => Ok(slot),
+            CoreResponse::Outcome(Outcome::Read(slot)) => Ok(slot),
             other => Err(other),
         }
     }
@@ -64,9 +64,9 @@ impl Request for ReadBarrier {
 
 /// A query to the leader's node.
 #[derive(Clone)]
-pub(super) struct Ask(pub(super) Bytes);
+pub(super) struct LeaderQuery(pub(super) Bytes);
 
-impl Request for Ask {
+impl CoreRequest for LeaderQuery {
     type Answer = Bytes;
 
     fn input(self, id: RequestId, deadline: Time) -> Input {
@@ -74,22 +74,22 @@ impl Request for Ask {
         Input::Ask { id, question, deadline }
     }
 
-    fn read(answer: Answer) -> Result<Bytes, Answer> {
+    fn read(answer: CoreResponse) -> Result<Bytes, CoreResponse> {
         match answer {
-            Answer::Outcome(Outcome::Told(answer)) => Ok(answer),
+            CoreResponse::Outcome(Outcome::Told(answer)) => Ok(answer),
             other => Err(other),
         }
     }
 }
 
 /// A request to change the configuration.
-pub(super) struct Reconfigure(pub(super) Configuration, pub(super) RiskWaivers);
+pub(super) struct ReconfigureRequest(pub(super) Configuration, pub(super) RiskWaivers);
 
-impl Request for Reconfigure {
-    type Answer = Reconfigured;
+impl CoreRequest for ReconfigureRequest {
+    type Answer = ConfigChange;
 
     fn input(self, id: RequestId, deadline: Time) -> Input {
-        let Reconfigure(configuration, waivers) = self;
+        let ReconfigureRequest(configuration, waivers) = self;
         Input::Reconfigure {
             id,
             configuration,
@@ -98,28 +98,28 @@ impl Request for Reconfigure {
         }
     }
 
-    fn read(answer: Answer) -> Result<Reconfigured, Answer> {
+    fn read(answer: CoreResponse) -> Result<ConfigChange, CoreResponse> {
         match answer {
-            Answer::Outcome(Outcome::Reconfigured { epoch, slot, from }) => Ok(Reconfigured { epoch, slot, from }),
+            CoreResponse::Outcome(Outcome::Reconfigured { epoch, slot, from }) => Ok(ConfigChange { epoch, slot, from }),
             other => Err(other),
         }
     }
 }
 
 /// A request to transfer leadership to this node, or by default to the best candidate.
-pub(super) struct HandOver(pub(super) Option<NodeId>);
+pub(super) struct TransferRequest(pub(super) Option<NodeId>);
 
-impl Request for HandOver {
+impl CoreRequest for TransferRequest {
     type Answer = Result<NodeId, TransferRejection>;
 
     fn input(self, id: RequestId, _deadline: Time) -> Input {
         Input::HandOver { id, to: self.0 }
     }
 
-    fn read(answer: Answer) -> Result<Self::Answer, Answer> {
+    fn read(answer: CoreResponse) -> Result<Self::Answer, CoreResponse> {
         match answer {
-            Answer::Outcome(Outcome::HandedOver(node)) => Ok(Ok(node)),
-            Answer::Outcome(Outcome::Stays(reason)) => Ok(Err(reason)),
+            CoreResponse::Outcome(Outcome::HandedOver(node)) => Ok(Ok(node)),
+            CoreResponse::Outcome(Outcome::Stays(reason)) => Ok(Err(reason)),
             other => Err(other),
         }
     }

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 /// The response to a waiting request.
 #[derive(Debug)]
-pub enum Answer {
+pub enum CoreResponse {
     /// The command was applied.
     Applied(CommandResult),
     /// The core's outcome: for example, a read may be served, or the request failed.
@@ -21,18 +21,18 @@ pub enum Answer {
 /// different locks.
 const SHARDS: usize = 16;
 
-type Shard = HashMap<RequestId, oneshot::Sender<Answer>>;
+type RequestShard = HashMap<RequestId, oneshot::Sender<CoreResponse>>;
 
 /// The table of waiting requests. Dropping or closing it fails all of them.
 #[derive(Default)]
-pub struct Waiters {
-    shards: [Mutex<Shard>; SHARDS],
+pub struct PendingRequests {
+    shards: [Mutex<RequestShard>; SHARDS],
     closed: AtomicBool,
 }
 
-impl Waiters {
+impl PendingRequests {
     /// Registers a request. If the table is closed, the waiter fails at once.
-    pub(super) fn register(waiters: &Arc<Waiters>, id: RequestId) -> Waiter {
+    pub(super) fn register(waiters: &Arc<PendingRequests>, id: RequestId) -> PendingRequest {
         let (sender, receiver) = oneshot::channel();
         let mut shard = waiters.shard(id);
         // Read under the shard's lock, which `close` takes after setting the flag, so no waiter is missed.
@@ -41,7 +41,7 @@ impl Waiters {
             assert!(earlier.is_none(), "request {} is registered twice", id.0);
         }
         drop(shard);
-        Waiter {
+        PendingRequest {
             id,
             receiver,
             waiters: waiters.clone(),
@@ -51,7 +51,7 @@ impl Waiters {
 
     /// Completes a request whose command the applier has applied.
     pub fn applied(&self, id: RequestId, applied: CommandResult) {
-        self.answer(id, Answer::Applied(applied));
+        self.answer(id, CoreResponse::Applied(applied));
     }
 
     /// Returns whether a client still waits for this request.
@@ -62,7 +62,7 @@ impl Waiters {
 
     /// Completes a request with the core's outcome.
     pub fn outcome(&self, id: RequestId, outcome: Outcome) {
-        self.answer(id, Answer::Outcome(outcome));
+        self.answer(id, CoreResponse::Outcome(outcome));
     }
 
     /// Fails all pending and future requests, because the node is stopping.
@@ -85,7 +85,7 @@ impl Waiters {
         self.len() == 0
     }
 
-    fn answer(&self, id: RequestId, answer: Answer) {
+    fn answer(&self, id: RequestId, answer: CoreResponse) {
         // Remove the entry first, so that the waker runs without the lock.
         let waiting = self.shard(id).remove(&id);
         if let Some(sender) = waiting {
@@ -94,34 +94,34 @@ impl Waiters {
         }
     }
 
-    fn shard(&self, id: RequestId) -> MutexGuard<'_, Shard> {
+    fn shard(&self, id: RequestId) -> MutexGuard<'_, RequestShard> {
         lock(&self.shards[id.0 as usize % SHARDS])
     }
 }
 
 /// Locks a shard. Poisoning is ignored, because the map stays valid after a panic.
-fn lock(shard: &Mutex<Shard>) -> MutexGuard<'_, Shard> {
+fn lock(shard: &Mutex<RequestShard>) -> MutexGuard<'_, RequestShard> {
     shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The registration of one request, removed when this is dropped.
-pub(super) struct Waiter {
+pub(super) struct PendingRequest {
     id: RequestId,
-    receiver: oneshot::Receiver<Answer>,
-    waiters: Arc<Waiters>,
+    receiver: oneshot::Receiver<CoreResponse>,
+    waiters: Arc<PendingRequests>,
     answered: bool,
 }
 
-impl Waiter {
+impl PendingRequest {
     /// Waits for the response. Returns `None` if the node is stopping.
-    pub(super) async fn answer(&mut self) -> Option<Answer> {
+    pub(super) async fn answer(&mut self) -> Option<CoreResponse> {
         let answer = (&mut self.receiver).await.ok();
         self.answered = true;
         answer
     }
 }
 
-impl Drop for Waiter {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         if !self.answered {
             self.waiters.shard(self.id).remove(&self.id);

@@ -20,7 +20,7 @@ mod pace;
 mod report;
 mod share;
 
-pub use share::{Cost, Share, Turn};
+pub use share::{RequestCost, KeyspaceThrottle, AdmissionPermit};
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::sync_channel;
@@ -33,79 +33,79 @@ use tokio::runtime::Handle;
 use tracing::warn;
 use transport::{Class, Transport};
 
-use pace::{Demand, Pace};
-use report::{REPORTS_SINCE, Report};
-use share::Account;
+use pace::{KeyspaceDemand, AdmissionRate};
+use report::{REPORTS_SINCE, DemandReport};
+use share::ThrottleState;
 
 /// How often demand is measured.
-const ROUND: Duration = Duration::from_millis(50);
+const MEASURE_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the runtime's scheduling delay is probed while a keyspace is throttled.
-const PROBE: Duration = Duration::from_millis(2);
+const PROBE_INTERVAL: Duration = Duration::from_millis(2);
 /// How long a keyspace counts as active after its last request.
-const ACTIVE: Duration = Duration::from_secs(2);
+const ACTIVITY_WINDOW: Duration = Duration::from_secs(2);
 /// How long a peer's report stays valid. Reports are sent four times per second.
-const HEARD: Duration = Duration::from_secs(1);
+const REPORT_TTL: Duration = Duration::from_secs(1);
 
 /// Divides the CPU between the keyspaces of a node. Clones share the same state.
 #[derive(Clone, Default)]
-pub struct Shares(Arc<Mutex<Ledger>>);
+pub struct FairScheduler(Arc<Mutex<SchedulerState>>);
 
 #[derive(Default)]
-struct Ledger {
-    logs: BTreeMap<ClusterId, Measured>,
+struct SchedulerState {
+    logs: BTreeMap<ClusterId, KeyspaceLoad>,
     /// The last report of each peer, and when it arrived.
-    heard: BTreeMap<NodeId, (Report, Instant)>,
+    peer_reports: BTreeMap<NodeId, (DemandReport, Instant)>,
     /// Whether the scheduler thread is running.
-    watched: bool,
+    thread_started: bool,
 }
 
 /// The load of a keyspace at the last measurement.
-struct Measured {
-    account: Weak<Account>,
-    demand: Demand,
+struct KeyspaceLoad {
+    account: Weak<ThrottleState>,
+    demand: KeyspaceDemand,
     /// The time of the last measurement that saw a request.
     used: Option<Instant>,
 }
 
-impl Shares {
-    fn ledger(&self) -> MutexGuard<'_, Ledger> {
+impl FairScheduler {
+    fn lock(&self) -> MutexGuard<'_, SchedulerState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Registers a keyspace until its throttle is dropped. Must be called within the tokio runtime.
-    pub fn join(&self, log: ClusterId, share: &Share) {
-        let mut ledger = self.ledger();
-        let measured = Measured {
+    pub fn join(&self, log: ClusterId, share: &KeyspaceThrottle) {
+        let mut lock = self.lock();
+        let measured = KeyspaceLoad {
             account: share.account(),
-            demand: Demand::default(),
+            demand: KeyspaceDemand::default(),
             used: None,
         };
-        ledger.logs.insert(log, measured);
-        if ledger.logs.len() > 1 && !ledger.watched {
+        lock.logs.insert(log, measured);
+        if lock.logs.len() > 1 && !lock.thread_started {
             let (shares, runtime) = (Arc::downgrade(&self.0), Handle::current());
             let thread = std::thread::Builder::new().name("shares".to_owned());
-            match thread.spawn(move || watch(&shares, &runtime)) {
-                Ok(_) => ledger.watched = true,
+            match thread.spawn(move || run_scheduler(&shares, &runtime)) {
+                Ok(_) => lock.thread_started = true,
                 Err(error) => warn!(%error, "failed to start the throttling thread, busy keyspaces may delay others"),
             }
         }
     }
 
     /// Stores a peer's frame if it is a demand report, and returns whether it was one.
-    pub(crate) fn hear(&self, from: NodeId, frame: &[u8]) -> bool {
-        let report = Report::decode(frame);
+    pub(crate) fn receive_report(&self, from: NodeId, frame: &[u8]) -> bool {
+        let report = DemandReport::decode(frame);
         report.is_some_and(|report| {
-            self.ledger().heard.insert(from, (report, Instant::now()));
+            self.lock().peer_reports.insert(from, (report, Instant::now()));
             true
         })
     }
 
     /// Sends the demand of this node's quietest active keyspace to `peers`. `cluster` is the log ID of `default`, whose
     /// driver receives the report.
-    pub(crate) fn tell(&self, cluster: ClusterId, peers: impl Iterator<Item = NodeId>, transport: &Transport) {
-        let ledger = self.ledger();
-        let quietest = ledger.active(Instant::now()).min_by_key(|own| own.demand.crowd);
-        drop(ledger);
+    pub(crate) fn send_report(&self, cluster: ClusterId, peers: impl Iterator<Item = NodeId>, transport: &Transport) {
+        let lock = self.lock();
+        let quietest = lock.active(Instant::now()).min_by_key(|own| own.demand.concurrency);
+        drop(lock);
         let Some(report) = quietest else { return };
         for peer in peers.filter(|peer| transport.wire_version(*peer) >= Some(REPORTS_SINCE)) {
             transport.send(peer, Class::Control, report.encode(cluster));
@@ -113,12 +113,12 @@ impl Shares {
     }
 }
 
-impl Ledger {
+impl SchedulerState {
     /// Returns the keyspaces that have active clients on this node.
-    fn active(&self, now: Instant) -> impl Iterator<Item = Report> {
+    fn active(&self, now: Instant) -> impl Iterator<Item = DemandReport> {
         let logs = self.logs.iter();
-        let active = logs.filter(move |(_, own)| own.used.is_some_and(|used| now < used + ACTIVE));
-        active.map(|(log, own)| Report {
+        let active = logs.filter(move |(_, own)| own.used.is_some_and(|used| now < used + ACTIVITY_WINDOW));
+        active.map(|(log, own)| DemandReport {
             log: *log,
             demand: own.demand,
         })
@@ -126,19 +126,19 @@ impl Ledger {
 
     /// Measures the demand over the last interval, which lasted `took`. Returns the keyspaces to throttle, and the
     /// minimum rate that they are owed.
-    fn measure(&mut self, now: Instant, took: Duration) -> (Vec<Arc<Account>>, f64) {
+    fn measure(&mut self, now: Instant, took: Duration) -> (Vec<Arc<ThrottleState>>, f64) {
         self.logs.retain(|_, own| {
             let Some(account) = own.account.upgrade() else {
                 return false;
             };
             let (crowd, units) = account.take_demand();
-            own.demand.follow(crowd, units, took);
+            own.demand.update(crowd, units, took);
             own.used = (units > 0).then_some(now).or(own.used);
             true
         });
-        self.heard.retain(|_, (_, at)| now < *at + HEARD);
-        let elsewhere = self.heard.values().map(|(report, _)| *report);
-        let all: Vec<Report> = self.active(now).chain(elsewhere).collect();
+        self.peer_reports.retain(|_, (_, at)| now < *at + REPORT_TTL);
+        let elsewhere = self.peer_reports.values().map(|(report, _)| *report);
+        let all: Vec<DemandReport> = self.active(now).chain(elsewhere).collect();
         let (mut busy, mut least) = (Vec::new(), 0.0_f64);
         for (log, own) in &self.logs {
             let Some(account) = own.account.upgrade() else { continue };
@@ -155,31 +155,31 @@ impl Ledger {
     }
 
     /// Returns the highest admission rate of any keyspace on this node.
-    fn most(&self) -> f64 {
+    fn max_rate(&self) -> f64 {
         self.logs.values().map(|own| own.demand.rate).fold(0.0, f64::max)
     }
 }
 
 /// The scheduler thread: keeps adjusting the rate of busy keyspaces for as long as the node runs.
-fn watch(shares: &Weak<Mutex<Ledger>>, runtime: &Handle) {
-    let (mut pace, mut last) = (None::<Pace>, Instant::now());
-    while let Some(shares) = shares.upgrade().map(Shares) {
+fn run_scheduler(shares: &Weak<Mutex<SchedulerState>>, runtime: &Handle) {
+    let (mut pace, mut last) = (None::<AdmissionRate>, Instant::now());
+    while let Some(shares) = shares.upgrade().map(FairScheduler) {
         let now = Instant::now();
-        let mut ledger = shares.ledger();
-        let (busy, least) = ledger.measure(now, now - std::mem::replace(&mut last, now));
-        let most = ledger.most();
-        drop(ledger);
+        let mut lock = shares.lock();
+        let (busy, least) = lock.measure(now, now - std::mem::replace(&mut last, now));
+        let max_rate = lock.max_rate();
+        drop(lock);
         if busy.is_empty() {
             pace = None;
-            std::thread::sleep(ROUND);
+            std::thread::sleep(MEASURE_INTERVAL);
             continue;
         }
-        let pace = pace.get_or_insert_with(|| Pace::new(most));
-        while now.elapsed() < ROUND {
+        let pace = pace.get_or_insert_with(|| AdmissionRate::new(max_rate));
+        while now.elapsed() < MEASURE_INTERVAL {
             let Some(lag) = probe(runtime) else { return };
-            pace.note(lag, least, most);
+            pace.adjust(lag, least, max_rate);
             busy.iter().for_each(|account| account.set_pace(Some(pace.rate())));
-            std::thread::sleep(PROBE);
+            std::thread::sleep(PROBE_INTERVAL);
         }
     }
 }
@@ -200,28 +200,28 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_busy_keyspace_takes_turns_while_a_quiet_one_has_clients_here_or_at_a_peer() {
-        let (quiet, busy) = (Share::new(&Registry::new()), Share::new(&Registry::new()));
-        let shares = Shares::default();
+    async fn a_busy_keyspace_is_throttled_while_a_quiet_one_has_clients_here_or_at_a_peer() {
+        let (quiet, busy) = (KeyspaceThrottle::new(&Registry::new()), KeyspaceThrottle::new(&Registry::new()));
+        let shares = FairScheduler::default();
         // Keep the scheduler thread from starting, because the test takes the measurements itself.
-        shares.ledger().watched = true;
+        shares.lock().thread_started = true;
         shares.join(ClusterId(1), &quiet);
         shares.join(ClusterId(2), &busy);
-        let paced = |after: Duration| shares.ledger().measure(Instant::now() + after, ROUND).0.len();
+        let paced = |after: Duration| shares.lock().measure(Instant::now() + after, MEASURE_INTERVAL).0.len();
         let mut turns = Vec::new();
         for _ in 0..100 {
-            turns.push(busy.admit(Cost::Write(10), ACTIVE).await);
+            turns.push(busy.admit(RequestCost::Write(10), ACTIVITY_WINDOW).await);
         }
         assert_eq!(paced(Duration::ZERO), 0, "it is alone");
-        drop(quiet.admit(Cost::Read, ACTIVE).await);
-        assert_eq!((paced(Duration::ZERO), paced(ACTIVE / 2), paced(2 * ACTIVE)), (1, 1, 0));
-        let shares = Shares::default();
+        drop(quiet.admit(RequestCost::Read, ACTIVITY_WINDOW).await);
+        assert_eq!((paced(Duration::ZERO), paced(ACTIVITY_WINDOW / 2), paced(2 * ACTIVITY_WINDOW)), (1, 1, 0));
+        let shares = FairScheduler::default();
         shares.join(ClusterId(2), &busy);
         for (log, paced) in [(2, 0), (1, 1)] {
-            let (log, demand) = (ClusterId(log), Demand::default());
-            assert!(shares.hear(NodeId(2), &Report { log, demand }.encode(ClusterId(1))));
-            assert_eq!(shares.ledger().measure(Instant::now(), ROUND).0.len(), paced, "{log:?}");
+            let (log, demand) = (ClusterId(log), KeyspaceDemand::default());
+            assert!(shares.receive_report(NodeId(2), &DemandReport { log, demand }.encode(ClusterId(1))));
+            assert_eq!(shares.lock().measure(Instant::now(), MEASURE_INTERVAL).0.len(), paced, "{log:?}");
         }
-        assert!(!shares.hear(NodeId(2), &[0; 40]));
+        assert!(!shares.receive_report(NodeId(2), &[0; 40]));
     }
 }

@@ -33,15 +33,15 @@ use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::mpsc;
 
-use crate::guard::StateGuard;
+use crate::guard::StateErrorHandler;
 use crate::metrics::SnapshotMetrics;
 
-pub use progress::Progress;
-use sink::Sink;
-use sources::Sources;
+pub use progress::SnapshotProgress;
+use sink::SnapshotReceiver;
+use sources::SnapshotSenders;
 
 /// Everything that the snapshot threads need.
-pub struct Parts {
+pub struct SnapshotContext {
     /// The state from which snapshots are served.
     pub reader: Reader<RocksTables>,
     /// The data directory, in which a fetched state is built.
@@ -63,26 +63,26 @@ pub struct Parts {
     /// The metrics.
     pub metrics: SnapshotMetrics,
     /// Handles a damaged state.
-    pub guard: StateGuard,
+    pub guard: StateErrorHandler,
     /// The progress, for the status.
-    pub progress: Arc<Progress>,
+    pub progress: Arc<SnapshotProgress>,
 }
 
 /// The driver's handle to the snapshot threads. Dropping it stops and joins them.
-pub struct Snapshots {
-    sources: Sources,
-    sink: Sink,
-    progress: Arc<Progress>,
+pub struct SnapshotManager {
+    sources: SnapshotSenders,
+    sink: SnapshotReceiver,
+    progress: Arc<SnapshotProgress>,
     driver: mpsc::Sender<Input>,
 }
 
-impl Snapshots {
+impl SnapshotManager {
     /// Starts the thread that receives pieces. The threads that serve snapshots start on demand.
-    pub fn start(parts: Parts) -> std::io::Result<Snapshots> {
+    pub fn start(parts: SnapshotContext) -> std::io::Result<SnapshotManager> {
         let (progress, driver) = (parts.progress.clone(), parts.driver.clone());
-        let sink = Sink::start(&parts)?;
-        Ok(Snapshots {
-            sources: Sources::new(parts),
+        let sink = SnapshotReceiver::start(&parts)?;
+        Ok(SnapshotManager {
+            sources: SnapshotSenders::new(parts),
             sink,
             progress,
             driver,
@@ -93,20 +93,20 @@ impl Snapshots {
     /// runtime.
     pub fn read(&mut self, peer: MemberId, snapshot: Option<SnapshotId>, from: u64, count: u64) {
         if !self.sources.read(peer, snapshot, from, count) {
-            self.answer(Input::SnapshotGone { peer, snapshot });
+            self.send_to_core(Input::SnapshotGone { peer, snapshot });
         }
     }
 
     /// Executes [`paxos::Output::StageSnapshot`].
     pub fn stage(&self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) {
         if !self.sink.stage(snapshot, number, last, payload) {
-            self.answer(Input::SnapshotRefused { snapshot });
+            self.send_to_core(Input::SnapshotRefused { snapshot });
         }
     }
 
     /// Records that the first piece of a snapshot has arrived from `peer`.
     pub fn begin(&self, peer: NodeId) {
-        self.progress.comes_from(peer);
+        self.progress.set_sender(peer);
     }
 
     /// Discards the snapshot from `peer`, which the core has abandoned. `applied` is the core's last applied slot.
@@ -123,7 +123,7 @@ impl Snapshots {
 
     /// Sends an input to the core through its channel, because the core must not be stepped while its outputs are being
     /// executed.
-    fn answer(&self, input: Input) {
+    fn send_to_core(&self, input: Input) {
         let driver = self.driver.clone();
         // A closed channel means that the node is stopping.
         tokio::spawn(async move { drop(driver.send(input).await) });

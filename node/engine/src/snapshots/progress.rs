@@ -11,20 +11,20 @@ use status::SnapshotTransferStatus;
 use storage::snapshot::SnapshotError;
 
 /// A transfer counts as stalled after this long without a piece.
-pub(super) const STANDSTILL: Duration = Duration::from_secs(10);
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of the incoming snapshot. The receiving thread writes it, and other threads read it.
 #[derive(Default)]
-pub struct Progress {
+pub struct SnapshotProgress {
     /// The node that most recently sent a first piece.
     from: AtomicU64,
-    fetching: Mutex<Option<Fetching>>,
-    failures: Mutex<Failures>,
+    fetching: Mutex<Option<IncomingTransfer>>,
+    failures: Mutex<FailedAttempts>,
 }
 
 /// The attempts that have failed since this node last applied a slot.
 #[derive(Default)]
-struct Failures {
+struct FailedAttempts {
     applied: Slot,
     count: u32,
     /// The reason why the last attempt failed.
@@ -38,7 +38,7 @@ struct Failures {
 }
 
 #[derive(Copy, Clone)]
-struct Fetching {
+struct IncomingTransfer {
     from: u64,
     slot: Slot,
     begun: Instant,
@@ -50,14 +50,14 @@ struct Fetching {
     complete: bool,
 }
 
-impl Progress {
+impl SnapshotProgress {
     /// Records that this node rejected a piece.
-    pub(super) fn refuse(&self, error: &SnapshotError) {
+    pub(super) fn record_rejection(&self, error: &SnapshotError) {
         self.failures().refusal = error.to_string();
     }
 
     /// Records that the next piece would reach the disk reserve.
-    pub(super) fn lack_space(&self, error: &NoSpaceError) {
+    pub(super) fn record_no_space(&self, error: &NoSpaceError) {
         self.failures().lack = Some(error.clone());
     }
 
@@ -76,7 +76,7 @@ impl Progress {
             .map(|lack| format!(" ({lack})"))
             .unwrap_or_default();
         if failures.applied != applied {
-            *failures = Failures::default();
+            *failures = FailedAttempts::default();
         }
         failures.reason = match reason {
             SnapshotAbortReason::Overtaken => return,
@@ -97,31 +97,31 @@ impl Progress {
     /// Returns why this node is not getting the snapshot that it needs; `None` if it needs none or the transfer is
     /// advancing. `applied` is the last applied slot.
     #[must_use]
-    pub fn trouble(&self, applied: Slot) -> Option<String> {
+    pub fn problem(&self, applied: Slot) -> Option<String> {
         let bytes = self.lock().map_or(0, |fetching| fetching.bytes);
-        let standstill = self.standstill();
+        let stall_reason = self.stall_reason();
         let failures = self.failures();
         let persist = failures.count > 0 && failures.applied == applied && bytes <= failures.furthest;
         let failed = persist.then(|| format!("attempt {} has failed: {}", failures.count, failures.reason));
-        failed.or(standstill)
+        failed.or(stall_reason)
     }
 
     /// Returns a description of the stall if the current transfer is stalled.
-    pub(super) fn standstill(&self) -> Option<String> {
+    pub(super) fn stall_reason(&self) -> Option<String> {
         let fetching = self.lock().filter(|fetching| !fetching.complete)?;
         let (from, silence) = (fetching.from, fetching.heard.elapsed());
-        (silence >= STANDSTILL).then(|| format!("no data received from node {from} for {} s", silence.as_secs()))
+        (silence >= STALL_TIMEOUT).then(|| format!("no data received from node {from} for {} s", silence.as_secs()))
     }
 
     /// Records the sender of the next snapshot.
-    pub fn comes_from(&self, node: NodeId) {
+    pub fn set_sender(&self, node: NodeId) {
         self.from.store(node.0, Ordering::Relaxed);
     }
 
     /// Starts tracking a snapshot of this slot.
     pub(super) fn begin(&self, slot: Slot) {
         self.failures().lack = None;
-        *self.lock() = Some(Fetching {
+        *self.lock() = Some(IncomingTransfer {
             from: self.from.load(Ordering::Relaxed),
             slot,
             begun: Instant::now(),
@@ -134,7 +134,7 @@ impl Progress {
     }
 
     /// Records the rows and bytes received so far.
-    pub(super) fn take(&self, (rows, bytes): (u64, u64), estimated_rows: u64) {
+    pub(super) fn record_received(&self, (rows, bytes): (u64, u64), estimated_rows: u64) {
         if let Some(fetching) = &mut *self.lock() {
             (fetching.rows, fetching.bytes, fetching.estimated_rows) = (rows, bytes, estimated_rows);
             fetching.heard = Instant::now();
@@ -143,7 +143,7 @@ impl Progress {
 
     /// Records that the whole snapshot is verified and durable.
     pub(super) fn complete(&self) {
-        *self.failures() = Failures::default();
+        *self.failures() = FailedAttempts::default();
         if let Some(fetching) = &mut *self.lock() {
             fetching.complete = true;
         }
@@ -151,22 +151,22 @@ impl Progress {
 
     /// Returns the progress, or `None` if no snapshot is being fetched.
     #[must_use]
-    pub fn now(&self) -> Option<SnapshotTransferStatus> {
+    pub fn get(&self) -> Option<SnapshotTransferStatus> {
         let fetching = (*self.lock())?;
-        Some(fetching.say(fetching.begun.elapsed()))
+        Some(fetching.to_status(fetching.begun.elapsed()))
     }
 
-    fn failures(&self) -> MutexGuard<'_, Failures> {
+    fn failures(&self) -> MutexGuard<'_, FailedAttempts> {
         self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Fetching>> {
+    fn lock(&self) -> MutexGuard<'_, Option<IncomingTransfer>> {
         self.fetching.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Fetching {
-    fn say(&self, after: Duration) -> SnapshotTransferStatus {
+impl IncomingTransfer {
+    fn to_status(&self, after: Duration) -> SnapshotTransferStatus {
         // Cap at 99 %, because the estimated size may be too low.
         let part = (self.rows as f64 / self.estimated_rows.max(1) as f64).min(0.99);
         let estimated = if part > 0.0 { self.bytes as f64 / part } else { 0.0 };
@@ -187,42 +187,42 @@ mod tests {
 
     #[test]
     fn progress_is_a_guess_until_it_is_complete() {
-        let progress = Progress::default();
-        assert_eq!(progress.now(), None);
-        progress.comes_from(NodeId(3));
+        let progress = SnapshotProgress::default();
+        assert_eq!(progress.get(), None);
+        progress.set_sender(NodeId(3));
         progress.begin(Slot(9));
         assert_eq!(
-            progress.now().map(|now| (now.from, now.slot, now.percent)),
+            progress.get().map(|now| (now.from, now.slot, now.percent)),
             Some((3, 9, 0))
         );
-        progress.take((50, 1000), 200);
-        let now = progress.now().expect("it has begun");
+        progress.record_received((50, 1000), 200);
+        let now = progress.get().expect("it has begun");
         assert_eq!((now.bytes, now.estimated_bytes, now.percent), (1000, 4000, 25));
-        progress.take((300, 6000), 200);
-        assert_eq!(progress.now().map(|now| now.percent), Some(99));
+        progress.record_received((300, 6000), 200);
+        assert_eq!(progress.get().map(|now| now.percent), Some(99));
         progress.complete();
-        let now = progress.now().expect("it has begun");
+        let now = progress.get().expect("it has begun");
         assert_eq!((now.estimated_bytes, now.percent), (6000, 100));
     }
 
     #[test]
-    fn a_copy_that_does_not_advance_has_a_reason_until_it_does() {
-        let progress = Progress::default();
+    fn a_stalled_transfer_reports_a_reason_until_it_advances() {
+        let progress = SnapshotProgress::default();
         let attempt = |bytes| {
-            progress.comes_from(NodeId(3));
+            progress.set_sender(NodeId(3));
             progress.begin(Slot(9));
-            progress.take((1, bytes), 200);
+            progress.record_received((1, bytes), 200);
         };
-        let trouble = |applied| progress.trouble(Slot(applied)).unwrap_or_default();
+        let trouble = |applied| progress.problem(Slot(applied)).unwrap_or_default();
         attempt(1000);
         assert_eq!(trouble(2), "");
-        progress.lock().as_mut().expect("it has begun").heard -= STANDSTILL;
+        progress.lock().as_mut().expect("it has begun").heard -= STALL_TIMEOUT;
         assert!(trouble(2).starts_with("no data received from node 3"));
         progress.fail(NodeId(3), SnapshotAbortReason::Silent, Slot(2));
-        assert_eq!(progress.now(), None);
+        assert_eq!(progress.get(), None);
         attempt(1000);
         assert!(trouble(2).starts_with("attempt 1 has failed: node 3 has stopped sending"));
-        progress.refuse(&SnapshotError::Newer { found: 9 });
+        progress.record_rejection(&SnapshotError::Newer { found: 9 });
         progress.fail(NodeId(3), SnapshotAbortReason::Refused, Slot(2));
         assert!(trouble(2).starts_with("attempt 2") && trouble(2).contains("format 9"));
         assert_eq!(trouble(3), "", "the log has brought what was missing");

@@ -14,23 +14,23 @@ use storage::snapshot::{PieceJoiner, RocksSink, RocksSinkOptions, SnapshotError,
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
 
-use super::progress::STANDSTILL;
-use super::{Parts, Progress};
+use super::progress::STALL_TIMEOUT;
+use super::{SnapshotContext, SnapshotProgress};
 use crate::metrics::SnapshotMetrics;
 
 /// Maximum number of pieces that wait for the disk; the core requests fewer at a time.
 const MAX_PIECES: usize = 32;
 
 /// How often the progress is logged.
-const TELL: Duration = Duration::from_secs(5);
+const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The handle of the receiving thread. Dropping it lets the thread finish its queued pieces, and joins it.
-pub(super) struct Sink {
-    jobs: Option<SyncSender<Job>>,
+pub(super) struct SnapshotReceiver {
+    jobs: Option<SyncSender<ReceiverJob>>,
     thread: Option<JoinHandle<()>>,
 }
 
-enum Job {
+enum ReceiverJob {
     Stage {
         snapshot: SnapshotId,
         number: u64,
@@ -40,11 +40,11 @@ enum Job {
     Abandon,
 }
 
-impl Sink {
-    pub(super) fn start(parts: &Parts) -> std::io::Result<Sink> {
+impl SnapshotReceiver {
+    pub(super) fn start(parts: &SnapshotContext) -> std::io::Result<SnapshotReceiver> {
         let (jobs, queue) = sync_channel(MAX_PIECES);
         let options = RocksSinkOptions::new(parts.state);
-        let work = SinkThread {
+        let work = ReceiverThread {
             dir: parts.dir.clone(),
             reserve: DiskReserve::new(&parts.dir, parts.reserve_bytes),
             identity: parts.identity.clone(),
@@ -57,7 +57,7 @@ impl Sink {
         let thread = std::thread::Builder::new()
             .name("snapshot-sink".to_owned())
             .spawn(move || span.in_scope(|| work.run(&queue, &options)))?;
-        Ok(Sink {
+        Ok(SnapshotReceiver {
             jobs: Some(jobs),
             thread: Some(thread),
         })
@@ -65,7 +65,7 @@ impl Sink {
 
     /// Queues the next piece; returns false if the queue is full.
     pub(super) fn stage(&self, snapshot: SnapshotId, number: u64, last: bool, payload: Bytes) -> bool {
-        let job = Job::Stage {
+        let job = ReceiverJob::Stage {
             snapshot,
             number,
             last,
@@ -77,12 +77,12 @@ impl Sink {
     /// Discards the staged pieces. If the queue is full, the next snapshot or the next start removes them.
     pub(super) fn abandon(&self) {
         if let Some(jobs) = &self.jobs {
-            let _ = jobs.try_send(Job::Abandon);
+            let _ = jobs.try_send(ReceiverJob::Abandon);
         }
     }
 }
 
-impl Drop for Sink {
+impl Drop for SnapshotReceiver {
     fn drop(&mut self) {
         drop(self.jobs.take());
         if let Some(thread) = self.thread.take() {
@@ -93,14 +93,14 @@ impl Drop for Sink {
 }
 
 /// The state of the receiving thread.
-struct SinkThread {
+struct ReceiverThread {
     dir: PathBuf,
     reserve: DiskReserve,
     identity: Identity,
     cluster: ClusterId,
     driver: mpsc::Sender<Input>,
     metrics: SnapshotMetrics,
-    progress: Arc<Progress>,
+    progress: Arc<SnapshotProgress>,
 }
 
 /// The reason why a piece could not be staged.
@@ -113,19 +113,19 @@ enum StageError {
 }
 
 /// The snapshot being received.
-struct Current<'o> {
+struct IncomingSnapshot<'o> {
     snapshot: SnapshotId,
     joiner: PieceJoiner,
     staging: SnapshotStager<RocksSink<'o>>,
     begun: Instant,
-    told: Instant,
+    last_logged: Instant,
 }
 
-impl SinkThread {
-    fn run(self, queue: &Receiver<Job>, options: &RocksSinkOptions) {
-        let mut current: Option<Current<'_>> = None;
+impl ReceiverThread {
+    fn run(self, queue: &Receiver<ReceiverJob>, options: &RocksSinkOptions) {
+        let mut current: Option<IncomingSnapshot<'_>> = None;
         while let Some(job) = self.next(queue, current.is_some()) {
-            let Job::Stage {
+            let ReceiverJob::Stage {
                 snapshot,
                 number,
                 last,
@@ -143,8 +143,8 @@ impl SinkThread {
                     warn!(slot = %snapshot.slot, number, %error, "snapshot piece rejected, discarding the snapshot");
                     current = None;
                     match &error {
-                        StageError::Snapshot(error) => self.progress.refuse(error),
-                        StageError::NoSpace(error) => self.progress.lack_space(error),
+                        StageError::Snapshot(error) => self.progress.record_rejection(error),
+                        StageError::NoSpace(error) => self.progress.record_no_space(error),
                     }
                     self.discard();
                     Input::SnapshotRefused { snapshot }
@@ -159,14 +159,14 @@ impl SinkThread {
 
     /// Waits for the next job, and returns `None` when the driver is gone. While `fetching`, a stalled transfer is
     /// logged.
-    fn next(&self, queue: &Receiver<Job>, fetching: bool) -> Option<Job> {
+    fn next(&self, queue: &Receiver<ReceiverJob>, fetching: bool) -> Option<ReceiverJob> {
         if !fetching {
             return queue.recv().ok();
         }
         loop {
-            match queue.recv_timeout(STANDSTILL) {
+            match queue.recv_timeout(STALL_TIMEOUT) {
                 Err(RecvTimeoutError::Timeout) => {
-                    if let Some(reason) = self.progress.standstill() {
+                    if let Some(reason) = self.progress.stall_reason() {
                         warn!(%reason, "snapshot transfer stalled");
                     }
                 }
@@ -177,7 +177,7 @@ impl SinkThread {
 
     fn stage<'o>(
         &self,
-        current: &mut Option<Current<'o>>,
+        current: &mut Option<IncomingSnapshot<'o>>,
         options: &'o RocksSinkOptions,
         snapshot: SnapshotId,
         number: u64,
@@ -190,12 +190,12 @@ impl SinkThread {
             let sink = RocksSink::begin(&self.dir, &self.identity, options).map_err(SnapshotError::from)?;
             let now = Instant::now();
             self.progress.begin(snapshot.slot);
-            *current = Some(Current {
+            *current = Some(IncomingSnapshot {
                 snapshot,
                 joiner: PieceJoiner::default(),
                 staging: SnapshotStager::new(self.cluster, snapshot.slot, sink),
                 begun: now,
-                told: now,
+                last_logged: now,
             });
         }
         let Some(taking) = current.as_mut().filter(|taking| taking.snapshot == snapshot) else {
@@ -215,10 +215,10 @@ impl SinkThread {
             .into());
         }
         let estimated = taking.staging.header().map_or(0, |header| header.estimated_rows);
-        self.progress.take(taking.staging.taken(), estimated);
-        if taking.told.elapsed() >= TELL {
-            taking.told = Instant::now();
-            self.tell();
+        self.progress.record_received(taking.staging.taken(), estimated);
+        if taking.last_logged.elapsed() >= PROGRESS_LOG_INTERVAL {
+            taking.last_logged = Instant::now();
+            self.log_progress();
         }
         if last && let Some(taken) = current.take() {
             let (_, summary) = taken.staging.finish()?;
@@ -231,8 +231,8 @@ impl SinkThread {
         Ok(())
     }
 
-    fn tell(&self) {
-        if let Some(now) = self.progress.now() {
+    fn log_progress(&self) {
+        if let Some(now) = self.progress.get() {
             info!(
                 slot = now.slot,
                 percent = now.percent,

@@ -16,32 +16,32 @@ use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
 use transport::frames::MAX_FRAME;
 
-use super::Parts;
-use crate::guard::StateGuard;
+use super::SnapshotContext;
+use crate::guard::StateErrorHandler;
 use crate::metrics::SnapshotMetrics;
 
 /// Maximum number of snapshots served at the same time; each keeps old versions of changed data on the disk.
 const MAX_SERVED: usize = 4;
 
 /// A snapshot is closed after this time without a request.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Maximum number of requests that wait for one thread. The peer repeats dropped ones.
-const MAX_QUESTIONS: usize = 4;
+const MAX_QUEUED_REQUESTS: usize = 4;
 
 /// A repeated first request reuses the peer's snapshot if at most this many of its pieces were requested.
-const HARDLY_READ: u64 = 8;
+const MAX_REUSE_PIECES: u64 = 8;
 
 /// The maximum age of a snapshot that is reused in this way.
-const FRESH: Duration = Duration::from_secs(30);
+const MAX_REUSE_AGE: Duration = Duration::from_secs(30);
 
 /// The largest piece that fits into a frame together with its envelope. Larger pieces are sent in slices.
-const WHOLE: usize = MAX_FRAME - 4096;
+const MAX_PIECE_BYTES: usize = MAX_FRAME - 4096;
 
 /// The snapshots being served.
-pub(super) struct Sources {
-    told: SourceParts,
-    served: BTreeMap<u64, Transfer>,
+pub(super) struct SnapshotSenders {
+    context: SenderContext,
+    served: BTreeMap<u64, OutgoingSnapshot>,
     /// Threads that may still run, also for closed snapshots.
     threads: Vec<JoinHandle<()>>,
     /// The serial number of the last snapshot.
@@ -51,35 +51,35 @@ pub(super) struct Sources {
 
 /// The context that each sending thread gets a clone of.
 #[derive(Clone)]
-struct SourceParts {
+struct SenderContext {
     reader: Reader<RocksTables>,
     origin: SnapshotOrigin,
     rate_limit: RateLimit,
     driver: mpsc::Sender<Input>,
     metrics: SnapshotMetrics,
-    guard: StateGuard,
+    guard: StateErrorHandler,
 }
 
-struct Transfer {
+struct OutgoingSnapshot {
     peer: MemberId,
     begun: Instant,
     /// One past the highest piece number requested so far.
     asked: u64,
-    questions: SyncSender<PiecesWanted>,
+    piece_requests: SyncSender<PieceRequest>,
     /// Set when the sending thread has exited.
     ended: Arc<AtomicBool>,
 }
 
 /// A request to read the pieces `from .. from + count`.
-struct PiecesWanted {
+struct PieceRequest {
     from: u64,
     count: u64,
 }
 
-impl Sources {
-    pub(super) fn new(parts: Parts) -> Sources {
-        Sources {
-            told: SourceParts {
+impl SnapshotSenders {
+    pub(super) fn new(parts: SnapshotContext) -> SnapshotSenders {
+        SnapshotSenders {
+            context: SenderContext {
                 reader: parts.reader,
                 origin: parts.origin,
                 rate_limit: parts.rate_limit,
@@ -100,7 +100,7 @@ impl Sources {
         self.threads.retain(|thread| !thread.is_finished());
         let serial = match snapshot {
             Some(snapshot) => snapshot.serial,
-            None => match self.hardly_read(peer) {
+            None => match self.find_reusable(peer) {
                 Some(serial) => serial,
                 None => match self.begin(peer) {
                     Some(serial) => serial,
@@ -113,14 +113,14 @@ impl Sources {
         };
         served.asked = served.asked.max(from + count);
         !matches!(
-            served.questions.try_send(PiecesWanted { from, count }),
+            served.piece_requests.try_send(PieceRequest { from, count }),
             Err(TrySendError::Disconnected(_))
         )
     }
 
     /// Returns the serial number of a snapshot that was just created for this peer and can be reused.
-    fn hardly_read(&self, peer: MemberId) -> Option<u64> {
-        let fresh = |served: &Transfer| served.asked <= HARDLY_READ && served.begun.elapsed() < FRESH;
+    fn find_reusable(&self, peer: MemberId) -> Option<u64> {
+        let fresh = |served: &OutgoingSnapshot| served.asked <= MAX_REUSE_PIECES && served.begun.elapsed() < MAX_REUSE_AGE;
         let mut served = self.served.iter();
         served
             .find(|(_, served)| served.peer == peer && fresh(served))
@@ -135,10 +135,10 @@ impl Sources {
             return None;
         }
         self.serial = self.serial.wrapping_add(1);
-        let (questions, asked) = sync_channel(MAX_QUESTIONS);
+        let (piece_requests, asked) = sync_channel(MAX_QUEUED_REQUESTS);
         let ended = Arc::new(AtomicBool::new(false));
-        let work = SourceThread {
-            told: self.told.clone(),
+        let work = SenderThread {
+            context: self.context.clone(),
             peer,
             serial: self.serial,
             stop: self.stop.clone(),
@@ -150,11 +150,11 @@ impl Sources {
             .spawn(move || span.in_scope(|| work.run(&asked)));
         match thread {
             Ok(thread) => {
-                let served = Transfer {
+                let served = OutgoingSnapshot {
                     peer,
                     begun: Instant::now(),
                     asked: 0,
-                    questions,
+                    piece_requests,
                     ended,
                 };
                 self.threads.push(thread);
@@ -169,7 +169,7 @@ impl Sources {
     }
 }
 
-impl Drop for Sources {
+impl Drop for SnapshotSenders {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         self.served.clear();
@@ -181,46 +181,46 @@ impl Drop for Sources {
 }
 
 /// A thread that serves one snapshot.
-struct SourceThread {
-    told: SourceParts,
+struct SenderThread {
+    context: SenderContext,
     peer: MemberId,
     serial: u64,
     stop: Arc<AtomicBool>,
     ended: Arc<AtomicBool>,
 }
 
-impl SourceThread {
-    fn run(self, questions: &Receiver<PiecesWanted>) {
-        self.told.metrics.serving.inc();
-        if let Err(error) = self.serve(questions) {
-            self.told
+impl SenderThread {
+    fn run(self, piece_requests: &Receiver<PieceRequest>) {
+        self.context.metrics.serving.inc();
+        if let Err(error) = self.serve(piece_requests) {
+            self.context
                 .guard
-                .met(&format!("cannot read a snapshot for node {}", self.peer.node), &error);
+                .report(&format!("cannot read a snapshot for node {}", self.peer.node), &error);
         }
-        self.told.metrics.serving.dec();
+        self.context.metrics.serving.dec();
         self.ended.store(true, Ordering::Relaxed);
     }
 
     /// Serves pieces until the peer stops requesting them or starts a new snapshot.
-    fn serve(&self, questions: &Receiver<PiecesWanted>) -> Result<(), TablesError> {
-        let tables = self.told.reader.tables();
-        let source = SnapshotSource::new(tables.freeze(), self.told.origin.clone(), tables.rows(), PIECE_BYTES)?;
+    fn serve(&self, piece_requests: &Receiver<PieceRequest>) -> Result<(), TablesError> {
+        let tables = self.context.reader.tables();
+        let source = SnapshotSource::new(tables.freeze(), self.context.origin.clone(), tables.rows(), PIECE_BYTES)?;
         let snapshot = SnapshotId {
             slot: source.header().progress.applied,
             serial: self.serial,
         };
-        let mut slicer = PieceSlicer::new(source, WHOLE);
+        let mut slicer = PieceSlicer::new(source, MAX_PIECE_BYTES);
         let begun = Instant::now();
         let mut bytes = 0;
         info!(peer = %self.peer.node, slot = %snapshot.slot, "sending snapshot to peer");
-        while let Ok(PiecesWanted { from, count }) = questions.recv_timeout(IDLE) {
+        while let Ok(PieceRequest { from, count }) = piece_requests.recv_timeout(IDLE_TIMEOUT) {
             for number in from..from.saturating_add(count) {
                 let Some(piece) = slicer.message(number)? else { break };
-                if !self.told.rate_limit.wait(piece.payload.len(), &self.stop) {
+                if !self.context.rate_limit.wait(piece.payload.len(), &self.stop) {
                     return Ok(());
                 }
                 bytes += piece.payload.len() as u64;
-                self.told.metrics.served_bytes.inc_by(piece.payload.len() as u64);
+                self.context.metrics.served_bytes.inc_by(piece.payload.len() as u64);
                 let read = Input::SnapshotRead {
                     peer: self.peer,
                     snapshot,
@@ -229,7 +229,7 @@ impl SourceThread {
                     payload: piece.payload,
                 };
                 // A closed channel means that the node is stopping.
-                if self.told.driver.blocking_send(read).is_err() {
+                if self.context.driver.blocking_send(read).is_err() {
                     return Ok(());
                 }
             }

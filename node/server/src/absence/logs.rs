@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::present::Present;
-use engine::requests::Requests;
+use engine::present::CurrentState;
+use engine::requests::RequestHandle;
 use quorum::{Configuration, NodeId, Phase, Voters};
 use settings::keyspace::DEFAULT;
 use storage::machine::{LogAvailability, PermitRejection, MaintenancePermits};
@@ -24,9 +24,9 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct Logs {
     /// This node.
     pub(crate) me: NodeId,
-    pub(crate) default: Requests,
+    pub(crate) default: RequestHandle,
     /// The state of `default`, which holds the keyspace catalogue.
-    pub(crate) present: Arc<Present>,
+    pub(crate) present: Arc<CurrentState>,
     pub(crate) directory: Directory,
     /// Calls other nodes about the keyspaces that this node does not serve.
     pub(crate) caller: Caller,
@@ -179,14 +179,14 @@ impl Logs {
 
 /// Polls the voters of one log. `listed` is its configuration in the catalogue, which may be newer than what a lagging
 /// node knows.
-async fn hear(log: String, requests: Requests, listed: Option<Configuration>) -> LogAvailability {
+async fn hear(log: String, requests: RequestHandle, listed: Option<Configuration>) -> LogAvailability {
     if requests.read_barrier(PATIENCE).await.is_err() {
         return unanswered(log, configurations(&requests).into_iter().chain(listed).collect());
     }
     let configurations = configurations(&requests);
     let members = configurations.iter().flat_map(Configuration::members);
     let members: Vec<NodeId> = members.map(|member| member.node).collect();
-    let heard = requests.ask_who_votes(&members, PATIENCE).await;
+    let heard = requests.query_voters(&members, PATIENCE).await;
     LogAvailability {
         log,
         configurations,
@@ -202,6 +202,6 @@ fn unanswered(log: String, configurations: Vec<Configuration>) -> LogAvailabilit
     }
 }
 
-fn configurations(log: &Requests) -> Vec<Configuration> {
+fn configurations(log: &RequestHandle) -> Vec<Configuration> {
     log.status().active_configurations()
 }

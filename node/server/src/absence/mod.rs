@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use engine::builds::{self, VersionError};
-use engine::metrics::AbsenceMetrics;
+use engine::metrics::MaintenanceMetrics;
 use paxos::Slot;
 use quorum::NodeId;
 use storage::machine::{Command, PermitChange, PermitKind, MaintenancePermits, Reply};
@@ -47,7 +47,7 @@ pub(crate) struct Absence {
     times: Mutex<Sightings>,
     /// Publishes the nodes in maintenance to every log of this node (V6).
     on_leave: watch::Sender<BTreeSet<NodeId>>,
-    metrics: AbsenceMetrics,
+    metrics: MaintenanceMetrics,
 }
 
 #[derive(Default)]
@@ -96,7 +96,7 @@ impl GrantStep {
 }
 
 impl Absence {
-    pub(crate) fn new(logs: Logs, on_leave: watch::Sender<BTreeSet<NodeId>>, metrics: AbsenceMetrics) -> Absence {
+    pub(crate) fn new(logs: Logs, on_leave: watch::Sender<BTreeSet<NodeId>>, metrics: MaintenanceMetrics) -> Absence {
         Absence {
             logs,
             begun: OnceLock::new(),
@@ -181,7 +181,7 @@ impl Absence {
 
     /// Returns this node's copy of the permits, which may be stale. Returns `None` while a snapshot is being installed.
     fn known(&self) -> Option<Arc<MaintenancePermits>> {
-        self.logs.present.leaves()
+        self.logs.present.permits()
     }
 
     /// Returns the permits after a linearizable read, so with every acknowledged change.
@@ -195,7 +195,7 @@ impl Absence {
     }
 }
 
-fn without_default(failure: engine::requests::Failure) -> Refused {
+fn without_default(failure: engine::requests::RequestError) -> Refused {
     Refused::NotNow(format!(
         "the keyspace default, which stores the maintenance permits, is unavailable ({failure})"
     ))

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use engine::metrics::CanaryMetrics;
 use engine::probes::ready_checks;
-use engine::requests::Requests;
+use engine::requests::RequestHandle;
 use status::Role;
 use storage::machine::{Command, Txn};
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ pub(super) async fn run(
     every: Duration,
     patience: Duration,
     ready_lag: u64,
-    requests: Requests,
+    requests: RequestHandle,
     metrics: CanaryMetrics,
     mut stop: watch::Receiver<bool>,
 ) {

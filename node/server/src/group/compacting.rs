@@ -7,8 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use base::clock::Clock;
-use engine::requests::Requests;
-use engine::shares::Share;
+use engine::requests::RequestHandle;
+use engine::shares::KeyspaceThrottle;
 use paxos::Time;
 use settings::{CompactionSettings, Retention};
 use status::Role;
@@ -69,8 +69,8 @@ pub(super) async fn run(
     settings: CompactionSettings,
     clock: Clock,
     reader: Reader<RocksTables>,
-    requests: Requests,
-    share: Share,
+    requests: RequestHandle,
+    share: KeyspaceThrottle,
     patience: Duration,
     mut stop: watch::Receiver<bool>,
 ) {

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 
 use base::failure::{FatalError, during};
-use engine::allowance::admits_start;
-use engine::driver::{CoreSender, Outbound};
-use engine::guard::{keyspace_readmission, readmission};
+use engine::allowance::check_start_limits;
+use engine::driver::{CoreSender, MessageSender};
+use engine::guard::{keyspace_rejoin_instructions, rejoin_instructions};
 use paxos::{Configurations, Input, MemberId};
 use prometheus::Registry;
 use rustix::fs::{Access, access};
@@ -35,7 +35,7 @@ pub(crate) fn open(
     let dir = &settings.data_dir;
     let identity = identity(settings, me);
     check_access(dir)?;
-    admits_start()?;
+    check_start_limits()?;
     let found = Store::directory_status(dir);
     if let (DirectoryStatus::Something, Some(document)) = (found, &settings.join_document) {
         warn!(document = %document.display(), "join document is no longer needed, remove it: on another empty disk it would reuse this incarnation, and the node would vote after forgetting its promises");
@@ -58,7 +58,7 @@ pub(crate) fn open(
                 "there is no data in {}. If its volume is not mounted or `data_dir` is wrong, correct that. If this is an initial member of a new \
                  cluster, start it with --bootstrap. If its disk was lost, it must not vote again under its old identity: it would have forgotten what it promised. {}",
                 dir.display(),
-                readmission(me.node)
+                rejoin_instructions(me.node)
             )));
         }
         // `Store::open` refuses an unfinished folder with a clear error.
@@ -118,14 +118,14 @@ fn refusal(settings: &Settings, error: &StoreError) -> FatalError {
         Some((name, found)) => format!(
             "the journal in {} is damaged or not this node's, so this node must not vote in {name}: {found}. {}",
             settings.data_dir.display(),
-            keyspace_readmission(settings.node, name)
+            keyspace_rejoin_instructions(settings.node, name)
         ),
         _ => format!("cannot open the data folder: {error}"),
     })
 }
 
 /// Returns the callbacks of the journal thread, which release the messages of durable writes and notify the core.
-pub(super) fn hooks(me: MemberId, outbound: Outbound, core: CoreSender, failed: mpsc::Sender<String>) -> JournalHooks {
+pub(super) fn hooks(me: MemberId, outbound: MessageSender, core: CoreSender, failed: mpsc::Sender<String>) -> JournalHooks {
     let itself = core.clone();
     JournalHooks {
         release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),

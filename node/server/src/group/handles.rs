@@ -5,13 +5,13 @@ use std::sync::Arc;
 use api::AppliedState;
 use api::watch::{Intervals, Watches};
 use base::clock::Clock;
-use engine::guard::StateGuard;
-use engine::leases::{self, Keeper, LeaseClient, Leases};
+use engine::guard::StateErrorHandler;
+use engine::leases::{self, LeaseTable, LeaseClient, LeaseHandle};
 use engine::metrics::{ConsensusMetrics, LeaseMetrics};
-use engine::present::Present;
-use engine::requests::{self, Requests};
-use engine::shares::Share;
-use engine::slow_requests::SlowRequests;
+use engine::present::CurrentState;
+use engine::requests::{self, RequestHandle};
+use engine::shares::KeyspaceThrottle;
+use engine::slow_requests::SlowRequestLog;
 use prometheus::Registry;
 use settings::Settings;
 use tokio::sync::{mpsc, watch};
@@ -24,21 +24,21 @@ use super::state::LocalState;
 #[derive(Clone)]
 pub struct Handles {
     /// Submits requests to the core.
-    pub requests: Requests,
+    pub requests: RequestHandle,
     /// Throttles and rate-limits client requests.
-    pub share: Share,
+    pub share: KeyspaceThrottle,
     /// Logs slow requests.
-    pub slow_requests: Arc<SlowRequests>,
+    pub slow_requests: Arc<SlowRequestLog>,
     /// Reads the applied state.
     pub state: Arc<dyn AppliedState>,
     /// The client leases.
-    pub leases: Leases,
+    pub leases: LeaseHandle,
     /// The watches.
     pub watches: Watches,
     /// Gives access to the current state.
-    pub present: Arc<Present>,
+    pub present: Arc<CurrentState>,
     /// Handles errors of the state.
-    pub guard: StateGuard,
+    pub guard: StateErrorHandler,
     /// Counts the core's events, and records the last commit.
     pub consensus: Arc<ConsensusMetrics>,
     /// The compacted revision up to which old versions have been garbage-collected.
@@ -67,8 +67,8 @@ impl Handles {
             // No status has been published yet.
             None => members > 1,
         };
-        let guard = StateGuard::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());
-        let (present, swept) = (Arc::<Present>::default(), watch::Sender::new(0));
+        let guard = StateErrorHandler::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());
+        let (present, swept) = (Arc::<CurrentState>::default(), watch::Sender::new(0));
         let restored = watch::Sender::new(false);
         let state = LocalState {
             restored: restored.subscribe(),
@@ -79,17 +79,17 @@ impl Handles {
         };
         let metrics = LeaseMetrics::new(registry);
         let (none, drift) = (std::iter::empty(), settings.clock_drift_ppm);
-        let leases = Leases {
-            keeper: Arc::new(Keeper::new(clock, drift, none, metrics.clone())),
+        let leases = LeaseHandle {
+            table: Arc::new(LeaseTable::new(clock, drift, none, metrics.clone())),
             client: LeaseClient::open(requests.clone(), settings.timing.request_timeout, metrics),
-            shortest: leases::shortest(settings.timing.election_timeout),
+            min_ttl: leases::min_ttl(settings.timing.election_timeout),
             stopping: shut,
         };
-        leases.keeper.speak_for(requests.clone());
+        leases.table.set_status_source(requests.clone());
         Handles {
             requests,
-            share: Share::new(registry),
-            slow_requests: Arc::new(SlowRequests::new(settings)),
+            share: KeyspaceThrottle::new(registry),
+            slow_requests: Arc::new(SlowRequestLog::new(settings)),
             state: Arc::new(state),
             leases,
             watches: Watches::new(Intervals::new(&settings.timing)),

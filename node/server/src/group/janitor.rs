@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use base::failure::{FatalError, during};
 use base::worker::Worker;
-use engine::guard::StateGuard;
+use engine::guard::StateErrorHandler;
 use paxos::Input;
 use quorum::NodeId;
 use storage::machine::{Flusher, Reader};
@@ -44,7 +44,7 @@ pub(super) fn start(
     reader: Reader<RocksTables>,
     flusher: Flusher<RocksTables>,
     driver: mpsc::Sender<Input>,
-    guard: StateGuard,
+    guard: StateErrorHandler,
 ) -> Result<Janitor, FatalError> {
     let work = move |stopped: &Receiver<()>| {
         let staggered = |much: u64| much + much * (node.0 % STEPS) / STEPS;
@@ -65,7 +65,7 @@ pub(super) fn start(
                     }
                 }
                 Err(error) => {
-                    guard.met("cannot flush the state", &error);
+                    guard.report("cannot flush the state", &error);
                     return;
                 }
             }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use base::failure::{FatalError, during};
-use engine::driver::{CoreSender, Ended, Ending};
-use engine::guard::JournalGuard;
-use engine::metrics::{CanaryMetrics, SnapshotMetrics, SweepMetrics, WatchMetrics, store_writes};
+use engine::driver::{CoreSender, DriverExit, ExitReason};
+use engine::guard::JournalErrorHandler;
+use engine::metrics::{CanaryMetrics, SnapshotMetrics, GcMetrics, WatchMetrics, store_writes};
 use engine::scrub::ScrubProgress;
 use paxos::{DiskSpace, MemberId, RecoveredState};
 use prometheus::{Histogram, Registry};
@@ -34,7 +34,7 @@ pub(super) struct Log {
     /// The channel from the journal to the current core.
     pub(super) core: CoreSender,
     /// Handles errors of the journal.
-    pub(super) journal_guard: JournalGuard,
+    pub(super) journal_guard: JournalErrorHandler,
     /// The scrub's progress and faults.
     pub(super) scrub: Arc<ScrubProgress>,
     /// The disk usage in bytes.
@@ -51,7 +51,7 @@ pub(super) struct Log {
 /// The metrics of a log, which are registered once for all its runs.
 pub(super) struct Metrics {
     pub(super) watches: WatchMetrics,
-    pub(super) sweeps: SweepMetrics,
+    pub(super) sweeps: GcMetrics,
     pub(super) snapshots: SnapshotMetrics,
     pub(super) canary: CanaryMetrics,
     pub(super) writes: Histogram,
@@ -61,7 +61,7 @@ impl Metrics {
     pub(super) fn new(registry: &Registry) -> Metrics {
         Metrics {
             watches: WatchMetrics::new(registry),
-            sweeps: SweepMetrics::new(registry),
+            sweeps: GcMetrics::new(registry),
             snapshots: SnapshotMetrics::new(registry),
             canary: CanaryMetrics::new(registry),
             writes: store_writes(registry),
@@ -74,14 +74,14 @@ impl Log {
     /// before it returns. After an error the node must stop.
     pub(super) async fn serve(self, mut run: Run) -> Result<(), FatalError> {
         loop {
-            let Ended { ending, frames } = run.ended().await?;
-            let Ending::Install(slot) = ending.map_err(|error| FatalError(error.to_string()))? else {
-                return run.end(|| self.handles.present.end()).await.map(drop);
+            let DriverExit { reason: ending, frames } = run.ended().await?;
+            let ExitReason::Install(slot) = ending.map_err(|error| FatalError(error.to_string()))? else {
+                return run.end(|| self.handles.present.close()).await.map(drop);
             };
             info!(%slot, "installing snapshot");
             let begun = Instant::now();
             run.say_away();
-            let watches = run.end(|| self.handles.present.leave()).await?;
+            let watches = run.end(|| self.handles.present.withdraw()).await?;
             let (machine, recovered) = block_in_place(|| self.reopen())?;
             run = Run::begin(&self, machine, recovered, frames, watches)?;
             info!(took = ?begun.elapsed(), "resumed from installed snapshot");

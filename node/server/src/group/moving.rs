@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::drain::HAND_OVER;
-use engine::requests::Requests;
+use engine::drain::TRANSFER_TIMEOUT;
+use engine::requests::RequestHandle;
 use paxos::Input;
 use quorum::NodeId;
 use settings::Settings;
@@ -23,7 +23,7 @@ const ROUND: Duration = Duration::from_secs(1);
 pub(super) async fn run(
     settings: Arc<Settings>,
     reader: Reader<RocksTables>,
-    requests: Requests,
+    requests: RequestHandle,
     core: mpsc::Sender<Input>,
 ) {
     let mut home = settings.home(&reader.keyspaces().home).to_owned();
@@ -66,7 +66,7 @@ fn is_homeless(status: &NodeStatus, home: &str) -> bool {
 
 /// Replaces a home region that has no members. A keyspace gets the leader's region, and `default` gets none, as at the
 /// beginning. A failure is retried in the next iteration.
-async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests: &Requests) {
+async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests: &RequestHandle) {
     let patience = settings.timing.request_timeout;
     // Read the latest state, because an administrator may just have moved the keyspace.
     let is_current = requests.read_barrier(patience).await.is_ok();
@@ -89,7 +89,7 @@ async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests
 }
 
 /// If this node leads from outside `home`, transfers leadership to the nearest voter there.
-async fn hand_over(requests: &Requests, home: &str) {
+async fn hand_over(requests: &RequestHandle, home: &str) {
     let status = requests.status();
     if status.role != Role::Leader || region_of(&status) == home {
         return;
@@ -102,7 +102,7 @@ async fn hand_over(requests: &Requests, home: &str) {
             .total_cmp(&other.round_trip_ms.unwrap_or(f64::MAX))
     });
     for member in able {
-        match requests.hand_over(Some(NodeId(member.node)), HAND_OVER).await {
+        match requests.transfer_leadership(Some(NodeId(member.node)), TRANSFER_TIMEOUT).await {
             Ok(to) => return info!(%to, home, "leadership transferred to new home region"),
             Err(stayed) => {
                 warn!(to = member.node, home, reason = %stayed, "leadership transfer to new home region failed")

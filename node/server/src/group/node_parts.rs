@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::clock::Clock;
-use engine::builds::Builds;
-use engine::driver::Neighbours;
+use engine::builds::PeerVersions;
+use engine::driver::NodePeers;
 use quorum::NodeId;
 use tokio::sync::watch;
 use transport::Transport;
@@ -19,9 +19,9 @@ pub struct NodeParts {
     /// The connections to peers.
     pub transport: Transport,
     /// The peers of all logs.
-    pub neighbours: Neighbours,
+    pub neighbours: NodePeers,
     /// The wire versions of the peers.
-    pub builds: Builds,
+    pub builds: PeerVersions,
     /// Routes frames from peers to their logs.
     pub switch: Switch,
     /// Whether the node is being drained.

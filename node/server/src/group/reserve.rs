@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use engine::capacity::needs_full_disks;
-use engine::requests::Requests;
+use engine::requests::RequestHandle;
 use paxos::{DiskSpace, Input};
 use quorum::Phase;
 use status::{NodeStatus, DiskStatus};
@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) async fn run(
     mut level: watch::Receiver<DiskSpace>,
     space: watch::Receiver<DiskStatus>,
-    requests: Requests,
+    requests: RequestHandle,
     core: mpsc::Sender<Input>,
 ) {
     let (mut told, mut uses_reserve) = (DiskSpace::Ample, false);

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use engine::present::Present;
+use engine::present::CurrentState;
 use paxos::{RecoveredState, Slot};
 use storage::journal::last_without_gap;
 use tokio::time::{sleep, timeout};
@@ -41,12 +41,12 @@ pub(super) fn run(handles: Handles, recovered: &RecoveredState, patience: Durati
             }
             applied(&handles.present, chosen).await;
         }
-        handles.requests.status_with(|status| status.recovered).await;
+        handles.requests.wait_for_status(|status| status.recovered).await;
         handles.restored.send_replace(true);
     }
 }
 
-async fn applied(present: &Present, slot: Slot) {
+async fn applied(present: &CurrentState, slot: Slot) {
     while present.applied() < slot {
         sleep(NAP).await;
     }

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use api::watch::{Dispatcher, Intervals};
 use base::failure::{FatalError, during};
-use engine::driver::{Applier, Breaks, Contacts, Driver, Ended, Outbound, Publisher, Stopped, VoteChecks};
+use engine::driver::{Applier, LossCounts, LogPeers, Driver, DriverExit, MessageSender, StatusPublisher, ApplierError, VoteChecks};
 use engine::leases;
-use engine::requests::{Inbox, Waiters};
+use engine::requests::{RequestInbox, PendingRequests};
 use engine::slow_requests::StepTimer;
-use engine::snapshots::{Parts, Progress, Snapshots};
+use engine::snapshots::{SnapshotContext, SnapshotProgress, SnapshotManager};
 use paxos::{Input, RecoveredState, Replica};
 use quorum::NodeId;
 use status::NodeStatus;
@@ -37,10 +37,10 @@ const NEWS: usize = 4096;
 const STRAGGLERS: Duration = Duration::from_secs(30);
 
 pub(super) struct Run {
-    driver: JoinHandle<Ended>,
+    driver: JoinHandle<DriverExit>,
     /// The background tasks of this run.
     errands: JoinSet<()>,
-    waiters: Arc<Waiters>,
+    waiters: Arc<PendingRequests>,
     status: watch::Sender<Arc<NodeStatus>>,
     janitor: Janitor,
     sweeping: Sweeping,
@@ -73,10 +73,10 @@ impl Run {
         let (reader, flusher) = (machine.reader(), machine.flusher());
         let sweeper = machine.garbage_collector();
         let sweeper =
-            sweeper.map_err(|error| FatalError(handles.guard.judge("cannot start garbage collection", &error)))?;
-        handles.present.begin(reader.clone(), recovered.chosen);
+            sweeper.map_err(|error| FatalError(handles.guard.condemn_if_damaged("cannot start garbage collection", &error)))?;
+        handles.present.set(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
-        handles.leases.keeper.begin(machine.leases());
+        handles.leases.table.reset(machine.leases());
         let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
         let restoring = restoring::run(handles.clone(), &recovered, Intervals::new(&settings.timing).leaderless);
         let mut replica = Replica::new(
@@ -91,7 +91,7 @@ impl Run {
         let (clock_difference, differences) = watch::channel(replica.clock_difference());
         let (core, news) = mpsc::channel::<Input>(NEWS);
         log.core.connect(core.clone());
-        let Inbox {
+        let RequestInbox {
             inputs,
             waiters,
             status,
@@ -102,13 +102,13 @@ impl Run {
             me,
             boot,
             waiters.clone(),
-            handles.leases.keeper.clone(),
+            handles.leases.table.clone(),
             core.clone(),
             move |stopped| match stopped {
-                Stopped::Failed(ApplyError::Tables(error)) => guard.met("cannot apply log entries", &error),
+                ApplierError::Failed(ApplyError::Tables(error)) => guard.report("cannot apply log entries", &error),
                 // A full channel means that another failure is already being reported.
-                Stopped::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
-                Stopped::Superseded => _ = failed.try_send(Stopped::SUPERSEDED.to_owned()),
+                ApplierError::Failed(error @ ApplyError::Newer { .. }) => _ = failed.try_send(error.to_string()),
+                ApplierError::Superseded => _ = failed.try_send(ApplierError::SUPERSEDED.to_owned()),
             },
         )
         .map_err(during("cannot start the applier"))?;
@@ -120,8 +120,8 @@ impl Run {
         errands.spawn(restoring);
         errands.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
-            breaks: Breaks::default(),
-            contacts: Contacts::new(
+            loss_counts: LossCounts::default(),
+            peers: LogPeers::new(
                 settings.cluster_id(),
                 me,
                 settings.dial.clone(),
@@ -131,17 +131,17 @@ impl Run {
             journal: log.journal.clone(),
             journal_guard: log.journal_guard.clone(),
             applier,
-            outbound: Outbound::new(node.transport.clone()),
+            outbound: MessageSender::new(node.transport.clone()),
             transport: node.transport.clone(),
             frames,
-            news,
+            internal_inputs: news,
             core,
             requests: inputs,
-            share: handles.share.clone(),
+            throttle: handles.share.clone(),
             waiters: waiters.clone(),
-            leases: handles.leases.keeper.clone(),
+            leases: handles.leases.table.clone(),
             vote_checks: VoteChecks::default(),
-            publisher: Publisher {
+            publisher: StatusPublisher {
                 fixed: options::fixed_status(settings),
                 status: status.clone(),
                 clock,
@@ -151,8 +151,8 @@ impl Run {
                 scrub: log.scrub.clone(),
                 space: log.space.clone(),
                 draining: node.draining.clone(),
-                on_leave: node.on_leave.clone(),
-                builds: node.builds.clone(),
+                in_maintenance: node.on_leave.clone(),
+                peer_versions: node.builds.clone(),
                 settings: settings.clone(),
             },
             metrics: handles.consensus.clone(),
@@ -162,7 +162,7 @@ impl Run {
             clock_difference,
             snapshots,
         };
-        driver.contacts.follow(&driver.replica, &node.transport);
+        driver.peers.sync_with_core(&driver.replica, &node.transport);
         Ok(Run {
             driver: tokio::spawn(driver.run(log.halt.clone()).in_current_span()),
             errands,
@@ -176,7 +176,7 @@ impl Run {
     }
 
     /// Resolves when the driver has exited.
-    pub(super) async fn ended(&mut self) -> Result<Ended, FatalError> {
+    pub(super) async fn ended(&mut self) -> Result<DriverExit, FatalError> {
         (&mut self.driver)
             .await
             .map_err(during("the driver exited unexpectedly"))
@@ -245,7 +245,7 @@ fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
 fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, FatalError> {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
-    let failed = move |error: &_| guard.met("cannot read events for watches", error);
+    let failed = move |error: &_| guard.report("cannot read events for watches", error);
     let started = log.handles.watches.serve(hub, log.metrics.watches.clone(), failed);
     started.map_err(during("cannot start the watch dispatcher"))
 }
@@ -256,9 +256,9 @@ fn copies(
     boot: u64,
     reader: Reader<RocksTables>,
     driver: mpsc::Sender<Input>,
-) -> Result<(Snapshots, Arc<Progress>), FatalError> {
-    let (settings, progress) = (&log.settings, Arc::<Progress>::default());
-    let parts = Parts {
+) -> Result<(SnapshotManager, Arc<SnapshotProgress>), FatalError> {
+    let (settings, progress) = (&log.settings, Arc::<SnapshotProgress>::default());
+    let parts = SnapshotContext {
         guard: log.handles.guard.clone(),
         reader,
         dir: settings.data_dir.clone(),
@@ -276,7 +276,7 @@ fn copies(
         metrics: log.metrics.snapshots.clone(),
         progress: progress.clone(),
     };
-    let snapshots = Snapshots::start(parts).map_err(during("cannot start the snapshot receiver thread"))?;
+    let snapshots = SnapshotManager::start(parts).map_err(during("cannot start the snapshot receiver thread"))?;
     Ok((snapshots, progress))
 }
 
@@ -308,7 +308,7 @@ fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) ->
     );
     errands.spawn(compacting.in_current_span());
     let expiring = leases::expire(
-        handles.leases.keeper.clone(),
+        handles.leases.table.clone(),
         requests.clone(),
         patience,
         stopping.clone(),

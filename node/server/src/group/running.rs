@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::failure::{FatalError, during};
-use engine::driver::{CoreSender, Outbound};
-use engine::guard::JournalGuard;
+use engine::driver::{CoreSender, MessageSender};
+use engine::guard::JournalErrorHandler;
 use engine::metrics::ScrubMetrics;
-use engine::scrub::{self, Scrub, ScrubProgress};
+use engine::scrub::{self, ScrubHandle, ScrubProgress};
 use paxos::{ClusterId, Configurations, DiskSpace, MemberId};
 use prometheus::Registry;
 use settings::Settings;
@@ -37,7 +37,7 @@ pub struct Group {
     halt: watch::Sender<bool>,
     failures: mpsc::Receiver<String>,
     /// The threads that check the disk. They are stopped after the last run.
-    caretakers: (Scrub, Watchman),
+    caretakers: (ScrubHandle, Watchman),
 }
 
 impl Group {
@@ -51,7 +51,7 @@ impl Group {
     ) -> Result<Group, FatalError> {
         let (failed, failures) = mpsc::channel::<String>(4);
         let core = CoreSender::default();
-        let outbound = Outbound::new(node.transport.clone());
+        let outbound = MessageSender::new(node.transport.clone());
         // Count the damage that made the previous process exit, because that process's counter may never have been
         // scraped.
         let was_damaged = Store::is_state_marked_damaged(&settings.data_dir);
@@ -68,7 +68,7 @@ impl Group {
         let watchman = watchman(&settings, &handles, sender, levels)?;
         let journal = Arc::new(store.journal);
         let journal_guard =
-            JournalGuard::new(me.node, &settings.data_dir, failed.clone()).of_keyspace(settings.keyspace_name());
+            JournalErrorHandler::new(me.node, &settings.data_dir, failed.clone()).of_keyspace(settings.keyspace_name());
         let scrubbed = Arc::<ScrubProgress>::default();
         let (halt, halting) = watch::channel(false);
         let log = Log {
@@ -92,7 +92,7 @@ impl Group {
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));
-        let scrub = Scrub::start(scrub::Parts {
+        let scrub = ScrubHandle::start(scrub::ScrubContext {
             journal,
             state: handles.present.clone(),
             journal_guard,
@@ -154,8 +154,8 @@ fn watchman(
 ) -> Result<Watchman, FatalError> {
     let (present, guard) = (handles.present.clone(), handles.guard.clone());
     let sound = move || {
-        let sound = present.sound();
-        let sound = sound.inspect_err(|error| guard.met("a background write of the state failed", error));
+        let sound = present.check_health();
+        let sound = sound.inspect_err(|error| guard.report("a background write of the state failed", error));
         sound.is_ok()
     };
     let told = move |level| {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use api::{AppliedState, Unread};
 use archive::seal;
 use bytes::Bytes;
-use engine::guard::StateGuard;
-use engine::present::{Absent, Present};
+use engine::guard::StateErrorHandler;
+use engine::present::{NoStateError, CurrentState};
 use paxos::Slot;
 use storage::machine::auth::AuthState;
 use storage::machine::{
@@ -24,7 +24,7 @@ const NAP: Duration = Duration::from_millis(2);
 
 /// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
 pub(super) struct LocalState {
-    pub(super) present: Arc<Present>,
+    pub(super) present: Arc<CurrentState>,
     /// Becomes true when the state has caught up with what this node had applied before it started.
     pub(super) restored: watch::Receiver<bool>,
     /// The compacted revision up to which old versions have been garbage-collected.
@@ -32,7 +32,7 @@ pub(super) struct LocalState {
     /// The data folder.
     pub(super) dir: PathBuf,
     /// Handles failed reads.
-    pub(super) guard: StateGuard,
+    pub(super) guard: StateErrorHandler,
 }
 
 impl LocalState {
@@ -45,8 +45,8 @@ impl LocalState {
         loop {
             let reader = match self.present.reader(wanted) {
                 Ok(reader) => reader,
-                Err(Absent::Unwanted) => return Ok(None),
-                Err(Absent::Ended) => return Err(Unread::Ending),
+                Err(NoStateError::Cancelled) => return Ok(None),
+                Err(NoStateError::Stopped) => return Err(Unread::Ending),
             };
             return match read(&reader) {
                 Ok(found) => Ok(Some(found)),
@@ -60,7 +60,7 @@ impl LocalState {
 
     fn unread(&self, error: &TablesError) -> Unread {
         if *error != TablesError::Closing {
-            self.guard.met("cannot read the state for a client", error);
+            self.guard.report("cannot read the state for a client", error);
         }
         Unread::Ending
     }
@@ -81,7 +81,7 @@ impl LocalState {
                 let TrySendError::Full(again) = refused else {
                     return Ok(());
                 };
-                if self.present.is_away() {
+                if self.present.is_unavailable() {
                     return Err(TablesError::Closing);
                 }
                 offer = again;
@@ -103,7 +103,7 @@ impl AppliedState for LocalState {
     }
 
     fn is_whole(&self, required: Slot) -> bool {
-        self.present.is_whole(required)
+        self.present.is_caught_up(required)
     }
 
     fn range(
@@ -128,7 +128,7 @@ impl AppliedState for LocalState {
     }
 
     fn copied(&self) -> Option<Arc<CopyProgress>> {
-        self.present.copied()
+        self.present.import_progress()
     }
 
     fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread> {

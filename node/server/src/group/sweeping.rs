@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use base::failure::{FatalError, during};
 use base::worker::Worker;
-use engine::guard::StateGuard;
-use engine::metrics::SweepMetrics;
+use engine::guard::StateErrorHandler;
+use engine::metrics::GcMetrics;
 use storage::machine::{GcLimits, GarbageCollector};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
@@ -34,7 +34,7 @@ struct SweepThread {
     sweeper: GarbageCollector<RocksTables>,
     /// Publishes the revision up to which the collection is complete.
     swept: watch::Sender<i64>,
-    metrics: SweepMetrics,
+    metrics: GcMetrics,
     /// When the current collection began, and how many versions it has removed.
     begun: Option<(Instant, u64)>,
 }
@@ -42,8 +42,8 @@ struct SweepThread {
 pub(super) fn start(
     sweeper: GarbageCollector<RocksTables>,
     swept: watch::Sender<i64>,
-    metrics: SweepMetrics,
-    guard: StateGuard,
+    metrics: GcMetrics,
+    guard: StateErrorHandler,
 ) -> Result<Sweeping, FatalError> {
     let surveyor = surveying::start(sweeper.key_counter(), guard.clone())?;
     let mut work = SweepThread {
@@ -60,7 +60,7 @@ pub(super) fn start(
                 Ok(true) => begin.elapsed() * REST,
                 Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
                 Err(error) => {
-                    guard.met("garbage collection failed", &error);
+                    guard.report("garbage collection failed", &error);
                     return;
                 }
             };

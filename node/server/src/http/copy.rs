@@ -16,9 +16,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use engine::builds;
-use engine::capacity::{Capacity, CapacityError, admit_bulk_write};
-use engine::requests::Failure;
-use engine::shares::Cost;
+use engine::capacity::{LogCapacity, CapacityError, admit_bulk_write};
+use engine::requests::RequestError;
+use engine::shares::RequestCost;
 use paxos::RejectionReason;
 use serde::{Deserialize, Serialize};
 use storage::machine::{
@@ -62,7 +62,7 @@ pub struct Terms {
     pub callers: Vec<IpAddr>,
     /// The disk space of the members, and the quota. Older builds omit this field.
     #[serde(default)]
-    pub capacity: Capacity,
+    pub capacity: LogCapacity,
 }
 
 /// The request for one step of an import.
@@ -114,9 +114,9 @@ async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> 
     check_builds(&pages)?;
     Ok(Json(Terms {
         max_request_bytes: pages.largest_request,
-        copied: pages.present.copied().as_deref().cloned(),
+        copied: pages.present.import_progress().as_deref().cloned(),
         callers: pages.callers.lately(),
-        capacity: Capacity::of(&pages.requests.status()),
+        capacity: LogCapacity::of(&pages.requests.status()),
     }))
 }
 
@@ -140,7 +140,7 @@ async fn propose(State(pages): State<Arc<Pages>>, Json(proposed): Json<Proposed>
         ),
         None => None,
     };
-    let left = turn.as_ref().map_or(pages.request_timeout, |turn| turn.left);
+    let left = turn.as_ref().map_or(pages.request_timeout, |turn| turn.remaining);
     let answer = pages.requests.propose(payload, left).await;
     let copied = match answer.map_err(of_failure)?.result.map_err(of_error)? {
         Reply::Copy(copied) => *copied,
@@ -246,18 +246,18 @@ fn of_capacity(error: CapacityError) -> Refused {
 
 /// Returns the cost of a step for throttling. Pages are throttled like a busy client. Incremental changes are not,
 /// because the migration must keep up with its source.
-fn cost(step: &CopyStep, bytes: usize) -> Option<Cost> {
+fn cost(step: &CopyStep, bytes: usize) -> Option<RequestCost> {
     let versions = match step {
         CopyStep::Page { versions, .. } => versions,
         CopyStep::Mirror(change) => match &change.step {
             MirrorStep::Page(_, versions) => versions,
-            MirrorStep::Compare(_, original) => return Some(Cost::Comparison(original.keys)),
+            MirrorStep::Compare(_, original) => return Some(RequestCost::Comparison(original.keys)),
             _ => return None,
         },
         _ => return None,
     };
     let keys = versions.len() as u64;
-    Some(Cost::Page { keys, bytes })
+    Some(RequestCost::Page { keys, bytes })
 }
 
 /// Returns the log message for a step that administrators may search for.
@@ -284,8 +284,8 @@ fn check_builds(pages: &Pages) -> Result<(), Refused> {
     known.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
-fn of_failure(failure: Failure) -> Refused {
-    if failure == Failure::Refused(RejectionReason::TooLarge) {
+fn of_failure(failure: RequestError) -> Refused {
+    if failure == RequestError::Refused(RejectionReason::TooLarge) {
         let reason = format!("{failure}. Give every node the same [limits], and repeat the command");
         return (StatusCode::CONFLICT, reason);
     }
@@ -357,7 +357,7 @@ mod tests {
             more: false,
         };
         // A step that passes the checks fails later, at the missing core.
-        let proposed = of_failure(Failure::Stopping);
+        let proposed = of_failure(RequestError::Stopping);
         for step in [MirrorStep::Page(extent, Vec::new()), changes] {
             for (headroom, quota, setting) in [(1, 0, "storage.reserve_bytes"), (1 << 30, 1, "storage.quota_bytes")] {
                 let (code, message) = error_for(step.clone(), headroom, quota).await;

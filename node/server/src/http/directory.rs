@@ -6,8 +6,8 @@ use std::sync::{Arc, PoisonError, RwLock};
 use api::Served;
 use axum::Router;
 use base::failure::FatalError;
-use engine::probes::Awaited;
-use engine::requests::Requests;
+use engine::probes::StartingKeyspaces;
+use engine::requests::RequestHandle;
 use tracing::error;
 
 use super::Pages;
@@ -16,7 +16,7 @@ use super::Pages;
 #[derive(Clone)]
 pub struct Open {
     /// Submits requests to the keyspace's core.
-    pub requests: Requests,
+    pub requests: RequestHandle,
     /// The services for clients.
     pub clients: Arc<Served>,
     /// The routes for the admin port.
@@ -74,7 +74,7 @@ pub type Entry = Result<Open, Unserved>;
 #[derive(Clone, Default)]
 pub struct Directory {
     entries: Arc<RwLock<BTreeMap<String, Entry>>>,
-    awaited: Awaited,
+    awaited: StartingKeyspaces,
 }
 
 impl Directory {
@@ -107,7 +107,7 @@ impl Directory {
     }
 
     /// Returns the keyspaces that a starting node must open before it is ready.
-    pub(crate) fn awaited(&self) -> &Awaited {
+    pub(crate) fn awaited(&self) -> &StartingKeyspaces {
         &self.awaited
     }
 

@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use engine::drain::Timeouts;
+use engine::drain::DrainTimeouts;
 use serde::{Deserialize, Serialize};
 
 use super::{Pages, for_operators};
@@ -46,7 +46,7 @@ pub(super) async fn drain(State(pages): State<Arc<Pages>>, Json(wish): Json<Drai
     }
     // The drain continues if the client disconnects.
     let (drain, requests) = (pages.drain.clone(), pages.requests.clone());
-    match tokio::spawn(async move { drain.run(&requests, Timeouts { linger, timeout }).await }).await {
+    match tokio::spawn(async move { drain.run(&requests, DrainTimeouts { linger, timeout }).await }).await {
         Ok(drained) => Json(drained).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("drain failed: {error}\n")).into_response(),
     }

@@ -49,11 +49,11 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
-use engine::drain::Drain;
-use engine::metrics::{Commits, LastCommit, NodeGauges, Outlook, QuorumGauges, Quorums, Recent, etcd, openmetrics};
-use engine::probes::{Asked, Only, UrlQuery, live_checks, ready_checks};
-use engine::requests::Requests;
-use engine::shares::Share;
+use engine::drain::DrainHandle;
+use engine::metrics::{CommitTracker, LastCommit, NodeGauges, QuorumHealth, QuorumGauges, QuorumAnalyzer, RecentStats, etcd, openmetrics};
+use engine::probes::{ProbeRequest, CheckNameParam, UrlQuery, live_checks, ready_checks};
+use engine::requests::RequestHandle;
+use engine::shares::KeyspaceThrottle;
 use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
@@ -69,7 +69,7 @@ pub const BACKUP: &str = "/v1/backup";
 /// The shared state of the admin routes of one log.
 pub struct Pages {
     /// Provides the status, and submits requests to the core.
-    pub requests: Requests,
+    pub requests: RequestHandle,
     /// The registry of the log's metrics.
     pub registry: Registry,
     /// Updated from the status at every scrape.
@@ -77,11 +77,11 @@ pub struct Pages {
     /// Updated from the status and the reachable peers at every scrape.
     pub quorum_gauges: QuorumGauges,
     /// Computes the health of the quorums.
-    pub quorums: Arc<Quorums>,
+    pub quorums: Arc<QuorumAnalyzer>,
     /// Drains the node.
-    pub drain: Drain,
+    pub drain: DrainHandle,
     /// The request statistics of the last minute.
-    pub recent: Recent,
+    pub recent: RecentStats,
     /// The number of slots by which the node may lag and still be ready.
     pub ready_lag: u64,
     /// The routes of etcd's individual health checks.
@@ -93,17 +93,17 @@ pub struct Pages {
     /// The file with the admin token. With `None`, every client on this machine is an administrator.
     pub operator_token: Option<PathBuf>,
     /// The voters of the last commit.
-    pub commits: Commits,
+    pub commits: CommitTracker,
     /// The route that sends a backup.
     pub backup: MethodRouter,
     /// The log's state on this node.
-    pub present: Arc<engine::present::Present>,
+    pub present: Arc<engine::present::CurrentState>,
     /// The clients that call while the keyspace is being migrated.
     pub callers: api::Callers,
     /// The maximum size of a client request.
     pub largest_request: usize,
     /// Throttles the pages of a restore or migration.
-    pub share: Share,
+    pub share: KeyspaceThrottle,
     /// The state of the console.
     pub console: Console,
     /// The other keyspaces; set only for `default`.
@@ -137,7 +137,7 @@ pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: 
 /// Samples the statistics of the last minute until `stop` becomes true.
 pub async fn remember(pages: Arc<Pages>, stop: watch::Receiver<bool>) {
     tokio::select! {
-        () = pages.recent.keep() => {}
+        () = pages.recent.run_sampler() => {}
         () = listen::stopped(stop) => {}
     }
 }
@@ -200,7 +200,7 @@ struct StatusPage<'a> {
     #[serde(flatten)]
     recent: RequestSummary,
     /// The health of the quorums, as seen from this node.
-    outlook: Option<Outlook>,
+    outlook: Option<QuorumHealth>,
     /// At the leader: the last commit, and the quorum that it used.
     last_commit: Option<LastCommit>,
 }
@@ -211,7 +211,7 @@ async fn status(State(pages): State<Arc<Pages>>) -> Response {
         Json(StatusPage {
             node: &node,
             recent: pages.recent.summary(),
-            outlook: pages.quorums.outlook(&node),
+            outlook: pages.quorums.health(&node),
             last_commit: pages.commits.last(&node),
         })
         .into_response()
@@ -230,7 +230,7 @@ async fn metrics_with_etcds(State(pages): State<Arc<Pages>>, headers: HeaderMap)
     let all = move || {
         let own = gathered(&pages, true);
         // Only `default` gets etcd's names, because an etcd has a single keyspace.
-        let renamed = etcd::renamed(&own);
+        let renamed = etcd::with_etcd_names(&own);
         let mut families = pages.with_others(own);
         families.extend(renamed);
         exposition(&families, open)
@@ -284,16 +284,16 @@ async fn version() -> Response {
     Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0", "synod": synod })).into_response()
 }
 
-async fn livez(State(pages): State<Arc<Pages>>, only: Only, query: UrlQuery) -> Response {
-    Asked::new(only, query).answer(live_checks(&pages.requests.status()))
+async fn livez(State(pages): State<Arc<Pages>>, only: CheckNameParam, query: UrlQuery) -> Response {
+    ProbeRequest::new(only, query).respond(live_checks(&pages.requests.status()))
 }
 
-async fn readyz(State(pages): State<Arc<Pages>>, only: Only, query: UrlQuery) -> Response {
+async fn readyz(State(pages): State<Arc<Pages>>, only: CheckNameParam, query: UrlQuery) -> Response {
     let status = pages.requests.status();
     let mut checks = live_checks(&status);
     checks.extend(ready_checks(&status, pages.ready_lag));
     checks.extend(pages.others.as_ref().map(|others| others.directory.awaited().check()));
-    Asked::new(only, query).answer(checks)
+    ProbeRequest::new(only, query).respond(checks)
 }
 
 #[derive(Deserialize)]
@@ -341,10 +341,10 @@ mod tests {
         let (requests, _inbox) = engine::requests::open(base::clock::Clock::start(), 1, status);
         let registry = Registry::new();
         let metrics = engine::metrics::ApiMetrics::new(&registry);
-        let (gauges, recent) = (NodeGauges::new(&registry), Recent::new(metrics, requests.clone()));
-        let quorums = Arc::new(Quorums::new(Box::new(|_| None)));
+        let (gauges, recent) = (NodeGauges::new(&registry), RecentStats::new(metrics, requests.clone()));
+        let quorums = Arc::new(QuorumAnalyzer::new(Box::new(|_| None)));
         let quorum_gauges = QuorumGauges::new(&registry, quorums.clone());
-        let (drain, signs) = Drain::new();
+        let (drain, signs) = DrainHandle::new();
         signs.empty.send_replace(true);
         let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
         Arc::new(Pages {
@@ -364,12 +364,12 @@ mod tests {
                 http: nowhere,
             },
             operator_token: None,
-            commits: Commits::default(),
+            commits: CommitTracker::default(),
             backup: get(async || "keys"),
             present: Arc::default(),
             callers: api::Callers::default(),
             largest_request: 1 << 20,
-            share: Share::new(&Registry::new()),
+            share: KeyspaceThrottle::new(&Registry::new()),
             console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
             others: Some(Others {
                 directory: Directory::default(),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use api::Names;
-use engine::metrics::keyspaces::{MOST, add};
-use engine::present::Present;
+use engine::metrics::keyspaces::{MAX_KEYSPACES, add};
+use engine::present::CurrentState;
 use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
@@ -22,7 +22,7 @@ pub struct Others {
     /// The keyspaces that run on this node.
     pub directory: Directory,
     /// The state of `default`, which holds the keyspace catalogue.
-    pub present: Arc<Present>,
+    pub present: Arc<CurrentState>,
     /// This node.
     pub node: NodeId,
     /// Resolves host names to keyspaces and nodes.
@@ -100,8 +100,8 @@ impl Others {
         let begun = Instant::now();
         let mut others = self.list();
         others.retain(|other| other.is_member);
-        let left_out = others.len().saturating_sub(MOST);
-        let told = others.into_iter().take(MOST).map(|other| {
+        let left_out = others.len().saturating_sub(MAX_KEYSPACES);
+        let told = others.into_iter().take(MAX_KEYSPACES).map(|other| {
             let own = other.entry.ok();
             let own = own.map(|open| gathered(&open.shown, begun.elapsed() < COUNTING));
             (other.name, own)

@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use clap::ValueEnum;
 use engine::builds;
-use engine::requests::{Failure, Reconfigured};
+use engine::requests::{RequestError, ConfigChange};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -96,27 +96,27 @@ pub fn waivers(accept: &[Risk]) -> RiskWaivers {
 impl Said {
     /// Converts the result of the core into a response.
     #[must_use]
-    pub fn of(answer: Result<Reconfigured, Failure>, status: &NodeStatus) -> Said {
+    pub fn of(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) -> Said {
         match answer {
             Ok(done) => Said::Chosen {
                 epoch: done.epoch.0,
                 slot: done.slot.0,
                 from_slot: done.from.0,
             },
-            Err(failure @ Failure::Refused(refusal)) => Said::Refused {
-                reason: failure.advised(status),
+            Err(failure @ RequestError::Refused(refusal)) => Said::Refused {
+                reason: failure.with_advice(status),
                 again: passes(refusal),
             },
-            Err(failure @ Failure::Unready(_)) => Said::Refused {
-                reason: failure.advised(status),
+            Err(failure @ RequestError::MemberNotReady(_)) => Said::Refused {
+                reason: failure.with_advice(status),
                 again: true,
             },
-            Err(failure @ Failure::FollowsCluster(_)) => Said::Refused {
-                reason: failure.advised(status),
+            Err(failure @ RequestError::FollowsCluster(_)) => Said::Refused {
+                reason: failure.with_advice(status),
                 again: false,
             },
             Err(failure) => Said::Unknown {
-                reason: failure.advised(status),
+                reason: failure.with_advice(status),
             },
         }
     }
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn what_passes_may_be_asked_again_and_what_does_not_may_not() {
         let said = |answer| Said::of(answer, &NodeStatus::default());
-        let refused = |refusal| said(Err(Failure::Refused(refusal)));
+        let refused = |refusal| said(Err(RequestError::Refused(refusal)));
         let unsettled = refused(RejectionReason::Change(ChangeRejection::Unsettled { newest: Epoch(3) }));
         assert!(matches!(unsettled, Said::Refused { again: true, .. }), "{unsettled:?}");
         let zone = refused(RejectionReason::Change(ChangeRejection::OneZone {
@@ -205,10 +205,10 @@ mod tests {
         }));
         assert!(matches!(zone, Said::Refused { again: false, .. }), "{zone:?}");
         assert!(matches!(
-            said(Err(Failure::Unknown(UnknownOutcome::TimedOut))),
+            said(Err(RequestError::Unknown(UnknownOutcome::TimedOut))),
             Said::Unknown { .. }
         ));
-        let done = Reconfigured {
+        let done = ConfigChange {
             epoch: Epoch(2),
             slot: Slot(7),
             from: Slot(23),

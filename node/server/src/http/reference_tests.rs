@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use engine::metrics::{LastCommit, Quorums};
+use engine::metrics::{LastCommit, QuorumAnalyzer};
 use quorum::Proposal;
 use serde_json::Value;
 use status::{SnapshotTransferStatus, ConfigurationStatus, KeyspaceStatus, MemberStatus, NodeStatus, LatencyQuantiles, RequestSummary, MigrationStatus};
@@ -96,7 +96,7 @@ fn every_status_field_is_documented() {
             consensus_latency_ms: Some(LatencyQuantiles { p50: 1.0, p99: 2.0 }),
             ..RequestSummary::default()
         },
-        outlook: Quorums::new(Box::new(|_| None)).outlook(&node),
+        outlook: QuorumAnalyzer::new(Box::new(|_| None)).health(&node),
         last_commit: Some(LastCommit {
             slot: 1,
             took_ms: 1.0,

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use base::clock::unix_time;
-use engine::allowance::OPENED_AT_ONCE;
+use engine::allowance::MAX_CONCURRENT_OPENS;
 use engine::probes::has_started;
 use paxos::MemberId;
 use settings::Settings;
@@ -83,7 +83,7 @@ impl Keeper {
             disk,
             directory,
             offer,
-            openings: Semaphore::new(OPENED_AT_ONCE),
+            openings: Semaphore::new(MAX_CONCURRENT_OPENS),
         };
         let mut keeper = Keeper {
             shared: Arc::new(shared),

@@ -4,8 +4,8 @@
 use std::slice;
 use std::time::Duration;
 
-use engine::drain::leave_to_another;
-use engine::requests::{Failure, Requests};
+use engine::drain::give_up_leadership;
+use engine::requests::{RequestError, RequestHandle};
 use paxos::{MemberId, RiskWaivers};
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Voters};
 use status::{NodeStatus, Role};
@@ -23,7 +23,7 @@ const ROUND: Duration = Duration::from_secs(1);
 pub(super) struct Follower {
     /// The number of the keyspace.
     pub(super) number: u64,
-    pub(super) requests: Requests,
+    pub(super) requests: RequestHandle,
     /// The keyspace `default`, whose members are those of the cluster.
     pub(super) default: Handles,
     /// This node's identity in `default`.
@@ -50,7 +50,7 @@ enum MemberSyncError {
     #[error("after the change, {0}")]
     NoQuorum(#[from] MissingQuorum),
     #[error(transparent)]
-    Request(#[from] Failure),
+    Request(#[from] RequestError),
     #[error(transparent)]
     Rejected(#[from] KvError),
 }
@@ -97,7 +97,7 @@ impl Follower {
         let lacks_this = |members: Configuration| members.index_of(self.disk.node, self.disk.incarnation).is_none();
         if cluster.may_stop.is_some() || newest(cluster).is_some_and(lacks_this) {
             // This node was removed and gets no more updates from the cluster, so its catalogue is stale.
-            leave_to_another(&self.requests).await;
+            give_up_leadership(&self.requests).await;
             return Ok(false);
         }
         let known = self.default.present.keyspaces().unwrap_or_default();
@@ -146,7 +146,7 @@ impl Follower {
         next: &Configuration,
     ) -> Result<(), MemberSyncError> {
         let members: Vec<NodeId> = present.members().iter().map(|member| member.node).collect();
-        let voting = self.requests.ask_who_votes(&members, self.patience).await;
+        let voting = self.requests.query_voters(&members, self.patience).await;
         let voting = voting.ok_or(MemberSyncError::NotLeader)?;
         let cluster = self.default.requests.status();
         let is_known = |member: &Member| present.index_of(member.node, member.incarnation).is_some();
@@ -162,7 +162,7 @@ impl Follower {
         Ok(MissingQuorum::check(name, &voters)?)
     }
 
-    async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<(), MemberSyncError> {
+    async fn propose(&self, log: &RequestHandle, change: KeyspaceChange) -> Result<(), MemberSyncError> {
         let applied = log.propose(Command::Keyspace(change).encode(), self.patience).await?;
         Ok(applied.result.map(drop)?)
     }

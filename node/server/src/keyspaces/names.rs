@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use api::listen::Refusal;
 use api::{Names, Served};
-use engine::present::Present;
-use engine::requests::Requests;
+use engine::present::CurrentState;
+use engine::requests::RequestHandle;
 use settings::Settings;
 
 use crate::http::{Directory, Unserved, is_called};
@@ -16,15 +16,15 @@ pub struct Lookup {
     ports: Vec<(String, u16)>,
     directory: Directory,
     /// The state of `default`, which holds the keyspace catalogue.
-    present: Arc<Present>,
+    present: Arc<CurrentState>,
     /// The log of `default`, whose status has the members.
-    requests: Requests,
+    requests: RequestHandle,
 }
 
 impl Lookup {
     /// Creates the resolver. `present` and `requests` belong to `default`.
     #[must_use]
-    pub fn new(settings: &Settings, directory: Directory, present: Arc<Present>, requests: Requests) -> Lookup {
+    pub fn new(settings: &Settings, directory: Directory, present: Arc<CurrentState>, requests: RequestHandle) -> Lookup {
         let ports = settings.keyspace_ports.iter();
         Lookup {
             domain: settings.domain.clone(),
@@ -64,7 +64,7 @@ impl Names for Lookup {
 
     fn lacks(&self, name: &str) -> bool {
         // The catalogue is stale on a node that is behind or was removed.
-        self.requests.status().is_current() && !self.present.is_away() && !self.has(name)
+        self.requests.status().is_current() && !self.present.is_unavailable() && !self.has(name)
     }
 
     /// Initial members that have left count too, because Go clients send the name of their first endpoint to every

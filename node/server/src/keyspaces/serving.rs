@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use api::listen::stopped;
 use base::failure::FatalError;
-use engine::allowance::{OPENED_AT_ONCE, admits_keyspaces, entries};
-use engine::drain::{keep_from_leading, leave_to_another};
-use engine::requests::Requests;
+use engine::allowance::{MAX_CONCURRENT_OPENS, check_keyspace_limits, count_entries};
+use engine::drain::{avoid_leadership, give_up_leadership};
+use engine::requests::RequestHandle;
 use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
@@ -107,12 +107,12 @@ async fn offer_until_retired(directory: &Directory, name: &str, open: Open, left
 }
 
 /// Resolves once this node is left out and `log` reports that it may stop. Calls `on_change` with whether the node is still a member.
-async fn wait_until_retired(log: &Requests, mut left_out: watch::Receiver<bool>, on_change: impl Fn(bool)) {
+async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<bool>, on_change: impl Fn(bool)) {
     loop {
         let is_left_out = *left_out.borrow_and_update();
         on_change(!is_left_out);
         tokio::select! {
-            () = log.status_with(|status| status.may_stop.is_some()), if is_left_out => return,
+            () = log.wait_for_status(|status| status.may_stop.is_some()), if is_left_out => return,
             Ok(()) = left_out.changed() => {}
             else => std::future::pending().await,
         }
@@ -164,8 +164,8 @@ fn open(shared: &SharedParts, record: &KeyspaceRecord) -> Result<Serving, FatalE
     if Store::directory_status(&settings.data_dir) != DirectoryStatus::Something {
         return Err(FatalError(folder::missing(&settings.data_dir, me.node, record.name())));
     }
-    let opening = OPENED_AT_ONCE - shared.openings.available_permits();
-    admits_keyspaces(opening, entries(&settings.data_dir.join("state"))).map_err(|error| FatalError(error.to_string()))?;
+    let opening = MAX_CONCURRENT_OPENS - shared.openings.available_permits();
+    check_keyspace_limits(opening, count_entries(&settings.data_dir.join("state"))).map_err(|error| FatalError(error.to_string()))?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
     let node = NodeParts {
@@ -193,8 +193,8 @@ impl Serving {
         let (requests, mut draining) = (self.open.requests.clone(), self.node.draining.clone());
         let drained = async {
             if draining.wait_for(|draining| *draining).await.is_ok() {
-                leave_to_another(&requests).await;
-                keep_from_leading(requests.clone()).await;
+                give_up_leadership(&requests).await;
+                avoid_leadership(requests.clone()).await;
             }
             std::future::pending::<()>().await;
         };
@@ -211,7 +211,7 @@ impl Serving {
             () = emptied => {}
             _ = halt.wait_for(|halt| *halt) => {}
         }
-        leave_to_another(&requests).await;
+        give_up_leadership(&requests).await;
         Ok(())
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use base::failure::{FatalError, during};
-use engine::guard::readmission;
+use engine::guard::rejoin_instructions;
 use prometheus::Registry;
 use quorum::{Configuration, Member, NodeId};
 use rustix::fs::{Access, access};
@@ -40,7 +40,7 @@ enum AdmissionError {
     #[error(
         "{}If this is an initial member of a new cluster, start it with --bootstrap. Otherwise start it again, or admit it by hand. {}",
         String::from_iter(.reasons.iter().map(|(node, reason)| format!("node {node}: {reason}. "))),
-        readmission(*.me)
+        rejoin_instructions(*.me)
     )]
     Timeout {
         me: NodeId,

@@ -5,7 +5,7 @@ use std::slice;
 use std::time::Duration;
 
 use client::survey::region::new_region_risk;
-use engine::requests::Failure;
+use engine::requests::RequestError;
 use paxos::RiskWaivers;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, ConfigurationErrors, NodeId, Phase, QuorumSystem as _, Role, Voters};
@@ -40,7 +40,7 @@ enum PromotionError {
     #[error("{0}. An administrator decides: synod member promote, or synod quorum apply with another system")]
     Harmful(#[from] Harm),
     #[error(transparent)]
-    Change(#[from] Failure),
+    Change(#[from] RequestError),
 }
 
 /// How a promotion would make the quorum system worse.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use engine::requests::Failure;
+use engine::requests::RequestError;
 use paxos::{MemberId, RiskWaivers};
 use quorum::{Configuration, ConfigurationErrors, Member, NodeId, Role};
 use status::NodeStatus;
@@ -50,7 +50,7 @@ enum Postponement {
     #[error("the leaders have not answered in time")]
     Timeout,
     #[error(transparent)]
-    Change(#[from] Failure),
+    Change(#[from] RequestError),
 }
 
 /// The reason why a joining node is not admitted until an administrator acts.

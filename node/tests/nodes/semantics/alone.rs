@@ -9,9 +9,9 @@ use api::watch::{Dispatcher, Intervals, Watches};
 use api::{Api, AppliedState, Identity, Unread};
 use base::clock::Clock;
 use bytes::Bytes;
-use engine::leases::{self, Keeper, Leases};
+use engine::leases::{self, LeaseTable, LeaseHandle};
 use engine::metrics::{ApiMetrics, LeaseMetrics, WatchMetrics};
-use engine::requests::{self, Inbox};
+use engine::requests::{self, RequestInbox};
 use paxos::{Ballot, Batch, Command, CommandId, Entry, Input, QueryOrigin, MemberId, Outcome, LeaderQuery, Slot, Value};
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use status::{ConfigurationStatus, NodeStatus};
@@ -85,7 +85,7 @@ impl Node {
         let elsewhere = Elsewhere::default();
         let (stop, stopped) = watch::channel(false);
         let counted = LeaseMetrics::new(&registry);
-        let keeper = Arc::new(Keeper::new(clock, 0, machine.leases(), counted.clone()));
+        let keeper = Arc::new(LeaseTable::new(clock, 0, machine.leases(), counted.clone()));
         let intervals = Intervals {
             progress: Duration::from_secs(600),
             leaderless: patience,
@@ -109,10 +109,10 @@ impl Node {
             patience,
             stopped.clone(),
         ));
-        let leases = Leases {
-            keeper,
+        let leases = LeaseHandle {
+            table: keeper,
             client: leases::LeaseClient::open(requests.clone(), patience, counted),
-            shortest: leases::shortest(Duration::from_secs(1)),
+            min_ttl: leases::min_ttl(Duration::from_secs(1)),
             stopping: stopped.clone(),
         };
         let api = Api::new(
@@ -165,7 +165,7 @@ type Elsewhere = Arc<Mutex<Vec<machine::Command>>>;
 struct Log {
     machine: StateMachine<MemoryTables>,
     slot: Slot,
-    keeper: Arc<Keeper>,
+    keeper: Arc<LeaseTable>,
     elsewhere: Elsewhere,
 }
 
@@ -184,7 +184,7 @@ impl Log {
         self.machine
             .apply(&[entry], |_| true, |_, applied| answer = Some(applied))
             .expect("memory does not fail");
-        self.keeper.tell(&self.machine.take_lease_events());
+        self.keeper.apply_changes(&self.machine.take_lease_events());
         answer
     }
 
@@ -203,7 +203,7 @@ impl Log {
     }
 }
 
-async fn serve(mut inbox: Inbox, mut log: Log, keeper: Arc<Keeper>, clock: Clock) {
+async fn serve(mut inbox: RequestInbox, mut log: Log, keeper: Arc<LeaseTable>, clock: Clock) {
     while let Some(input) = inbox.inputs.recv().await {
         match input {
             Input::Propose { id, payload, .. } => {

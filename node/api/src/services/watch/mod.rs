@@ -80,7 +80,7 @@ impl Api {
         let Some(watches) = &self.watches else { return };
         // Record the first leader immediately, even if its term is shorter than the check interval.
         let first = async {
-            self.inner.requests.status_with(NodeStatus::has_healthy_leader).await;
+            self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader).await;
             self.note_leader();
             pending().await
         };

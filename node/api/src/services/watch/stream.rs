@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use engine::metrics::OpenStream;
+use engine::metrics::StreamGuard;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchRequest, WatchResponse};
 use storage::machine::Revision;
@@ -37,7 +37,7 @@ pub struct Stream {
     /// The timer for the next progress notification; `None` while no watch requests them.
     reminder: Option<Pin<Box<Sleep>>>,
     ended: bool,
-    _open: OpenStream,
+    _open: StreamGuard,
 }
 
 impl Stream {

@@ -13,7 +13,7 @@ pub struct ReadMetrics {
 }
 
 /// A guard that counts a large read as waiting or running until it is dropped.
-pub struct LongRead {
+pub struct LargeReadGuard {
     metrics: ReadMetrics,
     begun: bool,
 }
@@ -47,16 +47,16 @@ impl ReadMetrics {
 
     /// Counts a read that waits for a thread.
     #[must_use]
-    pub fn enter(&self) -> LongRead {
+    pub fn enter(&self) -> LargeReadGuard {
         self.waiting.inc();
-        LongRead {
+        LargeReadGuard {
             metrics: self.clone(),
             begun: false,
         }
     }
 }
 
-impl LongRead {
+impl LargeReadGuard {
     /// Counts the read as running, because it now has a thread.
     pub fn begin(&mut self) {
         self.metrics.waiting.dec();
@@ -65,7 +65,7 @@ impl LongRead {
     }
 }
 
-impl Drop for LongRead {
+impl Drop for LargeReadGuard {
     fn drop(&mut self) {
         if self.begun {
             self.metrics.running.dec();

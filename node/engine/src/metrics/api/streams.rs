@@ -12,7 +12,7 @@ pub struct StreamMetrics {
 }
 
 /// A guard that counts a stream as open until it is dropped.
-pub struct OpenStream {
+pub struct StreamGuard {
     closed: IntCounter,
 }
 
@@ -35,23 +35,23 @@ impl StreamMetrics {
 
     /// Counts a new watch stream.
     #[must_use]
-    pub fn watch(&self) -> OpenStream {
+    pub fn watch(&self) -> StreamGuard {
         open(&self.watches)
     }
 
     /// Counts a new lease keep-alive stream.
     #[must_use]
-    pub fn keep_alive(&self) -> OpenStream {
+    pub fn keep_alive(&self) -> StreamGuard {
         open(&self.keep_alives)
     }
 }
 
-fn open([opened, closed]: &[IntCounter; 2]) -> OpenStream {
+fn open([opened, closed]: &[IntCounter; 2]) -> StreamGuard {
     opened.inc();
-    OpenStream { closed: closed.clone() }
+    StreamGuard { closed: closed.clone() }
 }
 
-impl Drop for OpenStream {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
         self.closed.inc();
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use base::failure::{FatalError, during};
 use base::worker::Worker;
-use engine::guard::StateGuard;
+use engine::guard::StateErrorHandler;
 use storage::machine::KeyCounter;
 use storage::tables::{RocksTables, TablesError};
 
@@ -14,7 +14,7 @@ const ROUND: Duration = Duration::from_millis(200);
 const LONGEST_ROUND: Duration = Duration::from_secs(1);
 
 /// Starts the thread. Dropping the handle stops it.
-pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: StateGuard) -> Result<Worker, FatalError> {
+pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: StateErrorHandler) -> Result<Worker, FatalError> {
     let run = move |stopped: &Receiver<()>| {
         base::worker::lower_thread_priority();
         let mut rest = ROUND;
@@ -26,7 +26,7 @@ pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: Stat
                 Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
                 Err(TablesError::Closing) => return,
                 Err(error) => {
-                    guard.met("cannot count keys", &error);
+                    guard.report("cannot count keys", &error);
                     return;
                 }
             };

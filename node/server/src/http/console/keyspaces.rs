@@ -54,7 +54,7 @@ impl Keyspace {
         let leader = status.leader.and_then(|leader| status.member(leader));
         let live = ClusterStatus::from_statuses(vec![(name.to_owned(), (*status).clone())], Vec::new());
         let now = live.ok().map(|live| Availability::evaluate(&live));
-        let outlook = pages.quorums.outlook(&status);
+        let outlook = pages.quorums.health(&status);
         Keyspace {
             name: name.to_owned(),
             home: status.home.clone(),

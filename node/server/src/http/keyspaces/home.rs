@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use engine::allowance::{OPENED_AT_ONCE, admits_keyspaces};
+use engine::allowance::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
 use engine::builds;
 use engine::capacity::admit_keyspace;
 use quorum::{Configuration, Epoch, Member, Proposal};
@@ -54,7 +54,7 @@ impl Desk {
         check_members(genesis.members(), members_of(&status)?)?;
         check_home(genesis.members(), &home)?;
         // Leave enough resources for a restart, which opens several keyspaces at once.
-        admits_keyspaces(OPENED_AT_ONCE, 0).map_err(Refused::for_good)?;
+        check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(Refused::for_good)?;
         admit_keyspace(&status, &genesis).map_err(Refused::for_good)?;
         let id = RandomState::new().hash_one(&name);
         Ok(Some(Keyspace::new(name, id, home, genesis)))

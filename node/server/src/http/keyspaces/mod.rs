@@ -30,8 +30,8 @@ use tracing::info;
 pub use refused::without_quorum;
 
 use engine::builds::{self, VersionError};
-use engine::present::Present;
-use engine::requests::{Failure, Requests};
+use engine::present::CurrentState;
+use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
 use super::{Directory, LookupError, Pages, Unserved, operators};
@@ -42,7 +42,7 @@ pub struct Catalogue {
     /// The keyspaces that run on this node.
     pub directory: Directory,
     /// The state of `default`, which holds the keyspace catalogue.
-    pub present: Arc<Present>,
+    pub present: Arc<CurrentState>,
 }
 
 /// An administrator's request to change a keyspace.
@@ -193,7 +193,7 @@ impl Desk {
     }
 
     /// Returns the request handle of a keyspace's log on this node.
-    fn log_of(&self, row: &Keyspace) -> Result<Requests, LookupError> {
+    fn log_of(&self, row: &Keyspace) -> Result<RequestHandle, LookupError> {
         let reason = match self.catalogue.directory.find(&row.name) {
             Some(Ok(open)) if open.requests.status().cluster_id == row.id => return Ok(open.requests),
             Some(Err(reason)) => reason,
@@ -207,7 +207,7 @@ impl Desk {
     }
 
     /// Returns the request handle of `default`, or of a keyspace that is not deleted.
-    fn log_named(&self, name: &str) -> Result<Requests, Refused> {
+    fn log_named(&self, name: &str) -> Result<RequestHandle, Refused> {
         if name == DEFAULT {
             return Ok(self.pages.requests.clone());
         }
@@ -221,7 +221,7 @@ impl Desk {
 
     /// Checks the wire versions of a log's members, and of the cluster's members, which become members of every
     /// keyspace.
-    fn check_all_builds(&self, log: &Requests, since: u16, what: &str) -> Result<(), VersionError> {
+    fn check_all_builds(&self, log: &RequestHandle, since: u16, what: &str) -> Result<(), VersionError> {
         let statuses = [log.status(), self.pages.requests.status()];
         statuses
             .iter()
@@ -229,14 +229,14 @@ impl Desk {
     }
 
     /// Proposes a change. The inner error is a rejection by the state machine.
-    async fn propose(&self, log: &Requests, change: KeyspaceChange) -> Result<Result<(), KvError>, Failure> {
+    async fn propose(&self, log: &RequestHandle, change: KeyspaceChange) -> Result<Result<(), KvError>, RequestError> {
         let command = Command::Keyspace(change).encode();
         let applied = log.propose(command, self.pages.request_timeout).await?;
         Ok(applied.result.map(drop))
     }
 
     /// Proposes a change to `log`, the log of the keyspace `name`.
-    async fn write(&self, name: &str, log: &Requests, change: KeyspaceChange) -> Result<(), Refused> {
+    async fn write(&self, name: &str, log: &RequestHandle, change: KeyspaceChange) -> Result<(), Refused> {
         let answer = self.propose(log, change).await;
         Ok(answer.map_err(|failure| Refused::by_log(name, failure))??)
     }

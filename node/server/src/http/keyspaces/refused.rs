@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use engine::requests::Failure;
+use engine::requests::RequestError;
 use paxos::{UnknownOutcome, RejectionReason};
 use serde_json::json;
 use settings::keyspace::DEFAULT;
@@ -29,10 +29,10 @@ pub fn without_quorum(name: &str) -> String {
 }
 
 /// Returns whether a request has failed for lack of a quorum.
-pub(super) fn lacks_quorum(failure: Failure) -> bool {
+pub(super) fn lacks_quorum(failure: RequestError) -> bool {
     matches!(
         failure,
-        Failure::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) | Failure::Unknown(UnknownOutcome::TimedOut)
+        RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum) | RequestError::Unknown(UnknownOutcome::TimedOut)
     )
 }
 
@@ -79,7 +79,7 @@ impl Refused {
     }
 
     /// Returns the error for a request that failed in the log of the keyspace `name`.
-    pub(super) fn by_log(name: &str, failure: Failure) -> Refused {
+    pub(super) fn by_log(name: &str, failure: RequestError) -> Refused {
         Refused::for_now(if !lacks_quorum(failure) {
             format!("{failure}. Repeat the command, or try another node (--endpoints)")
         } else if name == DEFAULT {
