@@ -8,7 +8,7 @@ use storage::machine::auth::{Access, KeyRange, Role, User};
 
 /// All users and roles, each with its name.
 #[derive(Clone, Debug, Default)]
-pub struct Accounts {
+pub struct AuthData {
     /// Whether authentication is enabled.
     pub enabled: bool,
     /// The auth revision, which counts the changes of users and roles.
@@ -19,13 +19,13 @@ pub struct Accounts {
     pub roles: Vec<(String, Role)>,
 }
 
-impl Accounts {
+impl AuthData {
     /// Reads the users and roles from the etcd backup at `path`.
-    pub fn read(path: &Path) -> Result<Accounts, EtcdBackupError> {
-        Accounts::of(&Backup::open(path, ChecksumMode::Checked, &mut |_, _| {})?)
+    pub fn read(path: &Path) -> Result<AuthData, EtcdBackupError> {
+        AuthData::from_backup(&Backup::open(path, ChecksumMode::Checked, &mut |_, _| {})?)
     }
 
-    pub(super) fn of(backup: &Backup) -> Result<Accounts, EtcdBackupError> {
+    pub(super) fn from_backup(backup: &Backup) -> Result<AuthData, EtcdBackupError> {
         let (enabled, revision) = backup.auth()?;
         let (mut users, mut roles) = (Vec::new(), Vec::new());
         backup.roles(&mut |role| {
@@ -43,7 +43,7 @@ impl Accounts {
             users.push((name(user.name)?, converted));
             Ok(())
         })?;
-        Ok(Accounts {
+        Ok(AuthData {
             enabled,
             revision,
             users,
@@ -52,8 +52,8 @@ impl Accounts {
     }
 }
 
-fn permission(right: messages::Permission) -> Result<(KeyRange, Access), EtcdBackupError> {
-    let access = match right.access {
+fn permission(source: messages::Permission) -> Result<(KeyRange, Access), EtcdBackupError> {
+    let access = match source.access {
         0 => Access::Read,
         1 => Access::Write,
         2 => Access::ReadWrite,
@@ -63,8 +63,8 @@ fn permission(right: messages::Permission) -> Result<(KeyRange, Access), EtcdBac
         }
     };
     let keys = KeyRange {
-        key: right.key.into(),
-        range_end: right.range_end.into(),
+        key: source.key.into(),
+        range_end: source.range_end.into(),
     };
     Ok((keys, access))
 }

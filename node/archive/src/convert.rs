@@ -10,22 +10,22 @@ use storage::tables::TablesError;
 
 use super::ArchiveError;
 use super::encoder::Encoder;
-use super::export::{BackupFacts, Exporter};
-use super::file::{Facts, is_snapshot, read, scan};
-use super::import::Import;
-use super::part::{Part, folder};
-use super::restore::rise;
+use super::export::{BackupSummary, Exporter};
+use super::file::{SnapshotSummary, is_snapshot, read, scan};
+use super::import::EtcdImport;
+use super::part::{PartialFile, directory};
+use super::restore::check_bump;
 use super::seal;
 
 /// The approximate memory for sorting rows. Rows beyond it are sorted on disk, next to the output file.
-pub(super) const MEMORY: usize = 64 << 20;
+pub(super) const SORT_MEMORY_BYTES: usize = 64 << 20;
 
 /// A progress callback. It receives the name of the current stage, the amount done and the approximate total.
-pub type Tell<'t> = dyn FnMut(&'static str, u64, u64) + 't;
+pub type ProgressCallback<'t> = dyn FnMut(&'static str, u64, u64) + 't;
 
 /// The target format.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Target {
+pub enum ConvertTarget {
     /// A Synod snapshot.
     Synod,
     /// An etcd backup, as `etcdctl snapshot save` writes it.
@@ -34,22 +34,22 @@ pub enum Target {
 
 /// The options of a conversion.
 #[derive(Copy, Clone, Debug)]
-pub struct Conversion {
+pub struct ConvertOptions {
     /// The format of the output.
-    pub target: Target,
+    pub target: ConvertTarget,
     /// The amount to add to the revision. If it is above 0, the store is also compacted at the new revision.
     pub bump: u64,
     /// Whether an etcd backup with a missing or wrong checksum is accepted.
-    pub skip_sum: bool,
+    pub skip_checksum: bool,
 }
 
 /// A summary of the output file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Converted {
+pub enum ConvertSummary {
     /// The output is a Synod snapshot.
-    Snapshot(Facts),
+    Snapshot(SnapshotSummary),
     /// The output is an etcd backup.
-    Backup(BackupFacts),
+    Backup(BackupSummary),
 }
 
 /// Converts the file `from` to the file `into`, which appears only once it is verified and durable. `notes` receives a
@@ -57,11 +57,11 @@ pub enum Converted {
 pub fn convert(
     from: &Path,
     into: &Path,
-    conversion: Conversion,
+    conversion: ConvertOptions,
     notes: &mut Vec<String>,
-    tell: &mut Tell<'_>,
-) -> Result<Converted, ArchiveError> {
-    let part = Part::of(into).canonicalize();
+    on_progress: &mut ProgressCallback<'_>,
+) -> Result<ConvertSummary, ArchiveError> {
+    let part = PartialFile::temporary_path(into).canonicalize();
     if part.is_ok_and(|part| from.canonicalize().is_ok_and(|from| from == part)) {
         return Err(ArchiveError::WouldOverwriteInput {
             from: from.to_owned(),
@@ -70,24 +70,24 @@ pub fn convert(
     }
     let bump = conversion.bump;
     match (is_snapshot(from)?, conversion.target) {
-        (false, Target::Synod) => {
-            let sum = if conversion.skip_sum {
+        (false, ConvertTarget::Synod) => {
+            let sum = if conversion.skip_checksum {
                 ChecksumMode::Skipped
             } else {
                 ChecksumMode::Checked
             };
-            from_etcd(from, into, bump, sum, notes, tell).map(Converted::Snapshot)
+            from_etcd(from, into, bump, sum, notes, on_progress).map(ConvertSummary::Snapshot)
         }
-        (true, Target::Etcd) => to_etcd(from, into, bump, notes, tell).map(Converted::Backup),
-        (true, Target::Synod) if bump > 0 => raise(from, into, bump, tell).map(Converted::Snapshot),
-        (true, Target::Synod) => Err(ArchiveError::AlreadySnapshot(from.to_owned())),
-        (false, Target::Etcd) => Err(ArchiveError::NotSnapshot(from.to_owned())),
+        (true, ConvertTarget::Etcd) => to_etcd(from, into, bump, notes, on_progress).map(ConvertSummary::Backup),
+        (true, ConvertTarget::Synod) if bump > 0 => bump_snapshot(from, into, bump, on_progress).map(ConvertSummary::Snapshot),
+        (true, ConvertTarget::Synod) => Err(ArchiveError::AlreadySnapshot(from.to_owned())),
+        (false, ConvertTarget::Etcd) => Err(ArchiveError::NotSnapshot(from.to_owned())),
     }
 }
 
 /// Returns `progress` with its revision raised by `bump`.
-pub(super) fn raised(progress: ApplyProgress, bump: u64) -> Result<ApplyProgress, ArchiveError> {
-    let bump = rise(progress.revision.0, bump)?;
+pub(super) fn bumped_progress(progress: ApplyProgress, bump: u64) -> Result<ApplyProgress, ArchiveError> {
+    let bump = check_bump(progress.revision.0, bump)?;
     Ok(progress.raised(bump).expect("the bump was checked"))
 }
 
@@ -97,30 +97,30 @@ fn from_etcd(
     bump: u64,
     sum: ChecksumMode,
     notes: &mut Vec<String>,
-    tell: &mut Tell<'_>,
-) -> Result<Facts, ArchiveError> {
+    on_progress: &mut ProgressCallback<'_>,
+) -> Result<SnapshotSummary, ArchiveError> {
     let failed = |fault: EtcdBackupError| match fault {
-        EtcdBackupError::Io(error) => disk(from, into, error),
+        EtcdBackupError::Io(error) => conversion_error(from, into, error),
         fault => ArchiveError::etcd_backup(from)(fault),
     };
-    let (part, mut file) = Part::create(into)?;
-    let backup = Backup::open(from, sum, &mut |read, all| tell("checking", read, all)).map_err(failed)?;
-    let import = Import::gather(&backup, part.reserve(), bump, tell).map_err(failed)?;
+    let (part, mut file) = PartialFile::create(into)?;
+    let backup = Backup::open(from, sum, &mut |read, all| on_progress("checking", read, all)).map_err(failed)?;
+    let import = EtcdImport::from_backup(&backup, part.reserve(), bump, on_progress).map_err(failed)?;
     let mut encoder = Encoder::default();
     import
-        .pieces(tell, &mut |piece| Ok(file.write_all(&encoder.piece(&piece.payload))?))
+        .pieces(on_progress, &mut |piece| Ok(file.write_all(&encoder.piece(&piece.payload))?))
         .and_then(|()| Ok(file.write_all(&encoder.finish())?))
         .map_err(failed)?;
     part.sync(file)?;
     let facts = read(part.path(), &mut |_| Ok(()))?;
-    part.keep()?;
+    part.commit()?;
     if import.alarms > 0 {
-        notes.push(alarms(import.alarms));
+        notes.push(alarms_note(import.alarms));
     }
-    if import.released > 0 {
+    if import.orphaned_keys > 0 {
         notes.push(format!(
             "{} keys refer to a lease that does not exist, and are converted without a lease",
-            import.released
+            import.orphaned_keys
         ));
     }
     Ok(facts)
@@ -131,42 +131,42 @@ fn to_etcd(
     into: &Path,
     bump: u64,
     notes: &mut Vec<String>,
-    tell: &mut Tell<'_>,
-) -> Result<BackupFacts, ArchiveError> {
-    let failed = |error: io::Error| disk(from, into, error);
-    let (part, mut file) = Part::create(into)?;
+    on_progress: &mut ProgressCallback<'_>,
+) -> Result<BackupSummary, ArchiveError> {
+    let failed = |error: io::Error| conversion_error(from, into, error);
+    let (part, mut file) = PartialFile::create(into)?;
     // The sorted rows and the output exist at the same time, and each is about as large as the source.
-    part.require(length(from) + length(from) / 2)?;
-    let mut exporter = Exporter::new(folder(into), MEMORY).keeping(part.reserve());
-    let (_, header) = scan(from, &mut told(from, "reading", tell), &mut |key, value| {
+    part.require_space(length(from) + length(from) / 2)?;
+    let mut exporter = Exporter::new(directory(into), SORT_MEMORY_BYTES).with_reserve(part.reserve());
+    let (_, header) = scan(from, &mut progress_reporter(from, "reading", on_progress), &mut |key, value| {
         exporter.row(key, value)
     })?;
     let raised_alarms = exporter.alarms;
-    let (laid, facts) = exporter.finish(raised(header.progress, bump)?).map_err(failed)?;
-    part.require(laid.len())?;
-    let mut counting = Counting {
+    let (laid, facts) = exporter.finish(bumped_progress(header.progress, bump)?).map_err(failed)?;
+    part.require_space(laid.len())?;
+    let mut counting = ProgressWriter {
         file: &mut file,
         written: 0,
         len: laid.len(),
-        tell: &mut *tell,
+        on_progress: &mut *on_progress,
     };
     laid.write(&mut counting).map_err(failed)?;
     part.sync(file)?;
-    let checked = Backup::open(part.path(), ChecksumMode::Checked, &mut |read, all| tell("checking", read, all));
+    let checked = Backup::open(part.path(), ChecksumMode::Checked, &mut |read, all| on_progress("checking", read, all));
     checked.map_err(ArchiveError::etcd_backup(part.path()))?;
-    part.keep()?;
+    part.commit()?;
     if raised_alarms > 0 {
-        notes.push(alarms(raised_alarms));
+        notes.push(alarms_note(raised_alarms));
     }
     Ok(facts)
 }
 
 /// Copies a snapshot and raises its revision.
-fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Facts, ArchiveError> {
-    let (part, mut file) = Part::create(into)?;
-    part.require(length(from))?;
-    let (facts, header) = scan(from, &mut told(from, "checking", tell), &mut |_, _| Ok(()))?;
-    let progress = raised(header.progress, bump)?;
+fn bump_snapshot(from: &Path, into: &Path, bump: u64, on_progress: &mut ProgressCallback<'_>) -> Result<SnapshotSummary, ArchiveError> {
+    let (part, mut file) = PartialFile::create(into)?;
+    part.require_space(length(from))?;
+    let (facts, header) = scan(from, &mut progress_reporter(from, "checking", on_progress), &mut |_, _| Ok(()))?;
+    let progress = bumped_progress(header.progress, bump)?;
     let founding = BootstrapOptions {
         bump: progress.revision.0 - header.progress.revision.0,
         seal,
@@ -180,7 +180,7 @@ fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Fac
             reason: error.to_string(),
         })
     };
-    let (again, _) = scan(from, &mut told(from, "writing", tell), &mut |key, value| {
+    let (again, _) = scan(from, &mut progress_reporter(from, "writing", on_progress), &mut |key, value| {
         let row = founding.row(key, value)?;
         row.and_then(|value| composer.push(key, &value))
             .map_or(Ok(()), &mut write)
@@ -190,24 +190,24 @@ fn raise(from: &Path, into: &Path, bump: u64, tell: &mut Tell<'_>) -> Result<Fac
     }
     write(composer.finish())?;
     let end = file.write_all(&encoder.finish());
-    end.map_err(|error| disk(from, into, error))?;
+    end.map_err(|error| conversion_error(from, into, error))?;
     part.sync(file)?;
     let facts = read(part.path(), &mut |_| Ok(()))?;
-    part.keep()?;
+    part.commit()?;
     Ok(facts)
 }
 
 /// Returns a callback that reports the progress of reading a snapshot.
-fn told<'t>(
+fn progress_reporter<'t>(
     from: &Path,
     stage: &'static str,
-    tell: &'t mut Tell<'_>,
+    on_progress: &'t mut ProgressCallback<'_>,
 ) -> impl FnMut(&[u8]) -> Result<(), storage::snapshot::SnapshotError> + 't {
     let len = length(from);
     let mut bytes = 0;
     move |piece| {
         bytes += piece.len() as u64;
-        tell(stage, bytes, len);
+        on_progress(stage, bytes, len);
         Ok(())
     }
 }
@@ -216,11 +216,11 @@ fn length(file: &Path) -> u64 {
     file.metadata().map_or(0, |metadata| metadata.len())
 }
 
-fn alarms(count: usize) -> String {
+fn alarms_note(count: usize) -> String {
     format!("{count} alarms were active, and are not converted")
 }
 
-fn disk(from: &Path, into: &Path, cause: io::Error) -> ArchiveError {
+fn conversion_error(from: &Path, into: &Path, cause: io::Error) -> ArchiveError {
     let from = from.to_owned();
     if cause.kind() == ErrorKind::StorageFull {
         let cause = Box::new(ArchiveError::write(into, cause));
@@ -231,18 +231,18 @@ fn disk(from: &Path, into: &Path, cause: io::Error) -> ArchiveError {
 }
 
 /// A writer that reports its progress.
-struct Counting<'c, 't, W> {
+struct ProgressWriter<'c, 't, W> {
     file: &'c mut W,
     written: u64,
     len: u64,
-    tell: &'c mut Tell<'t>,
+    on_progress: &'c mut ProgressCallback<'t>,
 }
 
-impl<W: Write> Write for Counting<'_, '_, W> {
+impl<W: Write> Write for ProgressWriter<'_, '_, W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.written += written as u64;
-        (self.tell)("writing", self.written, self.len);
+        (self.on_progress)("writing", self.written, self.len);
         Ok(written)
     }
 

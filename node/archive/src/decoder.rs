@@ -5,26 +5,26 @@ use storage::machine::{ApplyProgress, Revision};
 use storage::snapshot::{SnapshotHeader, MAX_PIECE_BYTES, SnapshotError, SnapshotSummary, RowVisitor, SnapshotVerifier};
 use thiserror::Error;
 
-use super::{BLOCK, CHECKSUM, MAGIC};
+use super::{BLOCK_BYTES, CHECKSUM_BYTES, MAGIC};
 
 /// The first bytes of an etcd backup: the header of bbolt page 0, with the page type 4 (meta).
-const ETCD: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
+const ETCD_MAGIC: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
 
 /// The highest slot that a file may have. The log of the restored cluster needs the slots above it.
 const MAX_SLOT: u64 = u64::MAX / 2;
 
 /// A snapshot file is invalid.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum Fault {
+pub enum DecodeError {
     /// The file is not a snapshot.
     #[error("it is not a snapshot of a synod cluster")]
-    Stranger,
+    NotSnapshot,
     /// The file begins like an etcd backup.
     #[error("it is an etcd backup")]
     Etcd,
     /// The file has a format version that this build does not read.
     #[error("its format is '{found}', and this build reads format '{}': use the build that wrote it, or a newer one", char::from(MAGIC[15]))]
-    Newer {
+    UnsupportedVersion {
         /// The version in the file.
         found: char,
     },
@@ -36,7 +36,7 @@ pub enum Fault {
     },
     /// The file has trailing bytes.
     #[error("it has more bytes after its end at byte {end}: something was appended to it")]
-    Longer {
+    TrailingBytes {
         /// The offset at which the file should end.
         end: u64,
     },
@@ -52,7 +52,7 @@ pub enum Fault {
 }
 
 /// The part of the file that the decoder expects next.
-enum Expect {
+enum DecodeState {
     Magic,
     Length,
     Piece(usize),
@@ -63,8 +63,8 @@ enum Expect {
 
 /// A streaming decoder that verifies the order of pieces, their checksums, the totals and the end of the file.
 pub struct Decoder {
-    expect: Expect,
-    held: Vec<u8>,
+    expect: DecodeState,
+    buffer: Vec<u8>,
     sum: Context,
     /// Bytes decoded so far.
     len: u64,
@@ -74,8 +74,8 @@ pub struct Decoder {
 impl Default for Decoder {
     fn default() -> Decoder {
         Decoder {
-            expect: Expect::Magic,
-            held: Vec::new(),
+            expect: DecodeState::Magic,
+            buffer: Vec::new(),
             sum: Context::new(&SHA256),
             len: 0,
             verifier: SnapshotVerifier::new(),
@@ -87,27 +87,27 @@ impl Decoder {
     /// Decodes the next bytes. Calls `piece` for each complete piece and `row` for every row.
     ///
     /// After an error, the caller must discard all rows that it has received.
-    pub fn take(
+    pub fn feed(
         &mut self,
         bytes: &[u8],
         piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
         row: &mut RowVisitor<'_>,
-    ) -> Result<(), Fault> {
-        self.held.extend_from_slice(bytes);
-        let held = std::mem::take(&mut self.held);
-        let mut rest = &held[..];
-        while let Some((now, later)) = self.wanted().and_then(|wanted| rest.split_at_checked(wanted)) {
+    ) -> Result<(), DecodeError> {
+        self.buffer.extend_from_slice(bytes);
+        let buffer = std::mem::take(&mut self.buffer);
+        let mut rest = &buffer[..];
+        while let Some((now, later)) = self.next_len().and_then(|next_len| rest.split_at_checked(next_len)) {
             rest = later;
-            if !matches!(self.expect, Expect::Checksum) {
+            if !matches!(self.expect, DecodeState::Checksum) {
                 self.sum.update(now);
             }
             self.len += now.len() as u64;
-            self.expect = self.understand(now, piece, row)?;
+            self.expect = self.decode_part(now, piece, row)?;
         }
-        if matches!(self.expect, Expect::Nothing) && !rest.is_empty() {
-            return Err(Fault::Longer { end: self.len });
+        if matches!(self.expect, DecodeState::Nothing) && !rest.is_empty() {
+            return Err(DecodeError::TrailingBytes { end: self.len });
         }
-        self.held = rest.to_vec();
+        self.buffer = rest.to_vec();
         Ok(())
     }
 
@@ -120,91 +120,91 @@ impl Decoder {
     /// Checks that the file is complete.
     ///
     /// # Errors
-    /// [`Fault::Truncated`].
-    pub fn finish(self) -> Result<SnapshotSummary, Fault> {
+    /// [`DecodeError::Truncated`].
+    pub fn finish(self) -> Result<SnapshotSummary, DecodeError> {
         match (self.expect, self.verifier.summary()) {
-            (Expect::Nothing, Some(summary)) => Ok(summary.clone()),
-            _ => Err(Fault::Truncated {
-                bytes: self.len + self.held.len() as u64,
+            (DecodeState::Nothing, Some(summary)) => Ok(summary.clone()),
+            _ => Err(DecodeError::Truncated {
+                bytes: self.len + self.buffer.len() as u64,
             }),
         }
     }
 
     /// Returns the length of the next part, or `None` at the end of the file.
-    fn wanted(&self) -> Option<usize> {
+    fn next_len(&self) -> Option<usize> {
         match self.expect {
-            Expect::Magic => Some(MAGIC.len()),
-            Expect::Length => Some(4),
-            Expect::Piece(len) | Expect::Padding(len) => Some(len),
-            Expect::Checksum => Some(CHECKSUM),
-            Expect::Nothing => None,
+            DecodeState::Magic => Some(MAGIC.len()),
+            DecodeState::Length => Some(4),
+            DecodeState::Piece(len) | DecodeState::Padding(len) => Some(len),
+            DecodeState::Checksum => Some(CHECKSUM_BYTES),
+            DecodeState::Nothing => None,
         }
     }
 
-    fn understand(
+    fn decode_part(
         &mut self,
         bytes: &[u8],
         piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
         row: &mut RowVisitor<'_>,
-    ) -> Result<Expect, Fault> {
-        let damaged = |what: String| Fault::Damaged { what };
+    ) -> Result<DecodeState, DecodeError> {
+        let damaged = |what: String| DecodeError::Damaged { what };
         Ok(match self.expect {
-            Expect::Magic => {
+            DecodeState::Magic => {
                 let (name, version) = bytes.split_at(MAGIC.len() - 1);
-                if bytes == ETCD {
-                    return Err(Fault::Etcd);
+                if bytes == ETCD_MAGIC {
+                    return Err(DecodeError::Etcd);
                 }
                 if name != &MAGIC[..MAGIC.len() - 1] {
-                    return Err(Fault::Stranger);
+                    return Err(DecodeError::NotSnapshot);
                 }
                 if version[0] != MAGIC[MAGIC.len() - 1] {
-                    return Err(Fault::Newer {
+                    return Err(DecodeError::UnsupportedVersion {
                         found: char::from(version[0]),
                     });
                 }
-                Expect::Length
+                DecodeState::Length
             }
-            Expect::Length => {
+            DecodeState::Length => {
                 let len = u32::from_le_bytes(bytes.try_into().expect("a length field has four bytes")) as usize;
                 let ended = self.verifier.summary().is_some();
                 match (len, ended) {
-                    (0, true) => Expect::Padding((self.len.next_multiple_of(BLOCK) - self.len) as usize),
+                    (0, true) => DecodeState::Padding((self.len.next_multiple_of(BLOCK_BYTES) - self.len) as usize),
                     (0, false) => return Err(damaged("pieces are missing at its end".to_owned())),
                     (_, true) => return Err(damaged("there is a piece after the last one".to_owned())),
-                    (1..=MAX_PIECE_BYTES, false) => Expect::Piece(len),
+                    (1..=MAX_PIECE_BYTES, false) => DecodeState::Piece(len),
                     _ => return Err(damaged(format!("a piece has the invalid length {len}"))),
                 }
             }
-            Expect::Piece(_) => {
+            DecodeState::Piece(_) => {
                 self.verifier.take(bytes, row)?;
                 self.header().map_or(Ok(()), |header| check_progress(header.progress))?;
                 piece(bytes)?;
-                Expect::Length
+                DecodeState::Length
             }
-            Expect::Padding(_) => {
+            DecodeState::Padding(_) => {
                 if bytes.iter().any(|byte| *byte != 0) {
                     return Err(damaged("the padding at its end is not zero".to_owned()));
                 }
-                Expect::Checksum
+                DecodeState::Checksum
             }
-            Expect::Checksum => {
+            DecodeState::Checksum => {
                 if self.sum.clone().finish().as_ref() != bytes {
                     return Err(damaged("its checksum does not match its content".to_owned()));
                 }
-                Expect::Nothing
+                DecodeState::Nothing
             }
-            Expect::Nothing => unreachable!("the file has ended"),
+            DecodeState::Nothing => unreachable!("the file has ended"),
         })
     }
 }
 
 /// Rejects a slot or revisions that no store can have, because readers do arithmetic on them.
-fn check_progress(progress: ApplyProgress) -> Result<(), Fault> {
+fn check_progress(progress: ApplyProgress) -> Result<(), DecodeError> {
     let (slot, revision, compacted) = (progress.applied.0, progress.revision.0, progress.compacted);
     if slot <= MAX_SLOT && revision >= Revision::FIRST.0 && (-1..=revision).contains(&compacted) {
         return Ok(());
     }
-    Err(Fault::Damaged {
+    Err(DecodeError::Damaged {
         what: format!("no store can be at slot {slot} and revision {revision}, compacted at {compacted}"),
     })
 }
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
     use crate::Encoder;
 
-    fn decode(slot: u64, revision: i64, compacted: i64) -> Result<(), Fault> {
+    fn decode(slot: u64, revision: i64, compacted: i64) -> Result<(), DecodeError> {
         let progress = ApplyProgress {
             applied: Slot(slot),
             revision: Revision(revision),
@@ -239,7 +239,7 @@ mod tests {
         let (key, value) = progress_row(progress, true);
         assert!(composer.push(&key, &value).is_none());
         let file = Encoder::default().piece(&composer.finish().payload);
-        Decoder::default().take(&file, &mut |_| Ok(()), &mut |_, _| Ok(()))
+        Decoder::default().feed(&file, &mut |_| Ok(()), &mut |_, _| Ok(()))
     }
 
     #[test]
@@ -249,7 +249,7 @@ mod tests {
         for (slot, revision, compacted) in [(1, i64::MIN, -1), (1, 0, -1), (1, 5, 6), (1, 5, -2), (u64::MAX, 5, 0)] {
             let decoded = decode(slot, revision, compacted);
             assert!(
-                matches!(decoded, Err(Fault::Damaged { .. })),
+                matches!(decoded, Err(DecodeError::Damaged { .. })),
                 "{slot} {revision} {compacted}: {decoded:?}"
             );
         }

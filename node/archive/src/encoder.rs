@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use ring::digest::{Context, SHA256};
 use storage::snapshot::MAX_PIECE_BYTES;
 
-use super::{BLOCK, MAGIC};
+use super::{BLOCK_BYTES, MAGIC};
 
 /// Frames pieces, and computes the padding and checksum that end the file.
 pub struct Encoder {
@@ -36,7 +36,7 @@ impl Encoder {
         self.begin(&mut bytes);
         bytes.put_u32_le(payload.len() as u32);
         bytes.put_slice(payload);
-        self.give(bytes)
+        self.emit(bytes)
     }
 
     /// Returns the bytes that follow the last piece.
@@ -46,8 +46,8 @@ impl Encoder {
         self.begin(&mut bytes);
         bytes.put_u32_le(0);
         let end = self.len + bytes.len() as u64;
-        bytes.put_bytes(0, (end.next_multiple_of(BLOCK) - end) as usize);
-        let body = self.give(bytes);
+        bytes.put_bytes(0, (end.next_multiple_of(BLOCK_BYTES) - end) as usize);
+        let body = self.emit(bytes);
         let sum = self.sum.finish();
         [&body[..], sum.as_ref()].concat().into()
     }
@@ -58,7 +58,7 @@ impl Encoder {
         }
     }
 
-    fn give(&mut self, bytes: BytesMut) -> Bytes {
+    fn emit(&mut self, bytes: BytesMut) -> Bytes {
         self.sum.update(&bytes);
         self.len += bytes.len() as u64;
         bytes.freeze()

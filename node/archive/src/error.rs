@@ -13,7 +13,7 @@ use storage::tables::TablesError;
 use storage::{StoreError, RecoveredDiskError};
 use thiserror::Error;
 
-use super::Fault;
+use super::DecodeError;
 
 /// A backup cannot be saved, read, converted or restored.
 #[derive(Debug, Error)]
@@ -60,7 +60,7 @@ pub enum ArchiveError {
         /// The file.
         path: PathBuf,
         /// The defect.
-        cause: Fault,
+        cause: DecodeError,
     },
     /// A file is not a valid etcd backup, or cannot be imported.
     #[error("{}: {cause}", path.display())]
@@ -90,7 +90,7 @@ pub enum ArchiveError {
         /// The node's client port.
         endpoint: String,
         /// The defect.
-        cause: Fault,
+        cause: DecodeError,
     },
     /// The input file has the name of the temporary output file.
     #[error("{} would be overwritten while {} is written: rename it first", from.display(), into.display())]

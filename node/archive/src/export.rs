@@ -14,7 +14,7 @@ use super::part::space_check;
 
 /// A summary of an etcd backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct BackupFacts {
+pub struct BackupSummary {
     /// The store's revision.
     pub revision: i64,
     /// The oldest readable revision; 0 if the store was never compacted.
@@ -35,7 +35,7 @@ pub struct BackupFacts {
 pub struct Exporter {
     dir: PathBuf,
     export: BackupExporter,
-    facts: BackupFacts,
+    facts: BackupSummary,
     keys: LiveKeyCount,
     /// The highest revision that changed a key.
     highest: i64,
@@ -53,7 +53,7 @@ impl Exporter {
         Exporter {
             dir: dir.to_owned(),
             export: BackupExporter::new(dir, memory),
-            facts: BackupFacts::default(),
+            facts: BackupSummary::default(),
             keys: LiveKeyCount::default(),
             highest: 0,
             auth: (false, 1),
@@ -63,7 +63,7 @@ impl Exporter {
 
     /// Makes the sort fail before it uses up the disk reserve.
     #[must_use]
-    pub fn keeping(self, reserve: &DiskReserve) -> Exporter {
+    pub fn with_reserve(self, reserve: &DiskReserve) -> Exporter {
         let export = self.export.with_space_check(space_check(reserve));
         Exporter { export, ..self }
     }
@@ -129,7 +129,7 @@ impl Exporter {
     ///
     /// # Errors
     /// Fails if the disk is full or reports an error.
-    pub fn finish(mut self, progress: ApplyProgress) -> io::Result<(PreparedBackup, BackupFacts)> {
+    pub fn finish(mut self, progress: ApplyProgress) -> io::Result<(PreparedBackup, BackupSummary)> {
         let (revision, compacted) = (progress.revision.0, progress.compacted.max(0));
         let (enabled, changes) = self.auth;
         self.export.auth(enabled, changes)?;
@@ -142,7 +142,7 @@ impl Exporter {
             self.export.bump(revision)?;
         }
         let laid = self.export.finish()?;
-        let facts = BackupFacts {
+        let facts = BackupSummary {
             revision,
             compacted,
             keys: self.keys.keys(),

@@ -13,11 +13,11 @@ use super::MAGIC;
 use super::decoder::Decoder;
 
 /// The size of the read buffer.
-const READ: usize = 1 << 20;
+const READ_BUFFER_BYTES: usize = 1 << 20;
 
 /// A summary of a fully verified snapshot file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct Facts {
+pub struct SnapshotSummary {
     /// The name of the cluster.
     pub cluster: String,
     /// The cluster ID.
@@ -39,7 +39,7 @@ pub struct Facts {
 }
 
 /// Reads and verifies a snapshot file, and calls `piece` with the bytes of each piece.
-pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<Facts, ArchiveError> {
+pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<SnapshotSummary, ArchiveError> {
     scan(path, piece, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 
@@ -49,14 +49,14 @@ pub(super) fn scan(
     path: &Path,
     piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
     take: &mut RowVisitor<'_>,
-) -> Result<(Facts, SnapshotHeader), ArchiveError> {
+) -> Result<(SnapshotSummary, SnapshotHeader), ArchiveError> {
     let invalid = |cause| ArchiveError::InvalidSnapshot {
         path: path.to_owned(),
         cause,
     };
     let mut file = File::open(path).map_err(ArchiveError::io(path))?;
     let (mut decoder, mut keys, mut bytes) = (Decoder::default(), LiveKeyCount::default(), 0);
-    let mut buffer = vec![0; READ];
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
     loop {
         let count = file.read(&mut buffer).map_err(ArchiveError::io(path))?;
         if count == 0 {
@@ -67,16 +67,16 @@ pub(super) fn scan(
             keys.row(key, value);
             take(key, value)
         };
-        decoder.take(&buffer[..count], piece, &mut row).map_err(invalid)?;
+        decoder.feed(&buffer[..count], piece, &mut row).map_err(invalid)?;
     }
     let summary = decoder.finish().map_err(invalid)?;
     Ok((facts(&summary, keys.keys(), bytes), summary.header))
 }
 
 /// Builds the summary of a verified snapshot with this number of keys and this file size.
-pub(super) fn facts(summary: &SnapshotSummary, keys: u64, bytes: u64) -> Facts {
+pub(super) fn facts(summary: &SnapshotSummary, keys: u64, bytes: u64) -> SnapshotSummary {
     let SnapshotHeader { origin, progress, .. } = &summary.header;
-    Facts {
+    SnapshotSummary {
         cluster: origin.cluster.clone(),
         cluster_id: origin.cluster_id.0,
         slot: progress.applied.0,

@@ -13,9 +13,9 @@ use ring::digest::{SHA256, digest};
 use storage::machine::{BootstrapOptions, ApplyProgress, Revision, progress_row};
 use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin, SnapshotVerifier};
 
-use super::convert::{MEMORY, raised};
-use super::saved::Saved;
-use super::{ArchiveError, CHECKSUM, Encoder, Exporter, Steps, file, seal};
+use super::convert::{SORT_MEMORY_BYTES, bumped_progress};
+use super::saved::BackupFile;
+use super::{ArchiveError, CHECKSUM_BYTES, Encoder, Exporter, RestoreSteps, file, seal};
 
 /// An unmodified file of either format.
 const RAW_FILE: u8 = 0;
@@ -49,25 +49,25 @@ pub fn run(input: &[u8]) -> bool {
     let file = TemporaryFile::new(&bytes);
     export(&file.0);
     // Half of the inputs are restored with a raised revision.
-    let Ok(steps) = Steps::check(&file.0, input.len() as u64 % 2, MAX_REQUEST_BYTES) else {
+    let Ok(steps) = RestoreSteps::check(&file.0, input.len() as u64 % 2, MAX_REQUEST_BYTES) else {
         return false;
     };
     steps
-        .rest::<ArchiveError>(&mut |_| Ok(()))
+        .for_each_remaining::<ArchiveError>(&mut |_| Ok(()))
         .expect("a checked file can be read again");
     true
 }
 
 /// Reads a snapshot in the same way as a restore and a conversion to an etcd backup do.
 fn export(path: &Path) {
-    let mut exporter = Exporter::new(&std::env::temp_dir(), MEMORY);
+    let mut exporter = Exporter::new(&std::env::temp_dir(), SORT_MEMORY_BYTES);
     let founding = BootstrapOptions { bump: 0, seal };
     let scanned = file::scan(path, &mut |_| Ok(()), &mut |key, value| {
         // Each of the two readers may reject a row that the other accepts.
         let _ = founding.row(key, value);
         exporter.row(key, value)
     });
-    let progress = scanned.and_then(|(_, header)| raised(header.progress, 0));
+    let progress = scanned.and_then(|(_, header)| bumped_progress(header.progress, 0));
     if let Ok(Ok((backup, facts))) = progress.map(|progress| exporter.finish(progress)) {
         let mut written = Vec::new();
         if backup.write(&mut written).is_ok() {
@@ -133,7 +133,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     for backup in ETCD_BACKUPS {
         let file = TemporaryFile::new(backup);
         let (mut verifier, mut piece, mut rows) = (SnapshotVerifier::new(), Vec::new(), Vec::new());
-        let saved = Saved::open(&file.0, &std::env::temp_dir()).expect("an etcd backup");
+        let saved = BackupFile::open(&file.0, &std::env::temp_dir()).expect("an etcd backup");
         let read = saved.read(&mut |bytes| {
             piece = bytes.to_vec();
             let taken = verifier.take(bytes, &mut |key, value| {
@@ -148,7 +148,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         let progress = verifier.header().expect("a piece was read").progress;
         let numbers = [progress.revision.0, progress.compacted].map(i64::to_le_bytes).concat();
         seeds.extend([
-            [&[ETCD_PAGES], &backup[..backup.len() - CHECKSUM]].concat(),
+            [&[ETCD_PAGES], &backup[..backup.len() - CHECKSUM_BYTES]].concat(),
             [&[PIECE], &piece[..piece.len() - size_of::<u32>()]].concat(),
             [vec![ROWS], numbers, rows].concat(),
             [vec![RAW_FILE], snapshot_file([piece])].concat(),

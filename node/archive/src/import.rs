@@ -12,58 +12,58 @@ use storage::machine::{StateRow, CompactionFilter, ApplyProgress, Revision, KeyV
 use storage::snapshot::{SnapshotBuilder, SnapshotHeader, MAX_PIECE_BYTES, SnapshotOrigin, PIECE_BYTES, Piece};
 use storage::tables::TablesError;
 
-use super::accounts::Accounts;
-use super::convert::{MEMORY, Tell, raised};
+use super::accounts::AuthData;
+use super::convert::{SORT_MEMORY_BYTES, ProgressCallback, bumped_progress};
 use super::part::space_check;
-use super::shown;
+use super::quote_key;
 
 /// The cluster name in a converted file. It is not a valid cluster name, so the file can be restored into any cluster.
-const CLUSTER: &str = "(etcd)";
+const IMPORTED_CLUSTER_NAME: &str = "(etcd)";
 /// The applied slot of the imported state. The log begins after it.
-const BORN: Slot = Slot(1);
+const INITIAL_SLOT: Slot = Slot(1);
 /// The compaction revision of a store that was never compacted.
-const NEVER: i64 = -1;
+const NEVER_COMPACTED: i64 = -1;
 /// The default election timeout, which determines the minimum lease TTL.
-const ELECTION: Duration = Duration::from_secs(1);
+const DEFAULT_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An etcd backup that has been converted to sorted rows, ready to be written as a snapshot.
-pub(super) struct Import {
+pub(super) struct EtcdImport {
     header: SnapshotHeader,
     rows: SortedRuns,
     /// The rows that attach keys to leases. They are derived from the other rows, but must be written before them.
     attached: SortedRuns,
     leases: BTreeSet<i64>,
     /// The number of keys whose lease does not exist.
-    pub(super) released: u64,
+    pub(super) orphaned_keys: u64,
     /// The number of active alarms.
     pub(super) alarms: usize,
 }
 
-impl Import {
+impl EtcdImport {
     /// Reads the whole backup, and sorts it in the directory of `reserve`.
-    pub(super) fn gather(backup: &Backup, reserve: &DiskReserve, bump: u64, tell: &mut Tell<'_>) -> Result<Import, EtcdBackupError> {
-        let mut rows = Rows(sorter(reserve));
+    pub(super) fn from_backup(backup: &Backup, reserve: &DiskReserve, bump: u64, on_progress: &mut ProgressCallback<'_>) -> Result<EtcdImport, EtcdBackupError> {
+        let mut rows = RowSorter(sorter(reserve));
         let plain = rows.users(backup)?;
         let leases = rows.leases(backup)?;
         let compacted = backup.compacted()?;
-        let highest = rows.changes(backup, tell)?;
+        let highest = rows.changes(backup, on_progress)?;
         let progress = ApplyProgress {
-            applied: BORN,
+            applied: INITIAL_SLOT,
             revision: Revision(highest.max(compacted).max(Revision::FIRST.0)),
             digest: 0,
-            compacted: if compacted > 0 { compacted } else { NEVER },
+            compacted: if compacted > 0 { compacted } else { NEVER_COMPACTED },
         };
-        let progress = raised(progress, bump).map_err(|error| EtcdBackupError::Refused(error.to_string()))?;
+        let progress = bumped_progress(progress, bump).map_err(|error| EtcdBackupError::Refused(error.to_string()))?;
         let (key, value) = progress_row(progress, plain && leases.is_empty());
         rows.0.put(&key, &value)?;
         let rows = rows.0.finish()?;
-        let (attached, released, count) = attach(&rows, &leases, reserve)?;
+        let (attached, orphaned_keys, count) = attach(&rows, &leases, reserve)?;
         let origin = SnapshotOrigin {
-            cluster: CLUSTER.to_owned(),
+            cluster: IMPORTED_CLUSTER_NAME.to_owned(),
             cluster_id: ClusterId(0),
             epoch: Epoch(1),
         };
-        Ok(Import {
+        Ok(EtcdImport {
             header: SnapshotHeader {
                 origin,
                 progress,
@@ -72,7 +72,7 @@ impl Import {
             rows,
             attached,
             leases,
-            released,
+            orphaned_keys,
             alarms: backup.alarms()?.len(),
         })
     }
@@ -80,7 +80,7 @@ impl Import {
     /// Passes the pieces of the snapshot to `take`.
     pub(super) fn pieces(
         &self,
-        tell: &mut Tell<'_>,
+        on_progress: &mut ProgressCallback<'_>,
         take: &mut dyn FnMut(Piece) -> Result<(), EtcdBackupError>,
     ) -> Result<(), EtcdBackupError> {
         let mut composer = SnapshotBuilder::new(&self.header);
@@ -92,11 +92,11 @@ impl Import {
                 composer.push(&key, &value).map_or(Ok(()), &mut *take)?;
                 waiting = attached.next()?;
             }
-            if !newest.drops(&key, &value) && self.released > 0 {
-                value = self.release(&key, value)?;
+            if !newest.drops(&key, &value) && self.orphaned_keys > 0 {
+                value = self.detach_missing_lease(&key, value)?;
             }
             if let Some(piece) = composer.push(&key, &value) {
-                tell("writing", count, self.header.estimated_rows);
+                on_progress("writing", count, self.header.estimated_rows);
                 take(piece)?;
             }
             count += 1;
@@ -105,7 +105,7 @@ impl Import {
     }
 
     /// Removes a lease that does not exist from the newest version of a key.
-    fn release(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, EtcdBackupError> {
+    fn detach_missing_lease(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, EtcdBackupError> {
         match StateRow::read(table_key, &value).map_err(unexpected)? {
             Some(StateRow::Version {
                 key,
@@ -121,7 +121,7 @@ impl Import {
 }
 
 fn sorter(reserve: &DiskReserve) -> ExternalSorter {
-    ExternalSorter::new(reserve.dir(), MEMORY).with_space_check(space_check(reserve))
+    ExternalSorter::new(reserve.dir(), SORT_MEMORY_BYTES).with_space_check(space_check(reserve))
 }
 
 /// Returns a filter that keeps only the newest version of each existing key.
@@ -160,13 +160,13 @@ fn unexpected(error: TablesError) -> EtcdBackupError {
 }
 
 fn row(content: &StateRow<'_>) -> (Vec<u8>, Vec<u8>) {
-    content.row(BORN).expect("all but alarms have a row")
+    content.row(INITIAL_SLOT).expect("all but alarms have a row")
 }
 
 /// Collects and sorts the rows of the state.
-struct Rows(ExternalSorter);
+struct RowSorter(ExternalSorter);
 
-impl Rows {
+impl RowSorter {
     fn put(&mut self, content: &StateRow<'_>) -> Result<(), EtcdBackupError> {
         let (key, value) = row(content);
         Ok(self.0.put(&key, &value)?)
@@ -174,12 +174,12 @@ impl Rows {
 
     /// Converts users and roles. Returns `true` if authentication was never configured.
     fn users(&mut self, backup: &Backup) -> Result<bool, EtcdBackupError> {
-        let Accounts {
+        let AuthData {
             enabled,
             revision,
             users,
             roles,
-        } = Accounts::of(backup)?;
+        } = AuthData::from_backup(backup)?;
         if !enabled && revision <= 1 {
             return Ok(true);
         }
@@ -198,14 +198,14 @@ impl Rows {
         let mut leases = BTreeSet::new();
         backup.leases(&mut |messages::Lease { id, ttl, .. }| {
             leases.insert(id);
-            let ttl = ttl.max(min_ttl(ELECTION));
+            let ttl = ttl.max(min_ttl(DEFAULT_ELECTION_TIMEOUT));
             self.put(&StateRow::Lease { id, ttl })
         })?;
         Ok(leases)
     }
 
     /// Converts all versions of keys; returns the highest revision.
-    fn changes(&mut self, backup: &Backup, tell: &mut Tell<'_>) -> Result<i64, EtcdBackupError> {
+    fn changes(&mut self, backup: &Backup, on_progress: &mut ProgressCallback<'_>) -> Result<i64, EtcdBackupError> {
         let (mut highest, mut bytes) = (0, 0);
         backup.changes(&mut |revision, change| {
             highest = revision;
@@ -218,7 +218,7 @@ impl Rows {
                 }),
                 Change::Put(kv) => {
                     bytes += (kv.key.len() + kv.value.len()) as u64;
-                    tell("sorting", bytes, backup.bytes());
+                    on_progress("sorting", bytes, backup.bytes());
                     self.version(revision, &kv)
                 }
             }
@@ -246,7 +246,7 @@ impl Rows {
         if 2 * key.len() + value.len() > MAX_PIECE_BYTES - PIECE_BYTES {
             return Err(EtcdBackupError::Refused(format!(
                 "the key {} is too large in revision {revision}: a key and its value may have at most 1 GiB. Delete the key in etcd, and compact there",
-                shown(key)
+                quote_key(key)
             )));
         }
         self.put(&StateRow::Version {

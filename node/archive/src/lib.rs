@@ -31,48 +31,48 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
-pub use accounts::Accounts;
-pub use convert::{Conversion, Converted, Target, Tell, convert};
-pub use decoder::{Decoder, Fault};
+pub use accounts::AuthData;
+pub use convert::{ConvertOptions, ConvertSummary, ConvertTarget, ProgressCallback, convert};
+pub use decoder::{Decoder, DecodeError};
 pub use encoder::Encoder;
 pub use error::{ArchiveError, RecoverError};
-pub use export::{BackupFacts, Exporter};
-pub use file::{Facts, read};
-pub use folder::BackupFolder;
+pub use export::{BackupSummary, Exporter};
+pub use file::{SnapshotSummary, read};
+pub use folder::BackupDirectory;
 pub use restore::restore;
 pub use save::{save, save_from};
-use saved::Saved;
-pub use steps::Steps;
+use saved::BackupFile;
+pub use steps::RestoreSteps;
 
 use std::path::Path;
 
 use ring::digest::{SHA256, digest};
 
 /// Verifies a whole file and returns its summary. An etcd backup is summarised as `restore` would import it.
-pub fn look(path: &Path) -> Result<Facts, ArchiveError> {
-    Saved::open(path, &std::env::temp_dir())?.read(&mut |_| Ok(()))
+pub fn inspect(path: &Path) -> Result<SnapshotSummary, ArchiveError> {
+    BackupFile::open(path, &std::env::temp_dir())?.read(&mut |_| Ok(()))
 }
 
 /// Derives the value that replaces the token-signing secret in a file. It is the same in all files of one state, and
 /// does not reveal the secret.
 #[must_use]
 pub fn seal(secret: &[u8]) -> [u8; 32] {
-    let told = digest(&SHA256, &[&b"synod snapshot"[..], secret].concat());
-    told.as_ref().try_into().expect("a SHA-256 has 32 bytes")
+    let hash = digest(&SHA256, &[&b"synod snapshot"[..], secret].concat());
+    hash.as_ref().try_into().expect("a SHA-256 has 32 bytes")
 }
 
 /// Quotes the beginning of a key for use in a message.
 #[must_use]
-pub fn shown(key: &[u8]) -> String {
+pub fn quote_key(key: &[u8]) -> String {
     format!("\"{}\"", key[..key.len().min(200)].escape_ascii())
 }
 
 /// The gRPC header that requests a snapshot in Synod's own format. Without it, a member sends an etcd backup.
-pub const FORMAT: &str = "synod-snapshot";
+pub const FORMAT_HEADER: &str = "synod-snapshot";
 
 /// The first bytes of a file; the last one is the version of the format.
 const MAGIC: &[u8; 16] = b"synod snapshot 1";
 /// The length of a file without its checksum is a multiple of this.
-const BLOCK: u64 = 512;
+const BLOCK_BYTES: u64 = 512;
 /// Length of the checksum at the end.
-const CHECKSUM: usize = 32;
+const CHECKSUM_BYTES: usize = 32;

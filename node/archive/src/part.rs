@@ -13,20 +13,20 @@ use super::ArchiveError;
 
 /// A temporary file that is renamed to its final path once it is complete and verified. Dropping it earlier removes the
 /// file.
-pub(super) struct Part {
+pub(super) struct PartialFile {
     place: PathBuf,
     part: PathBuf,
     reserve: DiskReserve,
-    kept: bool,
+    committed: bool,
 }
 
 /// Writes a [`PartialFile`], and fails before it uses up the disk reserve.
-pub(super) struct PartWriter {
+pub(super) struct PartialFileWriter {
     file: File,
     reserve: DiskReserve,
 }
 
-impl Write for PartWriter {
+impl Write for PartialFileWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.reserve.check(bytes.len() as u64)?;
         self.file.write(bytes)
@@ -37,34 +37,34 @@ impl Write for PartWriter {
     }
 }
 
-impl Part {
+impl PartialFile {
     /// Creates the temporary file for the final path `place`, which must not exist.
-    pub(super) fn create(place: &Path) -> Result<(Part, BufWriter<PartWriter>), ArchiveError> {
+    pub(super) fn create(place: &Path) -> Result<(PartialFile, BufWriter<PartialFileWriter>), ArchiveError> {
         if place == Path::new("-") {
             return Err(ArchiveError::StdoutUnsupported);
         }
         if place.exists() {
             return Err(ArchiveError::AlreadyExists(place.to_owned()));
         }
-        let part = Part::of(place);
+        let part = PartialFile::temporary_path(place);
         let file = private::create(&part).map_err(ArchiveError::io(&part))?;
-        let reserve = reserve::for_directory(folder(place));
-        let file = PartWriter {
+        let reserve = reserve::for_directory(directory(place));
+        let file = PartialFileWriter {
             file,
             reserve: reserve.clone(),
         };
-        let part = Part {
+        let part = PartialFile {
             place: place.to_owned(),
             part,
             reserve,
-            kept: false,
+            committed: false,
         };
         Ok((part, BufWriter::with_capacity(1 << 20, file)))
     }
 
     /// Returns the temporary path for `place`. An existing file there is left over from an interrupted attempt, and is
     /// replaced.
-    pub(super) fn of(place: &Path) -> PathBuf {
+    pub(super) fn temporary_path(place: &Path) -> PathBuf {
         let mut name = place.as_os_str().to_owned();
         name.push(".part");
         PathBuf::from(name)
@@ -81,36 +81,36 @@ impl Part {
     }
 
     /// Checks in advance that `bytes` more bytes fit on the disk.
-    pub(super) fn require(&self, bytes: u64) -> Result<(), ArchiveError> {
-        self.reserve.check(bytes).map_err(|error| self.explain(error.into()))
+    pub(super) fn require_space(&self, bytes: u64) -> Result<(), ArchiveError> {
+        self.reserve.check(bytes).map_err(|error| self.write_error(error.into()))
     }
 
     /// Converts the error of a failed write.
-    pub(super) fn explain(&self, error: io::Error) -> ArchiveError {
+    pub(super) fn write_error(&self, error: io::Error) -> ArchiveError {
         ArchiveError::write(&self.place, error)
     }
 
     /// Flushes `file` and syncs it to disk.
-    pub(super) fn sync(&self, file: BufWriter<PartWriter>) -> Result<(), ArchiveError> {
+    pub(super) fn sync(&self, file: BufWriter<PartialFileWriter>) -> Result<(), ArchiveError> {
         let file = file.into_inner().map_err(io::IntoInnerError::into_error);
         file.and_then(|writer| writer.file.sync_all())
-            .map_err(|error| self.explain(error))
+            .map_err(|error| self.write_error(error))
     }
 
     /// Renames the file to its final path.
-    pub(super) fn keep(mut self) -> Result<(), ArchiveError> {
+    pub(super) fn commit(mut self) -> Result<(), ArchiveError> {
         let named = ArchiveError::io(&self.place);
         fs::rename(&self.part, &self.place).map_err(named)?;
-        self.kept = true;
-        File::open(folder(&self.place))
-            .and_then(|folder| folder.sync_all())
+        self.committed = true;
+        File::open(directory(&self.place))
+            .and_then(|directory| directory.sync_all())
             .map_err(named)
     }
 }
 
-impl Drop for Part {
+impl Drop for PartialFile {
     fn drop(&mut self) {
-        if !self.kept {
+        if !self.committed {
             // The error is ignored, because the file may not exist.
             let _ = fs::remove_file(&self.part);
         }
@@ -124,9 +124,9 @@ pub(super) fn space_check(reserve: &DiskReserve) -> SpaceCheck {
 }
 
 /// Returns the parent directory of `file`, which is `.` for a bare file name.
-pub(super) fn folder(file: &Path) -> &Path {
+pub(super) fn directory(file: &Path) -> &Path {
     match file.parent() {
-        Some(folder) if folder != Path::new("") => folder,
+        Some(directory) if directory != Path::new("") => directory,
         _ => Path::new("."),
     }
 }

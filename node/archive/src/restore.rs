@@ -13,12 +13,12 @@ use storage::tables::{StateSettings, TablesError};
 use storage::{DirectoryStatus, Store};
 
 use super::ArchiveError;
-use super::file::Facts;
-use super::saved::Saved;
+use super::file::SnapshotSummary;
+use super::saved::BackupFile;
 use super::seal;
 
 /// The highest revision after a restore. Higher revisions are reserved for later writes.
-const HIGHEST: i64 = i64::MAX / 2;
+const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 
 /// Creates the data directory of the node with these `settings` from a snapshot or an etcd backup. The file's state
 /// becomes the applied state, nothing is promised, and the journal begins after that state. If `bump` is above 0, the
@@ -35,20 +35,20 @@ pub fn restore(
     settings: &Settings,
     bump: u64,
     identity: impl Fn(Epoch) -> Identity,
-) -> Result<Facts, ArchiveError> {
+) -> Result<SnapshotSummary, ArchiveError> {
     let dir = &settings.data_dir;
     if Store::directory_status(dir) == DirectoryStatus::Something {
         return Err(ArchiveError::DirectoryNotEmpty(dir.clone()));
     }
     // The whole file is checked before anything is written.
     let reserve = DiskReserve::new(dir, settings.reserve_bytes);
-    let saved = Saved::open_with(file, &reserve)?;
+    let saved = BackupFile::open_with(file, &reserve)?;
     let mut size = SizeEstimate::default();
     let facts = saved.read(&mut |piece| {
         size.add(piece);
         Ok(())
     })?;
-    let bump = rise(facts.revision, bump)?;
+    let bump = check_bump(facts.revision, bump)?;
     let began = format!("{} {bump}", facts.checksum);
     let epoch = restored::epoch(crc32c::crc32c(began.as_bytes()));
     let identity = identity(epoch);
@@ -74,7 +74,7 @@ pub fn restore(
         cause: Box::new(cause),
     })?;
     let revision = facts.revision + bump;
-    Ok(Facts {
+    Ok(SnapshotSummary {
         revision,
         compacted: if bump > 0 { revision } else { facts.compacted },
         ..facts
@@ -82,8 +82,8 @@ pub fn restore(
 }
 
 /// Checks that `revision` can be raised by `bump`, and returns `bump` as an `i64`.
-pub(super) fn rise(revision: i64, bump: u64) -> Result<i64, ArchiveError> {
-    let most = HIGHEST - revision;
+pub(super) fn check_bump(revision: i64, bump: u64) -> Result<i64, ArchiveError> {
+    let most = MAX_RESTORED_REVISION - revision;
     let bump = i64::try_from(bump).ok().filter(|bump| *bump <= most);
     bump.ok_or(ArchiveError::BumpTooLarge {
         revision,
@@ -93,10 +93,10 @@ pub(super) fn rise(revision: i64, bump: u64) -> Result<i64, ArchiveError> {
 
 /// Stages the state in the folder `making`, as if a peer had sent it.
 fn stage(
-    saved: &Saved,
+    saved: &BackupFile,
     making: &Path,
     identity: &Identity,
-    facts: &Facts,
+    facts: &SnapshotSummary,
     bump: i64,
     reserve: &DiskReserve,
 ) -> Result<(), ArchiveError> {
@@ -104,15 +104,15 @@ fn stage(
     let sink = RocksSink::begin(making, identity, &options)?;
     let sink = sink.for_bootstrap(BootstrapOptions { bump, seal });
     let mut staging = SnapshotStager::new(ClusterId(facts.cluster_id), Slot(facts.slot), sink);
-    let mut lack = None;
+    let mut no_space = None;
     let again = saved.read(&mut |piece| {
         if let Err(error) = reserve.check(piece.len() as u64) {
-            lack = Some(error);
+            no_space = Some(error);
             return Err(TablesError::Unwanted.into());
         }
         staging.take(piece).map(|_| ())
     });
-    let again = again.map_err(|error| lack.map_or(error, ArchiveError::RestoreDiskFull))?;
+    let again = again.map_err(|error| no_space.map_or(error, ArchiveError::RestoreDiskFull))?;
     if again != *facts {
         return Err(ArchiveError::ChangedWhileReading(saved.path().to_owned()));
     }

@@ -11,43 +11,43 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::ArchiveError;
-use super::FORMAT;
+use super::FORMAT_HEADER;
 use super::decoder::Decoder;
-use super::file::{Facts, read};
-use super::part::{Part, PartWriter};
+use super::file::{SnapshotSummary, read};
+use super::part::{PartialFile, PartialFileWriter};
 
 /// The timeout for connecting to a member.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Saves the state of the member at `endpoint` (`host:port`). The file at `path` appears only once it is verified and
 /// durable. `progress` receives the number of bytes received and the approximate total.
-pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<Facts, ArchiveError> {
-    let (part, mut file) = Part::create(path)?;
+pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<SnapshotSummary, ArchiveError> {
+    let (part, mut file) = PartialFile::create(path)?;
     receive(endpoint, &part, &mut file, progress).await?;
-    keep(part, file)
+    verify_and_commit(part, file)
 }
 
 /// Saves a snapshot that `fetch` writes in chunks to the callback that it is given.
 pub fn save_from<E: From<ArchiveError>>(
     path: &Path,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
-) -> Result<Facts, E> {
-    let (part, mut file) = Part::create(path)?;
-    fetch(&mut |bytes| file.write_all(bytes).map_err(|error| part.explain(error).into()))?;
-    Ok(keep(part, file)?)
+) -> Result<SnapshotSummary, E> {
+    let (part, mut file) = PartialFile::create(path)?;
+    fetch(&mut |bytes| file.write_all(bytes).map_err(|error| part.write_error(error).into()))?;
+    Ok(verify_and_commit(part, file)?)
 }
 
-fn keep(part: Part, file: BufWriter<PartWriter>) -> Result<Facts, ArchiveError> {
+fn verify_and_commit(part: PartialFile, file: BufWriter<PartialFileWriter>) -> Result<SnapshotSummary, ArchiveError> {
     part.sync(file)?;
     // The file is read back to verify what is on disk.
     let facts = read(part.path(), &mut |_| Ok(()))?;
-    part.keep()?;
+    part.commit()?;
     Ok(facts)
 }
 
 async fn receive(
     endpoint: &str,
-    part: &Part,
+    part: &PartialFile,
     file: &mut impl Write,
     progress: &mut dyn FnMut(u64, u64),
 ) -> Result<(), ArchiveError> {
@@ -59,22 +59,22 @@ async fn receive(
         endpoint: endpoint.to_owned(),
         cause,
     };
-    let channel = reach::channel(endpoint, CONNECT).await?;
+    let channel = reach::channel(endpoint, CONNECT_TIMEOUT).await?;
     let mut client = MaintenanceClient::new(channel);
     let mut request = Request::new(SnapshotRequest {});
-    request.metadata_mut().insert(FORMAT, MetadataValue::from_static("1"));
+    request.metadata_mut().insert(FORMAT_HEADER, MetadataValue::from_static("1"));
     let answer = client.snapshot(request).await;
     let mut stream = answer.map_err(call_failed)?.into_inner();
     let (mut decoder, mut bytes) = (Decoder::default(), 0);
     while let Some(response) = stream.message().await.map_err(call_failed)? {
         if bytes == 0 {
             // The member's estimate includes garbage, so only half of it is certain.
-            part.require(response.remaining_bytes / 2)?;
+            part.require_space(response.remaining_bytes / 2)?;
         }
         decoder
-            .take(&response.blob, &mut |_| Ok(()), &mut |_, _| Ok(()))
+            .feed(&response.blob, &mut |_| Ok(()), &mut |_, _| Ok(()))
             .map_err(invalid)?;
-        file.write_all(&response.blob).map_err(|error| part.explain(error))?;
+        file.write_all(&response.blob).map_err(|error| part.write_error(error))?;
         bytes += response.blob.len() as u64;
         progress(bytes, bytes + response.remaining_bytes);
     }

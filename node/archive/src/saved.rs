@@ -9,11 +9,11 @@ use storage::machine::LiveKeyCount;
 use storage::snapshot::{SnapshotError, SnapshotVerifier};
 
 use super::ArchiveError;
-use super::file::{Facts, facts, is_snapshot, read};
-use super::import::Import;
+use super::file::{SnapshotSummary, facts, is_snapshot, read};
+use super::import::EtcdImport;
 
 /// A backup file that can be read repeatedly with the same result.
-pub(super) enum Saved {
+pub(super) enum BackupFile {
     /// A Synod snapshot.
     Snapshot(PathBuf),
     /// An etcd backup, whose rows have been sorted.
@@ -23,25 +23,25 @@ pub(super) enum Saved {
         /// The size of the file.
         bytes: u64,
         /// The converted state.
-        import: Box<Import>,
+        import: Box<EtcdImport>,
     },
 }
 
-impl Saved {
+impl BackupFile {
     /// Opens a file and detects its format. The rows of an etcd backup are sorted in the directory of `reserve`, which
     /// is created if it is missing.
-    pub(super) fn open_with(path: &Path, reserve: &DiskReserve) -> Result<Saved, ArchiveError> {
+    pub(super) fn open_with(path: &Path, reserve: &DiskReserve) -> Result<BackupFile, ArchiveError> {
         if is_snapshot(path)? {
-            return Ok(Saved::Snapshot(path.to_owned()));
+            return Ok(BackupFile::Snapshot(path.to_owned()));
         }
         let backup = match Backup::open(path, ChecksumMode::Checked, &mut |_, _| {}) {
             // The file has neither format. Reading it as a snapshot produces the error message.
-            Err(EtcdBackupError::NotABackup | EtcdBackupError::Empty) => return Ok(Saved::Snapshot(path.to_owned())),
+            Err(EtcdBackupError::NotABackup | EtcdBackupError::Empty) => return Ok(BackupFile::Snapshot(path.to_owned())),
             backup => backup.map_err(ArchiveError::etcd_backup(path))?,
         };
         let dir = reserve.dir();
         fs::create_dir_all(dir).map_err(ArchiveError::io(dir))?;
-        let import = Import::gather(&backup, reserve, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
+        let import = EtcdImport::from_backup(&backup, reserve, 0, &mut |_, _, _| {}).map_err(|fault| match fault {
             EtcdBackupError::Io(cause) => ArchiveError::Sort {
                 path: path.to_owned(),
                 dir: dir.to_owned(),
@@ -50,7 +50,7 @@ impl Saved {
             fault => ArchiveError::etcd_backup(path)(fault),
         })?;
         let bytes = fs::metadata(path).map_err(ArchiveError::io(path))?;
-        Ok(Saved::Backup {
+        Ok(BackupFile::Backup {
             path: path.to_owned(),
             bytes: bytes.len(),
             import: Box::new(import),
@@ -58,15 +58,15 @@ impl Saved {
     }
 
     /// Like [`BackupFile::open_with`], for a command without settings. Sorts in `dir`.
-    pub(super) fn open(path: &Path, dir: &Path) -> Result<Saved, ArchiveError> {
-        Saved::open_with(path, &settings::reserve::for_directory(dir))
+    pub(super) fn open(path: &Path, dir: &Path) -> Result<BackupFile, ArchiveError> {
+        BackupFile::open_with(path, &settings::reserve::for_directory(dir))
     }
 
     /// Verifies the file, and calls `take` with the bytes of each snapshot piece.
-    pub(super) fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<Facts, ArchiveError> {
+    pub(super) fn read(&self, take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<SnapshotSummary, ArchiveError> {
         let (path, bytes, import) = match self {
-            Saved::Snapshot(path) => return read(path, take),
-            Saved::Backup { path, bytes, import } => (path, *bytes, import),
+            BackupFile::Snapshot(path) => return read(path, take),
+            BackupFile::Backup { path, bytes, import } => (path, *bytes, import),
         };
         let (mut verifier, mut keys) = (SnapshotVerifier::new(), LiveKeyCount::default());
         let mut row = |key: &[u8], value: &[u8]| {
@@ -85,7 +85,7 @@ impl Saved {
 
     /// Returns the path of the file.
     pub(super) fn path(&self) -> &Path {
-        let (Saved::Snapshot(path) | Saved::Backup { path, .. }) = self;
+        let (BackupFile::Snapshot(path) | BackupFile::Backup { path, .. }) = self;
         path
     }
 }

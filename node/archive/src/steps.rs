@@ -11,20 +11,20 @@ use storage::snapshot::{PIECE_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
-use super::convert::raised;
-use super::file::Facts;
-use super::saved::Saved;
-use super::shown;
+use super::convert::bumped_progress;
+use super::file::SnapshotSummary;
+use super::saved::BackupFile;
+use super::quote_key;
 
 /// The bytes of a put besides its key and value, as counted for `limits.max_request_bytes`.
-const PUT: usize = 16;
+const PUT_OVERHEAD_BYTES: usize = 16;
 /// An upper bound on the bytes of the numbers and length fields of one item in a step.
-const NUMBERS: usize = 64;
+const ITEM_OVERHEAD_BYTES: usize = 64;
 
 /// A fully verified backup, each of whose items fits into a log entry.
-pub struct Steps {
-    saved: Saved,
-    facts: Facts,
+pub struct RestoreSteps {
+    saved: BackupFile,
+    facts: SnapshotSummary,
     /// An ID that is derived from the file's content and the revision bump.
     pub source: u64,
     /// The totals of all steps.
@@ -41,7 +41,7 @@ pub struct Steps {
 }
 
 /// The smallest part of a step.
-enum Item {
+enum StepItem {
     User(String, User),
     Role(String, Role),
     Lease(i64, i64),
@@ -50,30 +50,30 @@ enum Item {
     Auth(bool, u64),
 }
 
-impl Steps {
+impl RestoreSteps {
     /// Verifies a snapshot or an etcd backup for a cluster whose requests have at most `largest` bytes. If `bump` is
     /// above 0, the revision is raised by it and the store is compacted at the new revision.
-    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<Steps, ArchiveError> {
-        let saved = Saved::open(file, &std::env::temp_dir())?;
+    pub fn check(file: &Path, bump: u64, largest: usize) -> Result<RestoreSteps, ArchiveError> {
+        let saved = BackupFile::open(file, &std::env::temp_dir())?;
         let mut size = SizeEstimate::default();
         let (mut inventory, mut pieces) = (CopyTotals::default(), Vec::new());
         let (mut leases, mut last_key) = (BTreeSet::from([0]), Default::default());
         let (facts, progress) = read(&saved, bump, &mut |checksum, items, progress| {
             pieces.push(checksum);
             for item in items {
-                item.fits(largest, file)?;
+                item.check_size(largest, file)?;
                 match item {
-                    Item::User(..) | Item::Role(..) => inventory.accounts += 1,
-                    Item::Auth(enabled, revision) => {
+                    StepItem::User(..) | StepItem::Role(..) => inventory.accounts += 1,
+                    StepItem::Auth(enabled, revision) => {
                         (inventory.auth_enabled, inventory.auth_revision) = (enabled, revision)
                     }
-                    Item::Lease(id, _) => inventory.leases += u64::from(leases.insert(id)),
-                    Item::Version(version) => {
+                    StepItem::Lease(id, _) => inventory.leases += u64::from(leases.insert(id)),
+                    StepItem::Version(version) => {
                         let is_orphan = version.key != last_key && !leases.contains(&version.lease());
                         if is_orphan || !version.is_possible(progress.revision.0) {
                             return Err(ArchiveError::ImpossibleVersion {
                                 path: file.to_owned(),
-                                key: shown(&version.key),
+                                key: quote_key(&version.key),
                             });
                         }
                         inventory.versions += 1;
@@ -86,7 +86,7 @@ impl Steps {
             Ok(())
         })?;
         let name = digest(&SHA256, format!("{} {bump}", facts.checksum).as_bytes());
-        Ok(Steps {
+        Ok(RestoreSteps {
             saved,
             source: u64::from_le_bytes(*name.as_ref().first_chunk().expect("a SHA-256 has 32 bytes")),
             facts,
@@ -109,8 +109,8 @@ impl Steps {
     }
 
     /// Reads the file again, and passes all remaining steps to `take` in order.
-    pub fn rest<E: From<ArchiveError>>(&self, take: &mut dyn FnMut(CopyStep) -> Result<(), E>) -> Result<(), E> {
-        let (mut pieces, mut filling) = (self.pieces.iter(), Filling::default());
+    pub fn for_each_remaining<E: From<ArchiveError>>(&self, take: &mut dyn FnMut(CopyStep) -> Result<(), E>) -> Result<(), E> {
+        let (mut pieces, mut filling) = (self.pieces.iter(), StepBuilder::default());
         let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
         read(&self.saved, bump, &mut |checksum, items, _| {
             if pieces.next() != Some(&checksum) {
@@ -125,8 +125,8 @@ impl Steps {
 
     /// Returns the summary of the store after the restore.
     #[must_use]
-    pub fn restored(self) -> Facts {
-        Facts {
+    pub fn into_summary(self) -> SnapshotSummary {
+        SnapshotSummary {
             revision: self.progress.revision.0,
             compacted: self.progress.compacted.max(0),
             ..self.facts
@@ -135,45 +135,45 @@ impl Steps {
 }
 
 /// A callback that receives the checksum and the items of each piece, and the progress of the restored store.
-type TakePiece<'t, E> = dyn FnMut([u8; 4], Vec<Item>, ApplyProgress) -> Result<(), E> + 't;
+type PieceCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
 /// Reads the items that a store keeps from the file when its revision is raised by `bump`.
-fn read<E: From<ArchiveError>>(saved: &Saved, bump: u64, take: &mut TakePiece<'_, E>) -> Result<(Facts, ApplyProgress), E> {
-    let (mut verifier, mut refusal, mut progress) = (SnapshotVerifier::new(), None, None);
+fn read<E: From<ArchiveError>>(saved: &BackupFile, bump: u64, take: &mut PieceCallback<'_, E>) -> Result<(SnapshotSummary, ApplyProgress), E> {
+    let (mut verifier, mut callback_error, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });
     let facts = saved.read(&mut |piece| {
         let mut items = Vec::new();
         verifier.take(piece, &mut |key, value| {
             if !leftovers.drops(key, value) {
-                items.extend(StateRow::read(key, value)?.and_then(Item::of));
+                items.extend(StateRow::read(key, value)?.and_then(StepItem::of));
             }
             Ok(())
         })?;
         let header = verifier.header().expect("a piece was taken");
         let checksum = *piece.last_chunk().expect("a piece ends with its checksum");
-        let raised = raised(header.progress, bump).map_err(E::from);
+        let raised = bumped_progress(header.progress, bump).map_err(E::from);
         let taken = raised.and_then(|raised| take(checksum, items, *progress.insert(raised)));
         taken.map_err(|error| {
             // The reader can only be stopped with its own error type, so the real error is kept aside.
-            refusal = Some(error);
+            callback_error = Some(error);
             SnapshotError::from(TablesError::Unwanted)
         })
     });
-    let facts = facts.map_err(|error| refusal.unwrap_or_else(|| error.into()))?;
+    let facts = facts.map_err(|error| callback_error.unwrap_or_else(|| error.into()))?;
     Ok((facts, progress.expect("a checked file has a piece")))
 }
 
-impl Item {
-    fn of(content: StateRow<'_>) -> Option<Item> {
+impl StepItem {
+    fn of(content: StateRow<'_>) -> Option<StepItem> {
         Some(match content {
             StateRow::Version { key, revision, put } => {
-                Item::Version(CopiedVersion::new(key.into_owned().into(), revision, put))
+                StepItem::Version(CopiedVersion::new(key.into_owned().into(), revision, put))
             }
-            StateRow::Lease { id, ttl } => Item::Lease(id, ttl),
-            StateRow::Users { enabled, revision } => Item::Auth(enabled, revision),
-            StateRow::User(name, user) => Item::User(name, user),
-            StateRow::Role(name, role) => Item::Role(name, role),
+            StateRow::Lease { id, ttl } => StepItem::Lease(id, ttl),
+            StateRow::Users { enabled, revision } => StepItem::Auth(enabled, revision),
+            StateRow::User(name, user) => StepItem::User(name, user),
+            StateRow::Role(name, role) => StepItem::Role(name, role),
             StateRow::Attached { .. } | StateRow::Alarms(_) => return None,
         })
     }
@@ -181,30 +181,30 @@ impl Item {
     /// Returns the total size of the item's keys, values and names.
     fn size(&self) -> usize {
         match self {
-            Item::Version(version) => version.key.len() + version.put.as_ref().map_or(0, |put| put.value.len()),
-            Item::User(name, user) => {
+            StepItem::Version(version) => version.key.len() + version.put.as_ref().map_or(0, |put| put.value.len()),
+            StepItem::User(name, user) => {
                 name.len() + user.password.len() + user.roles.iter().map(|role| role.len() + 4).sum::<usize>()
             }
-            Item::Role(name, role) => {
-                let rights = role
+            StepItem::Role(name, role) => {
+                let permissions = role
                     .permissions
                     .keys()
                     .map(|keys| keys.key.len() + keys.range_end.len() + 8);
-                name.len() + rights.sum::<usize>()
+                name.len() + permissions.sum::<usize>()
             }
-            Item::Lease(..) | Item::Auth(..) => 0,
+            StepItem::Lease(..) | StepItem::Auth(..) => 0,
         }
     }
 
     /// Checks the item against the size limit of a put, which applies to everything that goes through the log.
-    fn fits(&self, largest: usize, file: &Path) -> Result<(), ArchiveError> {
-        let size = self.size() + PUT;
+    fn check_size(&self, largest: usize, file: &Path) -> Result<(), ArchiveError> {
+        let size = self.size() + PUT_OVERHEAD_BYTES;
         let item = match self {
             _ if size <= largest => return Ok(()),
-            Item::Version(version) => format!("the key {} in revision {}", shown(&version.key), version.revision),
-            Item::User(name, _) => format!("the user {name}"),
-            Item::Role(name, _) => format!("the role {name}"),
-            Item::Lease(..) | Item::Auth(..) => return Ok(()),
+            StepItem::Version(version) => format!("the key {} in revision {}", quote_key(&version.key), version.revision),
+            StepItem::User(name, _) => format!("the user {name}"),
+            StepItem::Role(name, _) => format!("the role {name}"),
+            StepItem::Lease(..) | StepItem::Auth(..) => return Ok(()),
         };
         Err(ArchiveError::ItemTooLarge {
             path: file.to_owned(),
@@ -217,42 +217,42 @@ impl Item {
 
 /// Packs items into steps.
 #[derive(Default)]
-struct Filling {
+struct StepBuilder {
     step: Option<CopyStep>,
     bytes: usize,
     /// The number of versions so far.
     versions: u64,
 }
 
-impl Filling {
+impl StepBuilder {
     /// Adds an item. Returns the previous step if it is full or holds another kind of item.
-    fn push(&mut self, item: Item, most: usize) -> Option<CopyStep> {
-        let size = item.size() + NUMBERS;
+    fn push(&mut self, item: StepItem, most: usize) -> Option<CopyStep> {
+        let size = item.size() + ITEM_OVERHEAD_BYTES;
         let belongs = match (&self.step, &item) {
-            (_, Item::Auth(..)) => return None,
-            (Some(CopyStep::Users { .. }), Item::User(..) | Item::Role(..))
-            | (Some(CopyStep::Leases(_)), Item::Lease(..))
-            | (Some(CopyStep::Page { .. }), Item::Version(_)) => self.bytes + size <= most,
+            (_, StepItem::Auth(..)) => return None,
+            (Some(CopyStep::Users { .. }), StepItem::User(..) | StepItem::Role(..))
+            | (Some(CopyStep::Leases(_)), StepItem::Lease(..))
+            | (Some(CopyStep::Page { .. }), StepItem::Version(_)) => self.bytes + size <= most,
             _ => false,
         };
         let full = self.step.take_if(|_| !belongs);
         self.bytes = size + if belongs { self.bytes } else { 0 };
         let step = self.step.get_or_insert_with(|| match item {
-            Item::Version(_) => CopyStep::Page {
+            StepItem::Version(_) => CopyStep::Page {
                 after: self.versions,
                 versions: Vec::new(),
             },
-            Item::Lease(..) => CopyStep::Leases(Vec::new()),
+            StepItem::Lease(..) => CopyStep::Leases(Vec::new()),
             _ => CopyStep::Users {
                 users: Vec::new(),
                 roles: Vec::new(),
             },
         });
         match (step, item) {
-            (CopyStep::Users { users, .. }, Item::User(name, user)) => users.push((name, user)),
-            (CopyStep::Users { roles, .. }, Item::Role(name, role)) => roles.push((name, role)),
-            (CopyStep::Leases(leases), Item::Lease(id, ttl)) => leases.push((id, ttl)),
-            (CopyStep::Page { versions, .. }, Item::Version(version)) => {
+            (CopyStep::Users { users, .. }, StepItem::User(name, user)) => users.push((name, user)),
+            (CopyStep::Users { roles, .. }, StepItem::Role(name, role)) => roles.push((name, role)),
+            (CopyStep::Leases(leases), StepItem::Lease(id, ttl)) => leases.push((id, ttl)),
+            (CopyStep::Page { versions, .. }, StepItem::Version(version)) => {
                 versions.push(version);
                 self.versions += 1;
             }

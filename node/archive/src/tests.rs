@@ -9,29 +9,29 @@ use etcd_backup::{Backup, Change, BackupExporter, ChecksumMode};
 use proptest::prelude::*;
 use storage::machine::StateRow;
 
-use super::convert::{Conversion, Converted, Target, convert};
-use super::file::{Facts, scan};
-use super::saved::Saved;
+use super::convert::{ConvertOptions, ConvertSummary, ConvertTarget, convert};
+use super::file::{SnapshotSummary, scan};
+use super::saved::BackupFile;
 
-const TO_SYNOD: Conversion = Conversion {
-    target: Target::Synod,
+const TO_SYNOD: ConvertOptions = ConvertOptions {
+    target: ConvertTarget::Synod,
     bump: 0,
-    skip_sum: false,
+    skip_checksum: false,
 };
-const TO_ETCD: Conversion = Conversion {
-    target: Target::Etcd,
+const TO_ETCD: ConvertOptions = ConvertOptions {
+    target: ConvertTarget::Etcd,
     ..TO_SYNOD
 };
 
-fn converted(from: &Path, into: &Path, conversion: Conversion) -> (Converted, Vec<String>) {
+fn converted(from: &Path, into: &Path, conversion: ConvertOptions) -> (ConvertSummary, Vec<String>) {
     let mut notes = Vec::new();
     let done = convert(from, into, conversion, &mut notes, &mut |_, _, _| {});
     (done.expect("it can be converted"), notes)
 }
 
-fn snapshot(from: &Path, into: &Path, conversion: Conversion) -> (Facts, Vec<String>) {
+fn snapshot(from: &Path, into: &Path, conversion: ConvertOptions) -> (SnapshotSummary, Vec<String>) {
     match converted(from, into, conversion) {
-        (Converted::Snapshot(facts), notes) => (facts, notes),
+        (ConvertSummary::Snapshot(facts), notes) => (facts, notes),
         (other, _) => panic!("{other:?}"),
     }
 }
@@ -178,7 +178,7 @@ fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
     let rows = Rows::from([((b"a".to_vec(), 5), Some((b"v".to_vec(), 1)))]);
     backup(&rows, 0, &at("a.db"));
     snapshot(&at("a.db"), &at("a.snap"), TO_SYNOD);
-    let raised = |conversion| Conversion {
+    let raised = |conversion| ConvertOptions {
         bump: 1000,
         ..conversion
     };
@@ -204,14 +204,14 @@ fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
 }
 
 #[test]
-fn a_backup_is_restored_as_the_snapshot_that_is_made_of_it() {
+fn an_etcd_backup_restores_like_its_converted_snapshot() {
     let dir = tempfile::tempdir().expect("a folder");
     let at = |name: &str| dir.path().join(name);
     let rows = (2..50).map(|revision| ((b"a".to_vec(), revision), Some((vec![7; 50_000], 1))));
     backup(&rows.collect(), 0, &at("a.db"));
     let (expected, _) = snapshot(&at("a.db"), &at("a.snap"), TO_SYNOD);
     let pieces = |file: &str| {
-        let saved = Saved::open(&at(file), &at("new")).expect("a file");
+        let saved = BackupFile::open(&at(file), &at("new")).expect("a file");
         let mut pieces = Vec::new();
         for _ in 0..2 {
             pieces.clear();
@@ -233,7 +233,7 @@ fn a_backup_is_restored_as_the_snapshot_that_is_made_of_it() {
 }
 
 #[test]
-fn what_cannot_be_converted_is_refused_with_a_sentence_and_leaves_nothing() {
+fn a_failed_conversion_reports_why_and_leaves_no_file() {
     let dir = tempfile::tempdir().expect("a folder");
     let at = |name: &str| dir.path().join(name);
     backup(&Rows::new(), 0, &at("a.db"));
@@ -243,7 +243,7 @@ fn what_cannot_be_converted_is_refused_with_a_sentence_and_leaves_nothing() {
     let half = fs::read(at("a.snap")).expect("a file");
     fs::write(at("cut.snap"), &half[..half.len() / 2]).expect("the disk has space");
     fs::write(at("y.part"), &whole).expect("the disk has space");
-    let huge = Conversion {
+    let huge = ConvertOptions {
         bump: u64::MAX,
         ..TO_SYNOD
     };
@@ -273,12 +273,12 @@ fn what_cannot_be_converted_is_refused_with_a_sentence_and_leaves_nothing() {
 }
 
 #[test]
-fn a_folder_in_which_no_rows_can_be_sorted_is_named() {
+fn a_sort_error_names_the_directory() {
     let dir = tempfile::tempdir().expect("a folder");
     let path = dir.path().join("a.db");
     backup(&Rows::new(), 0, &path);
     // No file can be created in this directory.
-    let Err(reason) = Saved::open(&path, Path::new("/proc/self")) else {
+    let Err(reason) = BackupFile::open(&path, Path::new("/proc/self")) else {
         panic!("the rows were sorted");
     };
     assert!(reason.to_string().contains("sorted in /proc/self"), "{reason}");

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use archive::{BackupFacts, Conversion, Converted, Target};
+use archive::{BackupSummary, ConvertOptions, ConvertSummary, ConvertTarget};
 use clap::{Args, ValueEnum};
 
 use super::Format;
@@ -44,13 +44,13 @@ enum To {
 impl Convert {
     /// Converts the file; returns the text to print.
     pub(super) fn run(&self) -> Result<String> {
-        let conversion = Conversion {
+        let conversion = ConvertOptions {
             target: match self.to {
-                To::Synod => Target::Synod,
-                To::Etcd => Target::Etcd,
+                To::Synod => ConvertTarget::Synod,
+                To::Etcd => ConvertTarget::Etcd,
             },
             bump: self.bump_revision,
-            skip_sum: self.skip_hash_check,
+            skip_checksum: self.skip_hash_check,
         };
         let bar = bar("{msg:8} {bar:24} {percent} %, {elapsed}");
         bar.set_length(100);
@@ -69,13 +69,13 @@ impl Convert {
         let converted = converted?;
         notes.iter().for_each(|note| eprintln!("synod snapshot: {note}"));
         Ok(match converted {
-            Converted::Snapshot(facts) => show(&facts, self.output),
-            Converted::Backup(facts) => show_backup(&facts, self.output),
+            ConvertSummary::Snapshot(facts) => show(&facts, self.output),
+            ConvertSummary::Backup(facts) => show_backup(&facts, self.output),
         })
     }
 }
 
-fn show_backup(facts: &BackupFacts, output: Format) -> String {
+fn show_backup(facts: &BackupSummary, output: Format) -> String {
     match output {
         Format::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
         Format::Table => format!(

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::recover::{Recovered, Wreck, recover};
+use archive::recover::{RecoveryResult, LostCluster, recover};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf)> {
+fn work(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let layers = SettingsLayers::new()
         .with_file(&arguments.settings)?
@@ -128,11 +128,11 @@ fn work(arguments: &Arguments) -> Result<(Recovered, PathBuf)> {
     if report.exists() {
         bail!("{} exists already", report.display());
     }
-    let wreck = Wreck {
+    let wreck = LostCluster {
         cluster: &settings.cluster,
         cluster_id: settings.cluster_id().0,
         genesis: &settings.genesis,
-        folders: &folders,
+        directories: &folders,
         keyspace: Some(arguments.keyspace.as_str()).filter(|name| *name != DEFAULT),
     };
     let bar = std::io::stderr().is_terminal().then(|| {

@@ -1,6 +1,6 @@
 //! Backup files decode from chunks of any size, and a single flipped bit is detected.
 
-use archive::{Decoder, Encoder, Fault};
+use archive::{Decoder, Encoder, DecodeError};
 use paxos::ClusterId;
 use proptest::prelude::*;
 use quorum::Epoch;
@@ -34,10 +34,10 @@ fn file() -> Vec<u8> {
     file
 }
 
-fn decode(file: &[u8], at_once: usize) -> Result<SnapshotSummary, Fault> {
+fn decode(file: &[u8], at_once: usize) -> Result<SnapshotSummary, DecodeError> {
     let mut decoder = Decoder::default();
     for bytes in file.chunks(at_once) {
-        decoder.take(bytes, &mut |_| Ok(()), &mut |_, _| Ok(()))?;
+        decoder.feed(bytes, &mut |_| Ok(()), &mut |_, _| Ok(()))?;
     }
     decoder.finish()
 }
@@ -71,22 +71,22 @@ fn a_file_that_is_cut_off_or_goes_on_is_refused() {
     let file = file();
     for len in 0..file.len() {
         let fault = decode(&file[..len], 4096).expect_err("the file is truncated");
-        assert_eq!(fault, Fault::Truncated { bytes: len as u64 });
+        assert_eq!(fault, DecodeError::Truncated { bytes: len as u64 });
     }
     let longer = [&file[..], b"x"].concat();
     let end = file.len() as u64;
     for at_once in [1, 4096] {
-        assert_eq!(decode(&longer, at_once), Err(Fault::Longer { end }));
+        assert_eq!(decode(&longer, at_once), Err(DecodeError::TrailingBytes { end }));
     }
 }
 
 #[test]
 fn strangers_and_newer_files_are_told_apart() {
-    assert_eq!(decode(b"SQLite format 3\0 and so on", 4096), Err(Fault::Stranger));
+    assert_eq!(decode(b"SQLite format 3\0 and so on", 4096), Err(DecodeError::NotSnapshot));
     let mut newer = file();
     newer[15] = b'2';
     let fault = decode(&newer, 4096).expect_err("it is newer");
-    assert_eq!(fault, Fault::Newer { found: '2' });
+    assert_eq!(fault, DecodeError::UnsupportedVersion { found: '2' });
     assert!(
         fault
             .to_string()

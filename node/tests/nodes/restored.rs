@@ -163,7 +163,7 @@ fn secret_in(file: &Path) -> Vec<u8> {
         }
         Ok(())
     };
-    let taken = Decoder::default().take(&bytes, &mut |_| Ok(()), &mut row);
+    let taken = Decoder::default().feed(&bytes, &mut |_| Ok(()), &mut row);
     taken.expect("a whole backup");
     found
 }

@@ -5,7 +5,7 @@
 
 use std::io::{self, ErrorKind, Write};
 
-use archive::{Exporter, FORMAT};
+use archive::{Exporter, FORMAT_HEADER};
 use base::space::DiskReserve;
 use bytes::{Bytes, BytesMut};
 use etcd_backup::PreparedBackup;
@@ -28,7 +28,7 @@ const MEMORY: usize = 16 << 20;
 /// are recognised by their user agent.
 pub(crate) fn wants_own(metadata: &MetadataMap) -> bool {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    metadata.contains_key(FORMAT) || agent.is_some_and(|agent| agent.starts_with("tonic/"))
+    metadata.contains_key(FORMAT_HEADER) || agent.is_some_and(|agent| agent.starts_with("tonic/"))
 }
 
 impl Api {
@@ -60,7 +60,7 @@ impl Api {
         // Enforce the reserve while sorting, because the uncompressed state may be far larger than the check above
         // assumes.
         let reserve = DiskReserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
-        let mut exporter = Exporter::new(reserve.dir(), MEMORY).keeping(&reserve);
+        let mut exporter = Exporter::new(reserve.dir(), MEMORY).with_reserve(&reserve);
         let (mut verifier, mut failure) = (SnapshotVerifier::new(), None);
         let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {
             let taken = verifier.take(&piece, &mut |key, value| exporter.row(key, value));

@@ -5,7 +5,7 @@ use quorum::{Configuration, NodeId, NodeSet, QuorumSystem as _};
 
 /// The entry of a slot on one disk.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Witness {
+pub(super) struct DiskEntry {
     /// The node that the disk belongs to.
     pub(super) node: NodeId,
     /// The node's index in the configuration, if it is a member.
@@ -18,7 +18,7 @@ pub(super) struct Witness {
 
 /// The outcome for one slot.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Fate {
+pub(super) enum SlotOutcome {
     /// This value is certainly chosen.
     Chosen(Value),
     /// This value has the highest ballot of all remaining votes. It may have been chosen. It is also possible that the
@@ -40,29 +40,29 @@ pub(super) enum Fate {
 
 /// Two disks contradict each other, which no crash can cause.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Contradiction;
+pub(super) struct ContradictionError;
 
 /// Decides the value of a slot. `configuration` is the one that governs the slot, if it is known.
 ///
 /// The decision follows phase 1 (L3 iii), although these disks need not form a phase-1 quorum. A vote on a non-member's
 /// disk counts in no quorum, but still reveals the value of its ballot.
-pub(super) fn decide(configuration: Option<&Configuration>, witnesses: &[Witness]) -> Result<Fate, Contradiction> {
+pub(super) fn decide(configuration: Option<&Configuration>, witnesses: &[DiskEntry]) -> Result<SlotOutcome, ContradictionError> {
     let mut chosen: Option<&Value> = None;
-    let mut say = |value| match chosen.replace(value) {
-        Some(other) if other != value => Err(Contradiction),
+    let mut mark_chosen = |value| match chosen.replace(value) {
+        Some(other) if other != value => Err(ContradictionError),
         _ => Ok(()),
     };
-    for witness in witnesses {
-        match &witness.logged {
-            Some(JournalEntry::Learned(value)) => say(value)?,
-            Some(JournalEntry::Voted(_, value)) if witness.knows_chosen => say(value)?,
+    for disk_entry in witnesses {
+        match &disk_entry.logged {
+            Some(JournalEntry::Learned(value)) => mark_chosen(value)?,
+            Some(JournalEntry::Voted(_, value)) if disk_entry.knows_chosen => mark_chosen(value)?,
             _ => {}
         }
     }
     let mut votes: Vec<(Ballot, &Value, NodeId, Option<u8>)> = Vec::new();
-    for witness in witnesses {
-        if let Some(JournalEntry::Voted(ballot, value)) = &witness.logged {
-            votes.push((*ballot, value, witness.node, witness.index));
+    for disk_entry in witnesses {
+        if let Some(JournalEntry::Voted(ballot, value)) = &disk_entry.logged {
+            votes.push((*ballot, value, disk_entry.node, disk_entry.index));
         }
     }
     // L5: a phase-2 quorum of votes in one ballot.
@@ -70,23 +70,23 @@ pub(super) fn decide(configuration: Option<&Configuration>, witnesses: &[Witness
         let mut voters = NodeSet::default();
         for (_, other, _, index) in votes.iter().filter(|(other, ..)| other == ballot) {
             if other != value {
-                return Err(Contradiction);
+                return Err(ContradictionError);
             }
             index.map(|index| voters.insert(index));
         }
         if configuration.is_some_and(|configuration| configuration.is_phase2_quorum(voters)) {
-            say(value)?;
+            mark_chosen(value)?;
         }
     }
     if let Some(value) = chosen {
-        return Ok(Fate::Chosen(value.clone()));
+        return Ok(SlotOutcome::Chosen(value.clone()));
     }
-    let known = witnesses.iter().any(|witness| witness.knows_chosen);
+    let known = witnesses.iter().any(|disk_entry| disk_entry.knows_chosen);
     let Some((ballot, value, ..)) = votes.iter().max_by_key(|(ballot, ..)| *ballot) else {
-        return Ok(if known { Fate::Lost } else { Fate::Unknown });
+        return Ok(if known { SlotOutcome::Lost } else { SlotOutcome::Unknown });
     };
     let of_ballot = votes.iter().filter(|(other, ..)| other == ballot);
-    Ok(Fate::Adopted {
+    Ok(SlotOutcome::Adopted {
         value: (*value).clone(),
         ballot: *ballot,
         voters: of_ballot.map(|(_, _, node, _)| *node).collect(),
@@ -139,8 +139,8 @@ mod tests {
         }
     }
 
-    fn witness(node: u64, knows_chosen: bool, logged: Option<JournalEntry>) -> Witness {
-        Witness {
+    fn disk_entry(node: u64, knows_chosen: bool, logged: Option<JournalEntry>) -> DiskEntry {
+        DiskEntry {
             node: NodeId(node),
             index: Some(node as u8 - 1),
             knows_chosen,
@@ -148,40 +148,40 @@ mod tests {
         }
     }
 
-    fn vote(node: u64, round: u64, number: u64) -> Witness {
-        witness(node, false, Some(JournalEntry::Voted(ballot(round), value(number))))
+    fn vote(node: u64, round: u64, number: u64) -> DiskEntry {
+        disk_entry(node, false, Some(JournalEntry::Voted(ballot(round), value(number))))
     }
 
     #[test]
-    fn what_one_disk_knows_to_be_chosen_is_chosen() {
+    fn a_value_that_one_disk_knows_as_chosen_is_chosen() {
         let five = members(5);
-        let learned = witness(1, false, Some(JournalEntry::Learned(value(7))));
-        assert_eq!(decide(Some(&five), &[learned]), Ok(Fate::Chosen(value(7))));
-        let known = witness(2, true, Some(JournalEntry::Voted(ballot(1), value(7))));
+        let learned = disk_entry(1, false, Some(JournalEntry::Learned(value(7))));
+        assert_eq!(decide(Some(&five), &[learned]), Ok(SlotOutcome::Chosen(value(7))));
+        let known = disk_entry(2, true, Some(JournalEntry::Voted(ballot(1), value(7))));
         // A later ballot has the chosen value, and votes of earlier ballots do not count.
         let others = [vote(3, 9, 7), vote(4, 1, 7)];
         let all = [std::slice::from_ref(&known), &others].concat();
-        assert_eq!(decide(Some(&five), &all), Ok(Fate::Chosen(value(7))));
+        assert_eq!(decide(Some(&five), &all), Ok(SlotOutcome::Chosen(value(7))));
         assert_eq!(
             decide(Some(&five), &[vote(5, 0, 3), known.clone()]),
-            Ok(Fate::Chosen(value(7)))
+            Ok(SlotOutcome::Chosen(value(7)))
         );
         assert_eq!(
             decide(
                 Some(&five),
-                &[known, witness(1, false, Some(JournalEntry::Learned(value(8))))]
+                &[known, disk_entry(1, false, Some(JournalEntry::Learned(value(8))))]
             ),
-            Err(Contradiction)
+            Err(ContradictionError)
         );
     }
 
     #[test]
-    fn a_quorum_of_votes_in_one_ballot_is_a_choice_and_votes_of_two_ballots_are_none() {
+    fn only_a_quorum_of_votes_in_one_ballot_chooses_a_value() {
         let five = members(5);
         let three = [vote(1, 2, 7), vote(2, 2, 7), vote(3, 2, 7)];
-        assert_eq!(decide(Some(&five), &three), Ok(Fate::Chosen(value(7))));
+        assert_eq!(decide(Some(&five), &three), Ok(SlotOutcome::Chosen(value(7))));
         let mixed = [vote(1, 2, 7), vote(2, 2, 7), vote(3, 3, 8)];
-        let adopted = Fate::Adopted {
+        let adopted = SlotOutcome::Adopted {
             value: value(8),
             ballot: ballot(3),
             voters: vec![NodeId(3)],
@@ -191,41 +191,41 @@ mod tests {
         assert_eq!(decide(Some(&five), &mixed), Ok(adopted));
         assert_eq!(
             decide(Some(&five), &[vote(1, 2, 7), vote(2, 2, 8)]),
-            Err(Contradiction),
+            Err(ContradictionError),
             "L4: one value in a ballot and slot"
         );
     }
 
     #[test]
-    fn without_a_place_among_the_members_a_vote_makes_no_quorum_and_is_evidence_all_the_same() {
+    fn a_non_members_vote_is_evidence_but_counts_in_no_quorum() {
         let three = members(3);
-        let former = Witness {
+        let former = DiskEntry {
             index: None,
             ..vote(9, 2, 7)
         };
         let votes = [vote(1, 2, 7), former];
         let fate = decide(Some(&three), &votes);
         assert!(
-            matches!(&fate, Ok(Fate::Adopted { value: of, .. }) if *of == value(7)),
+            matches!(&fate, Ok(SlotOutcome::Adopted { value: of, .. }) if *of == value(7)),
             "{fate:?}"
         );
         let fate = decide(None, &[vote(1, 2, 7), vote(2, 2, 7), vote(3, 2, 7)]);
         assert!(
-            matches!(fate, Ok(Fate::Adopted { .. })),
+            matches!(fate, Ok(SlotOutcome::Adopted { .. })),
             "no quorum without a configuration: {fate:?}"
         );
     }
 
     #[test]
-    fn what_is_chosen_and_nowhere_is_lost() {
+    fn a_chosen_value_on_no_disk_is_lost() {
         let five = members(5);
-        let blind = witness(1, true, None);
-        assert_eq!(decide(Some(&five), std::slice::from_ref(&blind)), Ok(Fate::Lost));
+        let blind = disk_entry(1, true, None);
+        assert_eq!(decide(Some(&five), std::slice::from_ref(&blind)), Ok(SlotOutcome::Lost));
         let fate = decide(Some(&five), &[blind, vote(2, 9, 3)]);
         assert!(
-            matches!(fate, Ok(Fate::Adopted { known: true, .. })),
+            matches!(fate, Ok(SlotOutcome::Adopted { known: true, .. })),
             "the best guess is reported as a guess: {fate:?}"
         );
-        assert_eq!(decide(Some(&five), &[witness(1, false, None)]), Ok(Fate::Unknown));
+        assert_eq!(decide(Some(&five), &[disk_entry(1, false, None)]), Ok(SlotOutcome::Unknown));
     }
 }

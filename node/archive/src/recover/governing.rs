@@ -6,21 +6,21 @@ use paxos::{Configurations, Slot};
 use quorum::{Configuration, Epoch, NodeSet, Phase, QuorumSystem as _};
 use storage::RecoveredDisk;
 
-use super::place;
+use super::member_index;
 
 /// The configurations found on any disk, each with the first slot that it governs.
 ///
 /// A disk stores only the newest two, so there may be unknown configurations between the initial one and those.
-pub(super) struct Governing {
+pub(super) struct ConfigurationHistory {
     known: BTreeMap<Epoch, (Slot, Configuration)>,
     /// Whether a disk has recorded a change. If so, the settings do not apply to later slots.
     pub(super) changed: bool,
 }
 
-impl Governing {
+impl ConfigurationHistory {
     /// Creates a history with only the initial configuration.
-    pub(super) fn founded(genesis: &Configuration) -> Governing {
-        Governing {
+    pub(super) fn new(genesis: &Configuration) -> ConfigurationHistory {
+        ConfigurationHistory {
             known: BTreeMap::from([(genesis.epoch(), (Slot(1), genesis.clone()))]),
             changed: false,
         }
@@ -36,7 +36,7 @@ impl Governing {
     }
 
     /// Returns the configuration that governs `slot`, if it is known.
-    pub(super) fn of(&self, slot: Slot) -> Option<&Configuration> {
+    pub(super) fn for_slot(&self, slot: Slot) -> Option<&Configuration> {
         let (epoch, (_, configuration)) = self.known.iter().rfind(|(_, (from, _))| *from <= slot)?;
         let next = self.known.range(Epoch(epoch.0 + 1)..).next();
         // If the next epoch is missing, it may have begun before `slot`.
@@ -72,7 +72,7 @@ impl Governing {
             let mut set = NodeSet::default();
             for index in survivors
                 .clone()
-                .filter_map(|survivor| place(configuration, survivor.identity()))
+                .filter_map(|survivor| member_index(configuration, survivor.identity()))
             {
                 set.insert(index);
             }
@@ -107,25 +107,25 @@ mod tests {
         Configuration::new(proposal).expect("a valid configuration")
     }
 
-    fn told(entries: &[(u64, u64)]) -> Configurations {
+    fn configurations(entries: &[(u64, u64)]) -> Configurations {
         let entries = entries.iter().map(|(slot, epoch)| (Slot(*slot), configuration(*epoch)));
         Configurations::from_entries(entries.collect()).expect("they follow each other")
     }
 
-    fn epoch_of(governing: &Governing, slot: u64) -> Option<u64> {
-        governing.of(Slot(slot)).map(|configuration| configuration.epoch().0)
+    fn epoch_of(governing: &ConfigurationHistory, slot: u64) -> Option<u64> {
+        governing.for_slot(Slot(slot)).map(|configuration| configuration.epoch().0)
     }
 
     #[test]
-    fn each_slot_has_the_configuration_that_the_disks_together_know_of() {
-        let mut governing = Governing::founded(&configuration(1));
+    fn configurations_from_several_disks_are_combined() {
+        let mut governing = ConfigurationHistory::new(&configuration(1));
         assert_eq!(
             (epoch_of(&governing, 1), epoch_of(&governing, 1 << 40)),
             (Some(1), Some(1))
         );
         // One disk is ahead of another.
-        governing.learn(&told(&[(100, 2), (200, 3)]));
-        governing.learn(&told(&[(1, 1), (100, 2)]));
+        governing.learn(&configurations(&[(100, 2), (200, 3)]));
+        governing.learn(&configurations(&[(1, 1), (100, 2)]));
         let found: Vec<_> = [1, 99, 100, 199, 200, 999]
             .map(|slot| epoch_of(&governing, slot))
             .into();
@@ -137,8 +137,8 @@ mod tests {
 
     #[test]
     fn a_forgotten_configuration_is_not_guessed() {
-        let mut governing = Governing::founded(&configuration(1));
-        governing.learn(&told(&[(400, 5), (500, 6)]));
+        let mut governing = ConfigurationHistory::new(&configuration(1));
+        governing.learn(&configurations(&[(400, 5), (500, 6)]));
         assert_eq!(epoch_of(&governing, 399), None, "epochs 2 to 4 began before");
         assert_eq!(
             (epoch_of(&governing, 400), epoch_of(&governing, 500)),

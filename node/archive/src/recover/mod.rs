@@ -31,16 +31,16 @@ use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
-use crate::{ArchiveError, Facts, RecoverError};
-use governing::Governing;
-pub use report::Report;
+use crate::{ArchiveError, SnapshotSummary, RecoverError};
+use governing::ConfigurationHistory;
+pub use report::RecoveryReport;
 
 /// How long to wait for a node to close the directory of a deleted keyspace, and how often to check.
-const CLOSING: Duration = Duration::from_secs(15);
-const NAP: Duration = Duration::from_millis(100);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The lost cluster, and its remaining disks.
-pub struct Wreck<'w> {
+pub struct LostCluster<'w> {
     /// The name of the cluster.
     pub cluster: &'w str,
     /// The cluster ID.
@@ -48,55 +48,55 @@ pub struct Wreck<'w> {
     /// The initial members and quorum system. Later changes are read from the disks.
     pub genesis: &'w Configuration,
     /// The remaining data folders.
-    pub folders: &'w [PathBuf],
+    pub directories: &'w [PathBuf],
     /// The keyspace that the directories belong to; `None` for `default`.
     pub keyspace: Option<&'w str>,
 }
 
 /// The result of a recovery.
-pub struct Recovered {
+pub struct RecoveryResult {
     /// The summary of the output file.
-    pub facts: Facts,
+    pub facts: SnapshotSummary,
     /// Certain, guessed and lost slots.
-    pub report: Report,
+    pub report: RecoveryReport,
 }
 
 /// Writes the recovered state to the file `to`, which must not exist, using `to.recovering` as a temporary directory.
 /// The data directories are never changed, and after an error `to` is not created.
-pub fn recover(wreck: &Wreck<'_>, to: &Path, looked: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<Recovered, RecoverError> {
+pub fn recover(lost: &LostCluster<'_>, to: &Path, on_progress: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<RecoveryResult, RecoverError> {
     if to.exists() {
         return Err(ArchiveError::AlreadyExists(to.to_owned()).into());
     }
-    let survivors = open_all(wreck, looked)?;
-    let mut governing = Governing::founded(wreck.genesis);
+    let survivors = open_all(lost, on_progress)?;
+    let mut governing = ConfigurationHistory::new(lost.genesis);
     for survivor in &survivors {
         let known = survivor.configurations()?;
         known.iter().for_each(|known| governing.learn(known));
     }
     let chosen = survivors.iter().map(RecoveredDisk::chosen).max().unwrap_or_default();
     let whole = survivors.iter().filter(|survivor| survivor.is_journal_intact());
-    let hold = |governing: &Governing, phase| governing.have_quorum(phase, chosen.next(), whole.clone());
+    let hold = |governing: &ConfigurationHistory, phase| governing.have_quorum(phase, chosen.next(), whole.clone());
     if hold(&governing, Phase::One) && hold(&governing, Phase::Two) {
         return Err(RecoverError::NothingLost);
     }
-    let mut report = Report::begin(wreck, &survivors, &governing, chosen);
-    let facts = rebuild::rebuild(wreck, &survivors, &mut governing, to, &mut report)?;
+    let mut report = RecoveryReport::begin(lost, &survivors, &governing, chosen);
+    let facts = rebuild::rebuild(lost, &survivors, &mut governing, to, &mut report)?;
     // The quorum is checked again, because a reconfiguration among the votes may have been chosen.
     report.end(&facts, hold(&governing, Phase::One), to);
-    Ok(Recovered { facts, report })
+    Ok(RecoveryResult { facts, report })
 }
 
-fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<Vec<RecoveredDisk>, RecoverError> {
+fn open_all(lost: &LostCluster<'_>, on_progress: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<Vec<RecoveredDisk>, RecoverError> {
     let mut survivors: Vec<RecoveredDisk> = Vec::new();
-    for folder in wreck.folders {
-        let survivor = open(folder, wreck.keyspace, &mut |so_far| looked(folder, so_far))?;
+    for directory in lost.directories {
+        let survivor = open(directory, lost.keyspace, &mut |so_far| on_progress(directory, so_far))?;
         let identity = survivor.identity();
-        belongs(wreck, identity, folder)?;
+        check_cluster(lost, identity, directory)?;
         let whose = (identity.node, identity.incarnation);
         let same = |other: &RecoveredDisk| (other.identity().node, other.identity().incarnation) == whose;
         if survivors.iter().any(same) {
             return Err(RecoverError::DuplicateDisk {
-                dir: folder.clone(),
+                dir: directory.clone(),
                 node: identity.node,
                 incarnation: identity.incarnation,
             });
@@ -108,16 +108,16 @@ fn open_all(wreck: &Wreck<'_>, looked: &mut dyn FnMut(&Path, InspectionProgress)
 
 /// Opens a data directory. For a keyspace other than `default` it retries for a while, because a node closes the
 /// directory shortly after the keyspace is deleted.
-fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(InspectionProgress)) -> Result<RecoveredDisk, RecoverError> {
+fn open(directory: &Path, keyspace: Option<&str>, on_progress: &mut dyn FnMut(InspectionProgress)) -> Result<RecoveredDisk, RecoverError> {
     let begun = Instant::now();
     loop {
-        match (RecoveredDisk::open(folder, looked), keyspace) {
-            (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(_)) if begun.elapsed() < CLOSING => {
-                std::thread::sleep(NAP)
+        match (RecoveredDisk::open(directory, on_progress), keyspace) {
+            (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(_)) if begun.elapsed() < CLOSE_TIMEOUT => {
+                std::thread::sleep(POLL_INTERVAL)
             }
             (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(name)) => {
                 return Err(RecoverError::InUse {
-                    dir: folder.to_owned(),
+                    dir: directory.to_owned(),
                     keyspace: name.to_owned(),
                 });
             }
@@ -127,27 +127,27 @@ fn open(folder: &Path, keyspace: Option<&str>, looked: &mut dyn FnMut(Inspection
 }
 
 /// Checks that a disk belongs to the lost cluster.
-fn belongs(wreck: &Wreck<'_>, identity: &Identity, dir: &Path) -> Result<(), RecoverError> {
-    if (identity.cluster.as_str(), identity.cluster_id.0) != (wreck.cluster, wreck.cluster_id) {
+fn check_cluster(lost: &LostCluster<'_>, identity: &Identity, dir: &Path) -> Result<(), RecoverError> {
+    if (identity.cluster.as_str(), identity.cluster_id.0) != (lost.cluster, lost.cluster_id) {
         return Err(RecoverError::WrongCluster {
             dir: dir.to_owned(),
             found: (identity.cluster.clone(), identity.cluster_id.0),
-            expected: (wreck.cluster.to_owned(), wreck.cluster_id),
+            expected: (lost.cluster.to_owned(), lost.cluster_id),
         });
     }
     Ok(())
 }
 
 /// Returns the member index of a disk's node. A former or future member has none, but its chosen slots are still used.
-fn place(configuration: &Configuration, identity: &Identity) -> Option<u8> {
+fn member_index(configuration: &Configuration, identity: &Identity) -> Option<u8> {
     configuration.index_of(identity.node, identity.incarnation)
 }
 
 /// Returns the entry of `slot` on each disk.
-fn witnesses(configuration: Option<&Configuration>, survivors: &[RecoveredDisk], slot: Slot) -> Vec<decide::Witness> {
-    let say = |survivor: &RecoveredDisk| decide::Witness {
+fn disk_entries(configuration: Option<&Configuration>, survivors: &[RecoveredDisk], slot: Slot) -> Vec<decide::DiskEntry> {
+    let say = |survivor: &RecoveredDisk| decide::DiskEntry {
         node: survivor.identity().node,
-        index: configuration.and_then(|configuration| place(configuration, survivor.identity())),
+        index: configuration.and_then(|configuration| member_index(configuration, survivor.identity())),
         knows_chosen: slot <= survivor.chosen(),
         logged: survivor.entry(slot),
     };
@@ -155,11 +155,11 @@ fn witnesses(configuration: Option<&Configuration>, survivors: &[RecoveredDisk],
 }
 
 /// Formats a list of node numbers.
-fn names(nodes: impl IntoIterator<Item = NodeId>) -> String {
-    let names: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
-    if names.is_empty() {
+fn format_nodes(nodes: impl IntoIterator<Item = NodeId>) -> String {
+    let format_nodes: Vec<String> = nodes.into_iter().map(|node| node.to_string()).collect();
+    if format_nodes.is_empty() {
         "none".to_owned()
     } else {
-        names.join(", ")
+        format_nodes.join(", ")
     }
 }

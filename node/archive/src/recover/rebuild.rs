@@ -11,39 +11,39 @@ use storage::machine::StateMachine;
 use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, RocksSink, RocksSinkOptions, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables};
 
-use super::decide::{Contradiction, Fate, decide};
-use super::{Governing, Report, Wreck, witnesses};
-use crate::part::{Part, PartWriter, folder};
-use crate::{ArchiveError, Encoder, Facts, RecoverError, read, seal};
+use super::decide::{ContradictionError, SlotOutcome, decide};
+use super::{ConfigurationHistory, RecoveryReport, LostCluster, disk_entries};
+use crate::part::{PartialFile, PartialFileWriter, directory};
+use crate::{ArchiveError, Encoder, SnapshotSummary, RecoverError, read, seal};
 
 /// The number of slots that are applied in one batch.
-const AT_ONCE: usize = 64;
+const APPLY_BATCH_SLOTS: usize = 64;
 
 /// Writes the file, and adds each slot to the report.
 pub(super) fn rebuild(
-    wreck: &Wreck<'_>,
+    lost: &LostCluster<'_>,
     survivors: &[RecoveredDisk],
-    governing: &mut Governing,
+    governing: &mut ConfigurationHistory,
     to: &Path,
-    report: &mut Report,
-) -> Result<Facts, RecoverError> {
-    let building = beside(to, ".recovering");
+    report: &mut RecoveryReport,
+) -> Result<SnapshotSummary, RecoverError> {
+    let building = with_suffix(to, ".recovering");
     let named = ArchiveError::io(&building);
     if building.exists() {
         fs::remove_dir_all(&building).map_err(named)?;
     }
-    fs::create_dir_all(folder(to)).map_err(named)?;
-    let (part, file) = Part::create(to)?;
+    fs::create_dir_all(directory(to)).map_err(named)?;
+    let (part, file) = PartialFile::create(to)?;
     // The copy of the state and the output file exist at the same time, and neither is much smaller than the state.
-    let states = wreck.folders.iter().map(|dir| size_of_files(&dir.join("state")));
-    part.require(states.min().unwrap_or_default())?;
+    let states = lost.directories.iter().map(|dir| size_of_files(&dir.join("state")));
+    part.require_space(states.min().unwrap_or_default())?;
     fs::create_dir_all(&building).map_err(named)?;
-    let written = copy_best(wreck, survivors, governing, &building, &part, report).and_then(|tables| {
+    let written = copy_best(lost, survivors, governing, &building, &part, report).and_then(|tables| {
         let mut machine = StateMachine::open(tables, 1 << 20).map_err(state_error(&building))?;
-        machine.set_genesis(wreck.genesis.clone());
-        apply_rest(survivors, governing, &mut machine, &part, report)?;
+        machine.set_genesis(lost.genesis.clone());
+        apply_remaining_slots(survivors, governing, &mut machine, &part, report)?;
         machine.flusher().flush().map_err(state_error(&building))?;
-        save(origin(wreck, governing), machine.tables(), part, file)
+        save(origin(lost, governing), machine.tables(), part, file)
     });
     fs::remove_dir_all(&building).map_err(named)?;
     written
@@ -62,35 +62,35 @@ fn size_of_files(dir: &Path) -> u64 {
     files.filter_map(|file| Some(file.metadata().ok()?.len())).sum()
 }
 
-fn beside(path: &Path, end: &str) -> PathBuf {
+fn with_suffix(path: &Path, end: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(end);
     name.into()
 }
 
-fn origin(wreck: &Wreck<'_>, governing: &Governing) -> SnapshotOrigin {
+fn origin(lost: &LostCluster<'_>, governing: &ConfigurationHistory) -> SnapshotOrigin {
     SnapshotOrigin {
-        cluster: wreck.cluster.to_owned(),
-        cluster_id: ClusterId(wreck.cluster_id),
+        cluster: lost.cluster.to_owned(),
+        cluster_id: ClusterId(lost.cluster_id),
         epoch: governing.newest().epoch(),
     }
 }
 
 /// Copies the most advanced state. Creates an empty state if no disk has an undamaged one.
 fn copy_best(
-    wreck: &Wreck<'_>,
+    lost: &LostCluster<'_>,
     survivors: &[RecoveredDisk],
-    governing: &Governing,
+    governing: &ConfigurationHistory,
     building: &Path,
-    part: &Part,
-    report: &mut Report,
+    part: &PartialFile,
+    report: &mut RecoveryReport,
 ) -> Result<RocksTables, RecoverError> {
     let best = survivors.iter().max_by_key(|survivor| survivor.applied());
     let best = best.ok_or(RecoverError::NoDisks)?;
     let identity: &Identity = best.identity();
     let place = building.join("incoming/state");
     let settings = StateSettings::default();
-    let Some(mut source) = best.source(origin(wreck, governing)).map_err(state_error(building))? else {
+    let Some(mut source) = best.source(origin(lost, governing)).map_err(state_error(building))? else {
         report.without_state();
         fs::create_dir_all(&place).map_err(state_error(building))?;
         return RocksTables::open(&place, true, settings).map_err(state_error(building));
@@ -98,10 +98,10 @@ fn copy_best(
     report.state_of(identity.node, best.applied());
     let options = RocksSinkOptions::new(settings);
     let sink = RocksSink::begin(building, identity, &options).map_err(state_error(building))?;
-    let mut staging = SnapshotStager::new(ClusterId(wreck.cluster_id), best.applied(), sink);
+    let mut staging = SnapshotStager::new(ClusterId(lost.cluster_id), best.applied(), sink);
     let mut number = 0;
     while let Some(piece) = source.piece(number).map_err(state_error(building))? {
-        part.require(piece.payload.len() as u64)?;
+        part.require_space(piece.payload.len() as u64)?;
         staging.take(&piece.payload).map_err(state_error(building))?;
         number += 1;
     }
@@ -110,33 +110,33 @@ fn copy_best(
 }
 
 /// Decides and applies every slot after the state, up to the last slot on any disk.
-fn apply_rest(
+fn apply_remaining_slots(
     survivors: &[RecoveredDisk],
-    governing: &mut Governing,
+    governing: &mut ConfigurationHistory,
     machine: &mut StateMachine<RocksTables>,
-    part: &Part,
-    report: &mut Report,
+    part: &PartialFile,
+    report: &mut RecoveryReport,
 ) -> Result<(), RecoverError> {
     let last = survivors.iter().map(RecoveredDisk::last).max().unwrap_or_default();
     let mut slot = machine.progress().applied.next();
-    let mut batch = Vec::with_capacity(AT_ONCE);
+    let mut batch = Vec::with_capacity(APPLY_BATCH_SLOTS);
     while slot <= last {
-        let configuration = governing.of(slot);
-        let witnesses = witnesses(configuration, survivors, slot);
-        let fate = decide(configuration, &witnesses).map_err(|Contradiction| RecoverError::Contradiction {
+        let configuration = governing.for_slot(slot);
+        let witnesses = disk_entries(configuration, survivors, slot);
+        let fate = decide(configuration, &witnesses).map_err(|ContradictionError| RecoverError::Contradiction {
             slot,
             entries: format!("{witnesses:?}"),
         })?;
         report.slot(slot, &fate);
         let value = match fate {
-            Fate::Chosen(value) | Fate::Adopted { value, .. } => value,
-            Fate::Lost | Fate::Unknown => Value::Noop,
+            SlotOutcome::Chosen(value) | SlotOutcome::Adopted { value, .. } => value,
+            SlotOutcome::Lost | SlotOutcome::Unknown => Value::Noop,
         };
         // R2: a reconfiguration may govern later slots, so it is applied at once.
         let change = matches!(value, Value::Reconfigure(_));
         batch.push(Entry { slot, value });
-        if batch.len() == AT_ONCE || slot == last || change {
-            part.require(batch.iter().map(|entry| entry.value.size() as u64).sum())?;
+        if batch.len() == APPLY_BATCH_SLOTS || slot == last || change {
+            part.require_space(batch.iter().map(|entry| entry.value.size() as u64).sum())?;
             machine.apply(&batch, |_| false, |_, _| {})?;
             batch.clear();
         }
@@ -158,10 +158,10 @@ fn apply_rest(
 fn save(
     origin: SnapshotOrigin,
     tables: &RocksTables,
-    part: Part,
-    mut file: BufWriter<PartWriter>,
-) -> Result<Facts, RecoverError> {
-    let named = |error: std::io::Error| part.explain(error);
+    part: PartialFile,
+    mut file: BufWriter<PartialFileWriter>,
+) -> Result<SnapshotSummary, RecoverError> {
+    let named = |error: std::io::Error| part.write_error(error);
     let source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES)?;
     let mut source = source.for_backup(seal);
     let (mut encoder, mut number) = (Encoder::default(), 0);
@@ -172,6 +172,6 @@ fn save(
     file.write_all(&encoder.finish()).map_err(named)?;
     part.sync(file)?;
     let facts = read(part.path(), &mut |_| Ok(()))?;
-    part.keep()?;
+    part.commit()?;
     Ok(facts)
 }

@@ -9,16 +9,16 @@ use quorum::NodeId;
 use storage::RecoveredDisk;
 use storage::machine::{Command, Op};
 
-use super::decide::Fate;
-use super::{Governing, Wreck, names, place};
-use crate::Facts;
+use super::decide::SlotOutcome;
+use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
+use crate::SnapshotSummary;
 
 /// Maximum number of keys listed for a slot.
-const KEYS: usize = 8;
+const MAX_LISTED_KEYS: usize = 8;
 
 /// The report of a recovery, built up while the slots are decided.
 #[derive(Default)]
-pub struct Report {
+pub struct RecoveryReport {
     /// The text so far.
     text: String,
     /// The number of slots after the state that are certainly chosen.
@@ -30,24 +30,24 @@ pub struct Report {
     /// The number of gaps: slots that no disk has, although later slots exist.
     pub unknown: u64,
     /// A line for each slot that is not certain.
-    doubts: String,
+    uncertain_lines: String,
     /// The highest ballot on any disk.
     highest: Ballot,
     /// A line that states where the state came from.
     origin: String,
 }
 
-impl Report {
+impl RecoveryReport {
     /// Starts the report with the configurations and the disks. Every slot up to `chosen` is known to be chosen.
-    pub(super) fn begin(wreck: &Wreck<'_>, survivors: &[RecoveredDisk], governing: &Governing, chosen: Slot) -> Report {
-        let mut report = Report {
+    pub(super) fn begin(lost: &LostCluster<'_>, survivors: &[RecoveredDisk], governing: &ConfigurationHistory, chosen: Slot) -> RecoveryReport {
+        let mut report = RecoveryReport {
             highest: survivors.iter().map(RecoveredDisk::promised).max().unwrap_or_default(),
-            ..Report::default()
+            ..RecoveryReport::default()
         };
         let now = unix_time().as_secs();
         report.line(format!(
             "UNSAFE RECOVERY of cluster \"{}\" ({:016x}), written at Unix time {now}\n",
-            wreck.cluster, wreck.cluster_id
+            lost.cluster, lost.cluster_id
         ));
         report.line(if governing.changed {
             "Configurations found on the disks:".to_owned()
@@ -67,12 +67,12 @@ impl Report {
                 "  from slot {from} on: epoch {}, {}. Not among the disks: node {}",
                 configuration.epoch(),
                 configuration.spec(),
-                names(gone.map(|member| member.node))
+                format_nodes(gone.map(|member| member.node))
             ));
         }
         report.line("\nDisks that were read:".to_owned());
         for survivor in survivors {
-            let member = |(_, configuration): &(Slot, _)| place(configuration, survivor.identity()).is_some();
+            let member = |(_, configuration): &(Slot, _)| member_index(configuration, survivor.identity()).is_some();
             report.disk(survivor, governing.since(chosen.next()).any(member));
         }
         report
@@ -117,13 +117,13 @@ impl Report {
             "NO DISK HAS AN INTACT STATE: it is rebuilt from the slots that remain in the journals.".to_owned();
     }
 
-    pub(super) fn slot(&mut self, slot: Slot, fate: &Fate) {
+    pub(super) fn slot(&mut self, slot: Slot, fate: &SlotOutcome) {
         let line = match fate {
-            Fate::Chosen(_) => {
+            SlotOutcome::Chosen(_) => {
                 self.certain += 1;
                 return;
             }
-            Fate::Adopted {
+            SlotOutcome::Adopted {
                 value,
                 ballot,
                 voters,
@@ -140,28 +140,28 @@ impl Report {
                 } else {
                     ""
                 };
-                let voters = names(voters.iter().copied());
+                let voters = format_nodes(voters.iter().copied());
                 format!(
                     "GUESS    voted for in ballot {ballot} by node {voters}{others}{known}: {}",
                     describe(value)
                 )
             }
-            Fate::Lost => {
+            SlotOutcome::Lost => {
                 self.lost += 1;
                 "LOST     known to be chosen, and no disk has the value".to_owned()
             }
-            Fate::Unknown => {
+            SlotOutcome::Unknown => {
                 self.unknown += 1;
                 "UNKNOWN  no disk has a vote; the slot is left empty".to_owned()
             }
         };
         // Writing to a string does not fail.
-        let _ = writeln!(self.doubts, "  slot {slot:<10} {line}");
+        let _ = writeln!(self.uncertain_lines, "  slot {slot:<10} {line}");
     }
 
     /// Completes the report. `quorum` is whether the disks with undamaged journals form a phase-1 quorum of all
     /// relevant configurations.
-    pub(super) fn end(&mut self, facts: &Facts, quorum: bool, to: &Path) {
+    pub(super) fn end(&mut self, facts: &SnapshotSummary, quorum: bool, to: &Path) {
         let (certain, adopted, lost, unknown) = (self.certain, self.adopted, self.lost, self.unknown);
         // Without a state, trimmed slots are lost.
         let exact = quorum && lost == 0;
@@ -185,15 +185,15 @@ impl Report {
             "\n{origin}\nAfter it: {certain} slots certain, {adopted} filled with the vote of the highest ballot, {lost} lost, {unknown} \
              unknown.\n"
         ));
-        if self.doubts.is_empty() {
+        if self.uncertain_lines.is_empty() {
             self.line("No slot up to the last one is in doubt.".to_owned());
         } else if exact {
             self.line("Slots that were not known to be chosen; phase 1 would have chosen the same:".to_owned());
         } else {
             self.line("Slots in doubt:".to_owned());
         }
-        let doubts = std::mem::take(&mut self.doubts);
-        self.text += &doubts;
+        let uncertain_lines = std::mem::take(&mut self.uncertain_lines);
+        self.text += &uncertain_lines;
         if !exact {
             let (next, highest) = (facts.slot + 1, self.highest);
             self.line(format!(
@@ -233,7 +233,7 @@ fn describe(value: &Value) -> String {
             let mut count = 0;
             for command in batch.iter() {
                 count += 1;
-                if named.len() < KEYS {
+                if named.len() < MAX_LISTED_KEYS {
                     named.push(match Command::decode(&command.payload) {
                         Ok(command) => describe_command(&command),
                         Err(error) => error.to_string(),
@@ -263,7 +263,7 @@ fn describe_command(command: &Command) -> String {
                 Op::DeleteRange(range) => Some(format!("\"{}\"", range.key.escape_ascii())),
                 Op::Range(_) | Op::Txn(_) => None,
             });
-            let writes: Vec<String> = writes.take(KEYS).collect();
+            let writes: Vec<String> = writes.take(MAX_LISTED_KEYS).collect();
             format!("a transaction on {}", writes.join(" "))
         }
         Command::Compact(compact) => format!("compact at revision {}", compact.revision),

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use archive::{Facts, Steps};
+use archive::{SnapshotSummary, RestoreSteps};
 use clap::Args;
 use client::survey::get::split_keyspace;
 use engine::capacity::{LogCapacity, CapacityError, KEYSPACE_BYTES};
@@ -39,7 +39,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
-    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<Facts> {
+    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<SnapshotSummary> {
         let nodes = &self.admin.nodes;
         nodes.trust.install();
         if name != DEFAULT {
@@ -49,7 +49,7 @@ impl Target {
         let endpoints = nodes.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0.to_owned());
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
-        let steps = Steps::check(file, bump, terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
+        let steps = RestoreSteps::check(file, bump, terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
         // The keyspace may not exist yet, or an earlier run may have copied part of the file.
         let present = terms(&sender.endpoints, nodes.timeout).ok();
         let capacity = terms(&endpoints, nodes.timeout)?.capacity;
@@ -69,13 +69,13 @@ impl Target {
             wanted.create(&self.admin)?;
         }
         send_all(&mut sender, &steps)?;
-        Ok(steps.restored())
+        Ok(steps.into_summary())
     }
 }
 
 /// Checks that the remaining data fits on every disk, and that all data fits the quota. `present` describes the
 /// keyspace if it already exists.
-fn check_capacity(steps: &Steps, capacity: &LogCapacity, present: Option<Terms>) -> Result<(), CapacityError> {
+fn check_capacity(steps: &RestoreSteps, capacity: &LogCapacity, present: Option<Terms>) -> Result<(), CapacityError> {
     let overhead = if present.is_some() { 0 } else { KEYSPACE_BYTES };
     let copied = present.and_then(|terms| terms.copied);
     let (all, done) = (steps.inventory.versions, copied.map_or(0, |copied| copied.versions));
@@ -84,7 +84,7 @@ fn check_capacity(steps: &Steps, capacity: &LogCapacity, present: Option<Terms>)
     capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
-fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<()> {
+fn send_all(sender: &mut Sender<'_>, steps: &RestoreSteps) -> Result<()> {
     let name = sender.name;
     let mut send = |step: CopyStep| -> Result<CopyProgress> {
         let sent = until(Instant::now() + PATIENCE, || {
@@ -104,7 +104,7 @@ fn send_all(sender: &mut Sender<'_>, steps: &Steps) -> Result<()> {
     }
     let bar = bar("{bar:24} {human_pos} of {human_len} versions");
     bar.set_length(steps.inventory.versions);
-    let sent = steps.rest(&mut |step| -> Result<()> {
+    let sent = steps.for_each_remaining(&mut |step| -> Result<()> {
         // An earlier or concurrent run may already have sent this step.
         let is_known = match &step {
             CopyStep::Page { after, versions } => after + versions.len() as u64 <= reached.versions,

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupFolder, Facts};
+use archive::{BackupDirectory, SnapshotSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use settings::{SettingsLayers, Settings, private, restored};
@@ -103,11 +103,11 @@ struct RestoreArgs {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let shown = |output| move |facts: Facts| show(&facts, output);
+    let shown = |output| move |facts: SnapshotSummary| show(&facts, output);
     let done = match &arguments.command {
         Command::Save(told) => told.run(),
         Command::Status(told) => newest(&told.file)
-            .and_then(|file| Ok(archive::look(&file)?))
+            .and_then(|file| Ok(archive::inspect(&file)?))
             .map(shown(told.output)),
         Command::Restore(told) => restore(told).map(shown(told.output)),
         Command::Convert(told) => told.run(),
@@ -120,7 +120,7 @@ fn newest(path: &Path) -> Result<PathBuf> {
     if !path.is_dir() {
         return Ok(path.to_owned());
     }
-    let file = BackupFolder::open(path)?.newest()?;
+    let file = BackupDirectory::open(path)?.newest()?;
     eprintln!("{}", file.display());
     Ok(file)
 }
@@ -135,7 +135,7 @@ pub(super) fn bar(template: &str) -> ProgressBar {
     bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
-fn restore(told: &RestoreArgs) -> Result<Facts> {
+fn restore(told: &RestoreArgs) -> Result<SnapshotSummary> {
     // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
     // changes.
     if told.mark_compacted != (told.bump_revision > 0) {
@@ -150,7 +150,7 @@ fn restore(told: &RestoreArgs) -> Result<Facts> {
     }
 }
 
-fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<Facts> {
+fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = SettingsLayers::new().with_file(settings)?.with_environment(environment());
     let folder = told.data_dir.as_deref().map(named).transpose()?;
@@ -174,7 +174,7 @@ fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<Facts> {
     Ok(archive::restore(&told.file, &settings, told.bump_revision, identity)?)
 }
 
-pub(super) fn show(facts: &Facts, output: Format) -> String {
+pub(super) fn show(facts: &SnapshotSummary, output: Format) -> String {
     match output {
         Format::Json => format!(
             "{:#}\n",

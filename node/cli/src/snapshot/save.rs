@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupFolder, Facts};
+use archive::{BackupDirectory, SnapshotSummary};
 use clap::{ArgGroup, Args};
 use client::reach::{LoginOptions, TlsOptions};
 use client::survey::get::{AdminCredentials, download, get, in_keyspace, split_keyspace};
@@ -58,7 +58,7 @@ pub(super) struct Save {
 }
 
 /// A function that downloads a backup into the given file.
-type Fetch<'f> = dyn Fn(&Path) -> Result<Facts> + 'f;
+type Fetch<'f> = dyn Fn(&Path) -> Result<SnapshotSummary> + 'f;
 
 impl Save {
     /// Saves the backups, and returns the summary to print.
@@ -77,20 +77,20 @@ impl Save {
     }
 
     /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
-    fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, Facts)> {
-        let backups = BackupFolder::open(dir)?;
-        let file = backups.place(OffsetDateTime::now_utc())?;
+    fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, SnapshotSummary)> {
+        let backups = BackupDirectory::open(dir)?;
+        let file = backups.next_path(OffsetDateTime::now_utc())?;
         let facts = fetch(&file)?;
         eprintln!("{} is saved", file.display());
         if let Some(keep) = self.keep {
-            for old in backups.clear(keep as usize)? {
+            for old in backups.prune(keep as usize)? {
                 eprintln!("{} is removed", old.display());
             }
         }
         Ok((file, facts))
     }
 
-    fn as_client(&self, file: &Path) -> Result<Facts> {
+    fn as_client(&self, file: &Path) -> Result<SnapshotSummary> {
         self.login.install()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -124,7 +124,7 @@ impl Save {
 
     /// Saves a keyspace through the admin port. The backup is linearizable if any node has a quorum; otherwise it is
     /// the local state of the first node that has one.
-    fn as_operator(&self, name: &str, file: &Path) -> Result<Facts> {
+    fn as_operator(&self, name: &str, file: &Path) -> Result<SnapshotSummary> {
         if name != DEFAULT {
             check_name(name)?;
         }
@@ -147,7 +147,7 @@ impl Save {
 
     /// Saves as many keyspaces as possible, and fails if any could not be saved.
     fn all(&self, dir: &Path) -> Result<String> {
-        BackupFolder::open(dir)?;
+        BackupDirectory::open(dir)?;
         let (mut saved, mut failed) = (Vec::new(), Vec::new());
         let mut save = |name: &str| {
             let own = dir.join(name);
@@ -202,16 +202,16 @@ impl Save {
         Ok(names)
     }
 
-    fn summary(&self, saved: &[(String, PathBuf, Facts)]) -> String {
+    fn summary(&self, saved: &[(String, PathBuf, SnapshotSummary)]) -> String {
         if self.output == Format::Json {
-            let one = |(name, file, facts): &(String, PathBuf, Facts)| {
+            let one = |(name, file, facts): &(String, PathBuf, SnapshotSummary)| {
                 let mut one = json!(facts);
                 (one["keyspace"], one["file"]) = (json!(name), json!(file.display().to_string()));
                 one
             };
             return format!("{:#}\n", json!(saved.iter().map(one).collect::<Vec<_>>()));
         }
-        let line = |(name, _, facts): &(String, PathBuf, Facts)| {
+        let line = |(name, _, facts): &(String, PathBuf, SnapshotSummary)| {
             format!(
                 "{name}: revision {}, {} keys, {} bytes\n",
                 facts.revision, facts.keys, facts.bytes
@@ -221,7 +221,7 @@ impl Save {
     }
 }
 
-fn first_that_saves(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<Facts>) -> Result<Facts> {
+fn first_that_saves(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<SnapshotSummary>) -> Result<SnapshotSummary> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
         match save(endpoint.as_ref()) {

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use archive::shown;
+use archive::quote_key;
 use status::MigrationStatus;
 use storage::machine::{CopiedVersion, CopyStep, Mirror, MirrorChange, MirrorStep, MirrorRejection, MirrorOrigin, SourceObservation};
 use storage::snapshot::PIECE_BYTES;
@@ -279,7 +279,7 @@ impl<'a> Follower<'a> {
 /// Checks that the mirror can store a version. Data that goes through the log has the same size limit as a put.
 pub(super) fn fits(version: &CopiedVersion, largest: usize) -> Result<()> {
     if !version.is_possible(i64::MAX) {
-        let key = shown(&version.key);
+        let key = quote_key(&version.key);
         bail!(
             "the old etcd has impossible revisions or an impossible version for the key {key}: delete it, and put it again"
         );
@@ -291,6 +291,6 @@ pub(super) fn fits(version: &CopiedVersion, largest: usize) -> Result<()> {
     Err(anyhow!(
         "the key {} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {largest}. Raise that limit on \
          every node, and repeat the command",
-        shown(&version.key)
+        quote_key(&version.key)
     ))
 }

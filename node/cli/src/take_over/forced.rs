@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use archive::Accounts;
+use archive::AuthData;
 use indicatif::HumanCount;
 use server::http::copy::PAGE;
 use status::MigrationStatus;
@@ -47,9 +47,9 @@ impl Move<'_> {
         self.check_risks(copied, mirror, error)?;
         let accounts = match &arguments.users_from {
             Some(file) => {
-                Accounts::read(file).map_err(|reason| Trouble::Final(format!("{}: {reason}", file.display())))?
+                AuthData::read(file).map_err(|reason| Trouble::Final(format!("{}: {reason}", file.display())))?
             }
-            None => Accounts::default(),
+            None => AuthData::default(),
         };
         let accounts = AccountSteps::of(accounts, self.largest)?;
         let mut findings = Findings::default();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use archive::{Accounts, shown};
+use archive::{AuthData, quote_key};
 use bytes::Bytes;
 use proto::etcdserverpb::RangeRequest;
 use storage::machine::{Command, CopyChange, CopyStep, CopyTotals, MirrorStep};
@@ -55,7 +55,7 @@ impl Prepared {
         if let Some((lease, key)) = retry(deadline(), || find_orphan(etcd, leased, &leases))? {
             return Err(Trouble::Final(format!(
                 "the old etcd's key {} is attached to the lease {lease:x}, which does not exist. Put that key again without a lease, or delete it",
-                shown(&key)
+                quote_key(&key)
             )));
         }
         let mut times: BTreeMap<_, _> = retry(deadline(), || etcd.times(&leases))?.into_iter().collect();
@@ -93,7 +93,7 @@ impl Prepared {
 
 impl AccountSteps {
     /// Packs the users and roles into steps of at most `largest` bytes.
-    pub(super) fn of(accounts: Accounts, largest: usize) -> Result<AccountSteps, Trouble> {
+    pub(super) fn of(accounts: AuthData, largest: usize) -> Result<AccountSteps, Trouble> {
         let inventory = CopyTotals {
             accounts: (accounts.users.len() + accounts.roles.len()) as u64,
             auth_enabled: accounts.enabled,
@@ -165,15 +165,15 @@ fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Re
 }
 
 /// Returns the users and roles, with a fingerprint that was taken before they were read.
-fn read_accounts(etcd: &Etcd) -> Result<(Stamp, Accounts), Trouble> {
+fn read_accounts(etcd: &Etcd) -> Result<(Stamp, AuthData), Trouble> {
     let stamp = etcd.stamp()?;
     if stamp.users.is_empty() && stamp.roles.is_empty() {
-        return Ok((stamp, Accounts::default()));
+        return Ok((stamp, AuthData::default()));
     }
     let file = tempfile::NamedTempFile::new();
     let file = file.map_err(|error| Trouble::Final(format!("cannot create a file in TMPDIR: {error}")))?;
     etcd.save(file.as_file())?;
-    let accounts = Accounts::read(file.path()).context("the old etcd's backup");
+    let accounts = AuthData::read(file.path()).context("the old etcd's backup");
     let accounts = accounts.map_err(Trouble::transient)?;
     let is_same = stamp
         .status

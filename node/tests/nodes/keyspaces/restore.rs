@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Output;
 
-use archive::Steps;
+use archive::RestoreSteps;
 use proto::etcdserverpb::auth_client::AuthClient;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::lease_client::LeaseClient;
@@ -120,13 +120,13 @@ async fn post(cluster: &Cluster, path: &str, request: &impl serde::Serialize, wa
 
 /// Sends the steps of a file up to its first page.
 async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
-    let steps = Steps::check(file, 0, 1 << 20).expect("a whole file");
+    let steps = RestoreSteps::check(file, 0, 1 << 20).expect("a whole file");
     let mut all = vec![steps.begin()];
     let mut keep = |step| {
         all.push(step);
         Ok(())
     };
-    steps.rest::<archive::ArchiveError>(&mut keep).expect("a whole file");
+    steps.for_each_remaining::<archive::ArchiveError>(&mut keep).expect("a whole file");
     assert!(matches!(all[2..4], [CopyStep::Page { .. }, CopyStep::Page { .. }]));
     for step in all.into_iter().take(3) {
         let proposed = Proposed::of(CopyChange {
