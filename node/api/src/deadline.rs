@@ -6,23 +6,23 @@ use http::HeaderMap;
 use tonic::metadata::MetadataMap;
 
 /// No request can be served faster than this, so a shorter timeout counts as expired.
-const SHORTEST: Duration = Duration::from_micros(10);
+const MIN_TIMEOUT: Duration = Duration::from_micros(10);
 
 /// Returns whether the client's deadline has already expired.
-pub(super) fn is_over(headers: &HeaderMap) -> bool {
+pub(super) fn is_expired(headers: &HeaderMap) -> bool {
     let limit = headers
         .get("grpc-timeout")
         .and_then(|value| parse(value.to_str().ok()?));
-    limit.is_some_and(|limit| limit < SHORTEST)
+    limit.is_some_and(|limit| limit < MIN_TIMEOUT)
 }
 
 /// Returns the time available for a request: the [client's timeout](client_timeout), capped at `default`.
-pub(super) fn of(metadata: &MetadataMap, default: Duration) -> Duration {
-    own(metadata).map_or(default, |limit| limit.min(default))
+pub(super) fn request_timeout(metadata: &MetadataMap, default: Duration) -> Duration {
+    client_timeout(metadata).map_or(default, |limit| limit.min(default))
 }
 
 /// Returns the client's timeout, if it set one, minus a margin for the response to reach the client.
-pub(super) fn own(metadata: &MetadataMap) -> Option<Duration> {
+pub(super) fn client_timeout(metadata: &MetadataMap) -> Option<Duration> {
     let limit = metadata
         .get("grpc-timeout")
         .and_then(|value| parse(value.to_str().ok()?))?;
@@ -54,20 +54,20 @@ fn parse(text: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn with(timeout: &str) -> Duration {
+    fn timeout_for(timeout: &str) -> Duration {
         let mut metadata = MetadataMap::new();
         metadata.insert("grpc-timeout", timeout.parse().expect("ASCII"));
-        of(&metadata, Duration::from_secs(7))
+        request_timeout(&metadata, Duration::from_secs(7))
     }
 
     #[test]
     fn the_server_times_out_before_the_client() {
-        assert_eq!(of(&MetadataMap::new(), Duration::from_secs(7)), Duration::from_secs(7));
-        assert_eq!(with("5S"), Duration::from_millis(4700));
-        assert_eq!(with("500m"), Duration::from_millis(450));
-        assert_eq!(with("10m"), Duration::from_millis(5));
-        assert_eq!(with("0m"), Duration::ZERO);
-        assert_eq!(with("1H"), Duration::from_secs(7));
+        assert_eq!(request_timeout(&MetadataMap::new(), Duration::from_secs(7)), Duration::from_secs(7));
+        assert_eq!(timeout_for("5S"), Duration::from_millis(4700));
+        assert_eq!(timeout_for("500m"), Duration::from_millis(450));
+        assert_eq!(timeout_for("10m"), Duration::from_millis(5));
+        assert_eq!(timeout_for("0m"), Duration::ZERO);
+        assert_eq!(timeout_for("1H"), Duration::from_secs(7));
     }
 
     #[test]
@@ -75,15 +75,15 @@ mod tests {
         for (limit, over) in [("0S", true), ("1n", true), ("9u", true), ("1m", false), ("x", false)] {
             let mut headers = HeaderMap::new();
             headers.insert("grpc-timeout", limit.parse().expect("ASCII"));
-            assert_eq!(is_over(&headers), over, "{limit}");
+            assert_eq!(is_expired(&headers), over, "{limit}");
         }
-        assert!(!is_over(&HeaderMap::new()));
+        assert!(!is_expired(&HeaderMap::new()));
     }
 
     #[test]
     fn a_malformed_timeout_is_ignored() {
         for text in ["", "S", "5", "5x", "123456789S", "-5S", "+5S", "5 S"] {
-            assert_eq!(with(text), Duration::from_secs(7), "{text}");
+            assert_eq!(timeout_for(text), Duration::from_secs(7), "{text}");
         }
     }
 }

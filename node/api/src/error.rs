@@ -13,14 +13,14 @@ use status::NodeStatus;
 use storage::machine::KvError;
 use tonic::{Code, Status};
 
-use crate::store::Unread;
+use crate::store::StateReadError;
 
 /// The only server error after which etcd's Go client retries even a write, at its next endpoint.
-pub(crate) const ELSEWHERE: &str = "there is no connection available";
+pub(crate) const RETRY_NEXT_ENDPOINT: &str = "there is no connection available";
 
 /// Converts an error of the state machine or of request validation.
 #[must_use]
-pub fn of_kv(error: KvError) -> Status {
+pub fn from_kv_error(error: KvError) -> Status {
     let code = match error {
         KvError::EmptyKey
         | KvError::KeyNotFound
@@ -57,7 +57,7 @@ pub fn of_kv(error: KvError) -> Status {
 }
 
 /// Returns whether `status` was created from the error `reason` on this node.
-pub(super) fn is(status: &Status, reason: KvError) -> bool {
+pub(super) fn is_kv_error(status: &Status, reason: KvError) -> bool {
     let cause = status.source().and_then(|source| source.downcast_ref());
     cause == Some(&reason)
 }
@@ -66,14 +66,14 @@ pub(super) fn is(status: &Status, reason: KvError) -> bool {
 ///
 /// If the core reports only a timeout, the node's status determines the more specific message.
 #[must_use]
-pub fn of_failure(failure: RequestError, status: &NodeStatus) -> Status {
+pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
     let unavailable = |text: &str| Status::unavailable(text);
     match failure {
         RequestError::Refused(RejectionReason::NoLeader) => unavailable("etcdserver: no leader"),
         RequestError::Refused(RejectionReason::NoQuorum) => unavailable("etcdserver: no quorum"),
         RequestError::Refused(RejectionReason::NotLeader) => unavailable("etcdserver: leader changed"),
         RequestError::Refused(RejectionReason::Overloaded) => Status::resource_exhausted("etcdserver: too many requests"),
-        RequestError::Refused(RejectionReason::TooLarge) => of_kv(KvError::TooLarge),
+        RequestError::Refused(RejectionReason::TooLarge) => from_kv_error(KvError::TooLarge),
         RequestError::Unknown(UnknownOutcome::LeaderChanged) => {
             unavailable("etcdserver: request timed out, possibly due to previous leader failure")
         }
@@ -92,17 +92,17 @@ pub fn of_failure(failure: RequestError, status: &NodeStatus) -> Status {
 
 /// Converts the failure of a read barrier. A read has no side effects, so a timeout can be reported by its cause.
 #[must_use]
-pub fn of_read_failure(failure: RequestError, status: &NodeStatus) -> Status {
+pub fn from_read_failure(failure: RequestError, status: &NodeStatus) -> Status {
     match failure {
         RequestError::Unknown(UnknownOutcome::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
         RequestError::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => Status::unavailable("etcdserver: no leader"),
         RequestError::Unknown(UnknownOutcome::TimedOut) if !status.healthy => Status::unavailable("etcdserver: no quorum"),
-        other => of_failure(other, status),
+        other => from_failure(other, status),
     }
 }
 
 /// Converts a rejected or failed leadership transfer.
-pub(super) fn of_stayed(stayed: TransferError) -> Status {
+pub(super) fn from_transfer_error(stayed: TransferError) -> Status {
     match stayed {
         TransferError::Refused(TransferRejection::NotLeader) => Status::failed_precondition("etcdserver: not leader"),
         TransferError::Refused(TransferRejection::NoSuchMember | TransferRejection::CannotLead) => {
@@ -115,15 +115,15 @@ pub(super) fn of_stayed(stayed: TransferError) -> Status {
 }
 
 /// Converts an error from reading this node's state.
-pub(super) fn of_unread(unread: Unread, status: &NodeStatus) -> Status {
+pub(super) fn from_state_error(unread: StateReadError, status: &NodeStatus) -> Status {
     match unread {
-        Unread::Refused(error) => of_kv(error),
-        Unread::Ending => of_failure(RequestError::Stopping, status),
+        StateReadError::InvalidRevision(error) => from_kv_error(error),
+        StateReadError::Stopping => from_failure(RequestError::Stopping, status),
     }
 }
 
 /// Returns the error for a node that has lost its state, or never had one, and has not fetched it yet.
-pub(super) fn without_state() -> Status {
+pub(super) fn state_unavailable() -> Status {
     Status::unavailable(
         "synod: this member has no state to read yet: it is replaying its journal, or fetching a snapshot from another member",
     )
@@ -153,87 +153,87 @@ mod tests {
         let no_leader = NodeStatus::default();
         let table = [
             (
-                of_kv(KvError::EmptyKey),
+                from_kv_error(KvError::EmptyKey),
                 Code::InvalidArgument,
                 "etcdserver: key is not provided",
             ),
             (
-                of_kv(KvError::DuplicateKey),
+                from_kv_error(KvError::DuplicateKey),
                 Code::InvalidArgument,
                 "etcdserver: duplicate key given in txn request",
             ),
             (
-                of_kv(KvError::TooLarge),
+                from_kv_error(KvError::TooLarge),
                 Code::InvalidArgument,
                 "etcdserver: request is too large",
             ),
             (
-                of_kv(KvError::InvalidSortOption),
+                from_kv_error(KvError::InvalidSortOption),
                 Code::InvalidArgument,
                 "etcdserver: invalid sort option",
             ),
             (
-                of_kv(KvError::LeaseNotFound),
+                from_kv_error(KvError::LeaseNotFound),
                 Code::NotFound,
                 "etcdserver: requested lease not found",
             ),
             (
-                of_kv(KvError::LeaseExists),
+                from_kv_error(KvError::LeaseExists),
                 Code::FailedPrecondition,
                 "etcdserver: lease already exists",
             ),
             (
-                of_kv(KvError::LeaseTtlTooLarge),
+                from_kv_error(KvError::LeaseTtlTooLarge),
                 Code::OutOfRange,
                 "etcdserver: too large lease TTL",
             ),
             (
-                of_kv(KvError::Compacted),
+                from_kv_error(KvError::Compacted),
                 Code::OutOfRange,
                 "etcdserver: mvcc: required revision has been compacted",
             ),
             (
-                of_failure(RequestError::Refused(RejectionReason::NoLeader), &healthy),
+                from_failure(RequestError::Refused(RejectionReason::NoLeader), &healthy),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_failure(RequestError::Refused(RejectionReason::Overloaded), &healthy),
+                from_failure(RequestError::Refused(RejectionReason::Overloaded), &healthy),
                 Code::ResourceExhausted,
                 "etcdserver: too many requests",
             ),
             (
-                of_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &healthy),
+                from_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &healthy),
                 Code::Unavailable,
                 "etcdserver: request timed out",
             ),
             (
-                of_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_leader),
+                from_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to previous leader failure",
             ),
             (
-                of_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_quorum),
+                from_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: request timed out, possibly due to connection lost",
             ),
             (
-                of_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_leader),
+                from_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_leader),
                 Code::Unavailable,
                 "etcdserver: no leader",
             ),
             (
-                of_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_quorum),
+                from_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &no_quorum),
                 Code::Unavailable,
                 "etcdserver: no quorum",
             ),
             (
-                of_failure(RequestError::Refused(RejectionReason::NoSpace), &healthy),
+                from_failure(RequestError::Refused(RejectionReason::NoSpace), &healthy),
                 Code::ResourceExhausted,
                 "etcdserver: mvcc: database space exceeded",
             ),
             (
-                of_failure(RequestError::Stopping, &healthy),
+                from_failure(RequestError::Stopping, &healthy),
                 Code::Unavailable,
                 "etcdserver: server stopped",
             ),

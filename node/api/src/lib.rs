@@ -45,20 +45,20 @@ use storage::machine::{RequestLimits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
 pub use context::CertificateName;
-pub use edge::entrance::{Names, OnlyDefault};
+pub use edge::entrance::{KeyspaceResolver, DefaultKeyspaceResolver};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use edge::fast_path::fuzz;
-use edge::intake::Intake;
-pub use edge::served::Served;
+use edge::intake::RequestBudget;
+pub use edge::served::KeyspaceServices;
 use reads::budget::ResponseBudget;
-use reads::readers::Readers;
-use reads::short_reads::ShortReads;
-pub use serve::{serve, serve_one};
+use reads::readers::ReaderPool;
+use reads::short_reads::ShortReadScheduler;
+pub use serve::{serve, serve_keyspace};
 pub use services::backup_page::backup_page;
-pub use services::callers::Callers;
-pub use services::client_url::Further;
+pub use services::callers::RecentClients;
+pub use services::client_url::KeyspaceUrls;
 pub use services::watch;
-pub use store::{AppliedState, Unread};
+pub use store::{AppliedState, StateReadError};
 
 use engine::leases::LeaseHandle;
 use engine::metrics::ApiMetrics;
@@ -71,7 +71,7 @@ use proto::etcdserverpb::ResponseHeader;
 use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
 use status::NodeStatus;
 
-use services::auth::{Passwords, Rights};
+use services::auth::{PasswordHasher, AuthRevision};
 
 /// The version of etcd whose behaviour this API follows; clients parse it to detect features.
 pub const ETCD_VERSION: &str = "3.5.30";
@@ -79,9 +79,9 @@ pub const ETCD_VERSION: &str = "3.5.30";
 /// The API of one keyspace, which implements the gRPC services. Cheap to clone.
 #[derive(Clone)]
 pub struct Api {
-    inner: Arc<Inner>,
+    inner: Arc<ApiState>,
     /// `None` if watches are not served.
-    watches: Option<watch::Watches>,
+    watches: Option<watch::WatchHandle>,
     /// How long an authentication token is valid.
     token_life: Duration,
     /// Throttles the KV calls of this keyspace.
@@ -95,39 +95,39 @@ pub struct Api {
     /// The origins that may make cross-origin requests.
     origins: Arc<AllowedOrigins>,
     /// How clients address this keyspace; `None` for `default`.
-    further: Option<Arc<Further>>,
+    keyspace_urls: Option<Arc<KeyspaceUrls>>,
     /// The auth revision at which the current request was authorized; `None` while authentication is disabled.
-    rights: Option<Rights>,
+    auth_revision: Option<AuthRevision>,
 }
 
-struct Inner {
+struct ApiState {
     requests: RequestHandle,
     store: Arc<dyn AppliedState>,
-    identity: Identity,
+    identity: MemberIdentity,
     limits: RequestLimits,
     default_deadline: Duration,
     metrics: ApiMetrics,
-    readers: Readers,
-    short_reads: Arc<ShortReads>,
+    readers: ReaderPool,
+    short_reads: Arc<ShortReadScheduler>,
     /// The memory limit for outgoing responses.
-    budget: Arc<ResponseBudget>,
+    response_budget: Arc<ResponseBudget>,
     /// The memory limit for incoming requests.
-    intake: Arc<Intake>,
+    request_budget: Arc<RequestBudget>,
     leases: LeaseHandle,
     /// Becomes true when the state has caught up to where it was before this node started.
     restored: tokio::sync::watch::Receiver<bool>,
     /// When this API was created.
-    begun: Instant,
+    created_at: Instant,
     /// The last time a leader with a quorum was known, if ever.
-    led: tokio::sync::watch::Sender<Option<Instant>>,
+    leader_seen_at: tokio::sync::watch::Sender<Option<Instant>>,
     /// Notified while there has been no leader for too long. Closes the streams that require a leader.
     leaderless: Notify,
     /// Notified when the keyspace's migration is rolled back to etcd. Closes all streams.
-    handed_back: Notify,
+    rolled_back: Notify,
     /// Becomes true when this node is removed from the cluster. Closes all streams, because the state becomes stale.
     removed: tokio::sync::watch::Sender<bool>,
-    passwords: Passwords,
-    callers: Callers,
+    passwords: PasswordHasher,
+    recent_clients: RecentClients,
     /// Permits for streamed snapshots; each uses a thread and keeps old files on disk.
     snapshots: Arc<Semaphore>,
     /// The single permit for a backup in etcd's format. Only one runs at a time, because each needs disk space.
@@ -135,21 +135,21 @@ struct Inner {
 }
 
 /// The maximum number of snapshots that are streamed concurrently.
-const SNAPSHOTS: usize = 2;
+const MAX_CONCURRENT_SNAPSHOTS: usize = 2;
 
 /// Returns only the JSON gateway, for another port that authorizes its clients itself.
-pub fn json_calls(api: Api) -> Router {
-    edge::gateway::router(edge::dispatch::Dispatch::new(api))
+pub fn json_gateway(api: Api) -> Router {
+    edge::gateway::router(edge::dispatch::ServiceRouter::new(api))
 }
 
 /// Returns the routes of etcd's individual health checks, for another port.
-pub fn single_checks(api: Api) -> Router {
-    services::health_page::single_checks(api)
+pub fn health_check_routes(api: Api) -> Router {
+    services::health_page::individual_checks(api)
 }
 
 /// The ids in the header of every response.
 #[derive(Copy, Clone, Debug)]
-pub struct Identity {
+pub struct MemberIdentity {
     /// The cluster id.
     pub cluster: u64,
     /// This node's member id.
@@ -162,34 +162,34 @@ impl Api {
     pub fn new(
         requests: RequestHandle,
         store: Arc<dyn AppliedState>,
-        identity: Identity,
+        identity: MemberIdentity,
         limits: RequestLimits,
         default_deadline: Duration,
         metrics: ApiMetrics,
         leases: LeaseHandle,
     ) -> Api {
         Api {
-            inner: Arc::new(Inner {
+            inner: Arc::new(ApiState {
                 requests,
                 restored: store.restored(),
-                begun: Instant::now(),
-                led: tokio::sync::watch::Sender::new(None),
+                created_at: Instant::now(),
+                leader_seen_at: tokio::sync::watch::Sender::new(None),
                 store,
                 identity,
                 limits,
                 default_deadline,
-                budget: ResponseBudget::new(metrics.reads().answers()),
-                intake: Intake::new(edge::dispatch::longest(limits)),
-                readers: Readers::new(metrics.clone()),
-                short_reads: ShortReads::new(),
+                response_budget: ResponseBudget::new(metrics.reads().answers()),
+                request_budget: RequestBudget::new(edge::dispatch::max_message_bytes(limits)),
+                readers: ReaderPool::new(metrics.clone()),
+                short_reads: ShortReadScheduler::new(),
                 metrics,
                 leases,
                 leaderless: Notify::new(),
-                handed_back: Notify::new(),
+                rolled_back: Notify::new(),
                 removed: tokio::sync::watch::Sender::new(false),
-                passwords: Passwords::default(),
-                callers: Callers::default(),
-                snapshots: Arc::new(Semaphore::new(SNAPSHOTS)),
+                passwords: PasswordHasher::default(),
+                recent_clients: RecentClients::default(),
+                snapshots: Arc::new(Semaphore::new(MAX_CONCURRENT_SNAPSHOTS)),
                 backups: Arc::new(Semaphore::new(1)),
             }),
             watches: None,
@@ -199,8 +199,8 @@ impl Api {
             ready_lag: u64::MAX,
             awaited: None,
             origins: Arc::new(AllowedOrigins::none()),
-            further: None,
-            rights: None,
+            keyspace_urls: None,
+            auth_revision: None,
         }
     }
 
@@ -249,9 +249,9 @@ impl Api {
 
     /// Marks this as the API of a keyspace other than `default`, and sets how clients address that keyspace.
     #[must_use]
-    pub fn of_keyspace(self, further: Further) -> Api {
-        let further = Some(Arc::new(further));
-        Api { further, ..self }
+    pub fn with_keyspace_urls(self, keyspace_urls: KeyspaceUrls) -> Api {
+        let keyspace_urls = Some(Arc::new(keyspace_urls));
+        Api { keyspace_urls, ..self }
     }
 
     fn status(&self) -> Arc<NodeStatus> {

@@ -12,81 +12,81 @@ use tokio::sync::watch;
 use tracing::{debug, warn};
 
 use crate::Api;
-use crate::context::Handshake;
-use crate::edge::entrance::{Entrance, Names};
-use crate::edge::fast_path::FastPath;
+use crate::context::TlsHandshake;
+use crate::edge::entrance::{KeyspaceSelector, KeyspaceResolver};
+use crate::edge::fast_path::FastPathConnection;
 use crate::edge::http2::Http2Service;
-use crate::edge::served::{Reception, Served};
-use crate::listen::{self, Guest, Port, Refusal, Speaks};
+use crate::edge::served::{ConnectionRouter, KeyspaceServices};
+use crate::listen::{self, AcceptedConnection, Port, RequestRejection, HttpVersion};
 
 /// TCP keep-alive: the idle time before the first probe, and the interval between probes.
-const SILENCE: Duration = Duration::from_secs(30);
-const AGAIN: Duration = Duration::from_secs(10);
+const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Serves clients on `port` until `stop` becomes true. Then stops accepting, and returns when all connections have
 /// closed.
 pub async fn serve(api: Api, port: impl Into<Port>, stop: watch::Receiver<bool>) {
     let port = port.into();
     if let Ok(at) = port.listener.local_addr() {
-        tokio::spawn(warn_of_open_door(api.clone(), at, stop.clone()));
+        tokio::spawn(warn_if_auth_disabled(api.clone(), at, stop.clone()));
     }
-    let default = Arc::new(Served::new(api, port.pages.clone(), &stop));
-    serve_each(port, Owner::Default(default), stop).await;
+    let default = Arc::new(KeyspaceServices::new(api, port.pages.clone(), &stop));
+    serve_connections(port, PortOwner::Default(default), stop).await;
 }
 
 /// Serves clients on a port that is dedicated to one keyspace.
-pub async fn serve_one(keyspace: String, port: Port, stop: watch::Receiver<bool>) {
-    serve_each(port, Owner::Other(keyspace), stop).await;
+pub async fn serve_keyspace(keyspace: String, port: Port, stop: watch::Receiver<bool>) {
+    serve_connections(port, PortOwner::Other(keyspace), stop).await;
 }
 
 /// The keyspace that a port belongs to. The port of `default` is shared by all keyspaces.
-enum Owner {
-    Default(Arc<Served>),
+enum PortOwner {
+    Default(Arc<KeyspaceServices>),
     Other(String),
 }
 
-impl Owner {
+impl PortOwner {
     /// Creates the router for a new connection with this TLS handshake.
-    async fn receive(
+    async fn router_for(
         &self,
-        names: Arc<dyn Names>,
-        handshake: Option<&Handshake>,
+        names: Arc<dyn KeyspaceResolver>,
+        handshake: Option<&TlsHandshake>,
         client: IpAddr,
-    ) -> Result<Reception, Refusal> {
+    ) -> Result<ConnectionRouter, RequestRejection> {
         let port = match self {
-            Owner::Default(_) => None,
-            Owner::Other(keyspace) => Some(keyspace.as_str()),
+            PortOwner::Default(_) => None,
+            PortOwner::Other(keyspace) => Some(keyspace.as_str()),
         };
-        let entrance = Arc::new(Entrance::new(names, port, handshake)?);
+        let entrance = Arc::new(KeyspaceSelector::new(names, port, handshake)?);
         let own = match (self, entrance.keyspace()) {
-            (Owner::Default(default), DEFAULT) => default.clone(),
+            (PortOwner::Default(default), DEFAULT) => default.clone(),
             (_, name) => {
-                entrance.opened().await;
-                entrance.served(name)?
+                entrance.wait_until_open().await;
+                entrance.services(name)?
             }
         };
-        Ok(Reception { entrance, own, client })
+        Ok(ConnectionRouter { selector: entrance, fallback: own, client })
     }
 }
 
-async fn serve_each(port: Port, owner: Owner, stop: watch::Receiver<bool>) {
-    if let Err(error) = notice_who_vanishes(&port.listener) {
+async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<bool>) {
+    if let Err(error) = enable_tcp_keepalive(&port.listener) {
         warn!(%error, "failed to enable TCP keep-alive; connections of dead clients may stay open");
     }
-    let (stopping, owner, names) = (stop.clone(), Arc::new(owner), port.names.clone());
-    let serve = move |guest: Guest| {
+    let (stopping, owner, names) = (stop.clone(), Arc::new(owner), port.resolver.clone());
+    let serve = move |guest: AcceptedConnection| {
         let (stopping, owner, names) = (stopping.clone(), owner.clone(), names.clone());
         async move {
-            let client = guest.reached.from;
+            let client = guest.info.remote;
             let received = tokio::select! {
                 biased;
-                received = owner.receive(names, guest.handshake.as_ref(), client.ip()) => received,
+                received = owner.router_for(names, guest.handshake.as_ref(), client.ip()) => received,
                 () = listen::stopped(stopping.clone()) => return,
             };
             let reception = match received {
                 Ok(reception) => reception,
                 Err(refusal) => {
-                    let refused = Box::pin(listen::http::refuse(guest, refusal));
+                    let refused = Box::pin(listen::http::reject(guest, refusal));
                     // A rejected client has no in-flight requests, so shutdown need not wait for it.
                     tokio::select! {
                         () = refused => {}
@@ -96,20 +96,20 @@ async fn serve_each(port: Port, owner: Owner, stop: watch::Receiver<bool>) {
                 }
             };
             // When a keyspace restarts, its clients must reconnect.
-            let closed = listen::stopped(reception.own.stop.clone());
+            let closed = listen::stopped(reception.fallback.stop.clone());
             let stop = async move {
                 tokio::select! {
                     () = listen::stopped(stopping) => {}
                     () = closed => {}
                 }
             };
-            match guest.speaks {
-                Speaks::Http1 => {
-                    Box::pin(listen::http::serve(guest, move |request| reception.page(request), stop)).await
+            match guest.version {
+                HttpVersion::Http1 => {
+                    Box::pin(listen::http::serve(guest, move |request| reception.handle_http(request), stop)).await
                 }
-                Speaks::Http2 => {
-                    let service = Http2Service::new(reception, guest.reached, guest.name);
-                    if let Err(error) = FastPath::new(guest.socket, guest.read, service, stop).await {
+                HttpVersion::Http2 => {
+                    let service = Http2Service::new(reception, guest.info, guest.certificate_name);
+                    if let Err(error) = FastPathConnection::new(guest.socket, guest.read, service, stop).await {
                         debug!(%client, %error, "client connection failed");
                     }
                 }
@@ -121,19 +121,19 @@ async fn serve_each(port: Port, owner: Owner, stop: watch::Receiver<bool>) {
 
 /// Enables TCP keep-alive, which accepted connections inherit. HTTP/2 has its own pings, but a watch over HTTP/1.1
 /// would otherwise detect a dead client only at the next event.
-fn notice_who_vanishes(listener: &TcpListener) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new().with_time(SILENCE).with_interval(AGAIN);
+fn enable_tcp_keepalive(listener: &TcpListener) -> io::Result<()> {
+    let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE_IDLE).with_interval(TCP_KEEPALIVE_INTERVAL);
     SockRef::from(listener).set_tcp_keepalive(&keepalive)
 }
 
 /// Logs a warning at startup if authentication is disabled.
-async fn warn_of_open_door(api: Api, at: SocketAddr, stop: watch::Receiver<bool>) {
+async fn warn_if_auth_disabled(api: Api, at: SocketAddr, stop: watch::Receiver<bool>) {
     tokio::select! {
         // The local state may lag behind the log. If the cluster does not respond, the local state is used anyway.
-        _ = api.barrier(api.inner.default_deadline) => {}
+        _ = api.read_barrier(api.inner.default_deadline) => {}
         () = listen::stopped(stop) => return,
     }
-    if !api.asks_who() {
+    if !api.is_auth_enabled() {
         warn!(
             clients = %at,
             "authentication is disabled: any client that can reach this port can read and change everything, including cluster membership. \
@@ -151,12 +151,12 @@ mod tests {
     #[tokio::test]
     async fn accepted_connections_inherit_tcp_keepalive() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
-        notice_who_vanishes(&listener).expect("keep-alive is supported");
+        enable_tcp_keepalive(&listener).expect("keep-alive is supported");
         let at = listener.local_addr().expect("it is bound");
         let (client, accepted) = tokio::join!(TcpStream::connect(at), listener.accept());
         let (accepted, _) = accepted.expect("a client comes");
         let socket = SockRef::from(&accepted);
         assert!(client.is_ok() && socket.keepalive().expect("the option is readable"));
-        assert_eq!(socket.tcp_keepalive_time().expect("the option is readable"), SILENCE);
+        assert_eq!(socket.tcp_keepalive_time().expect("the option is readable"), TCP_KEEPALIVE_IDLE);
     }
 }

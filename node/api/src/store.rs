@@ -12,16 +12,16 @@ use tokio::sync::watch;
 
 /// Why a read of the state failed.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub enum Unread {
+pub enum StateReadError {
     /// The client requested a compacted or future revision.
-    Refused(KvError),
+    InvalidRevision(KvError),
     /// The node is stopping, possibly because this read found corruption.
-    Ending,
+    Stopping,
 }
 
-impl From<KvError> for Unread {
-    fn from(error: KvError) -> Unread {
-        Unread::Refused(error)
+impl From<KvError> for StateReadError {
+    fn from(error: KvError) -> StateReadError {
+        StateReadError::InvalidRevision(error)
     }
 }
 
@@ -41,7 +41,7 @@ pub trait AppliedState: Send + Sync + 'static {
 
     /// Returns whether the state can serve serializable reads. It cannot while the node is recovering a lost state, or
     /// before the slot `required` is applied.
-    fn is_whole(&self, required: Slot) -> bool;
+    fn is_readable(&self, required: Slot) -> bool;
 
     /// Reads a range into `page`. Returns `None` if the page fills up before the end of the range.
     ///
@@ -52,13 +52,13 @@ pub trait AppliedState: Send + Sync + 'static {
         range: &Range,
         page: &mut dyn Page,
         wanted: StillWanted<'_>,
-    ) -> Result<Option<(RangeSummary, Revision)>, Unread>;
+    ) -> Result<Option<(RangeSummary, Revision)>, StateReadError>;
 
     /// Evaluates a read-only transaction.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread>;
+    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, StateReadError>;
 
     /// Returns the users and roles.
     fn auth(&self) -> Arc<AuthState>;
@@ -75,30 +75,30 @@ pub trait AppliedState: Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread>;
+    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, StateReadError>;
 
     /// Returns the compaction revision up to which this node has physically removed old versions.
-    fn swept(&self) -> watch::Receiver<i64>;
+    fn purged_revision(&self) -> watch::Receiver<i64>;
 
     /// Hashes all uncompacted versions up to `revision`, or all of them if `revision` is 0 or less. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, Unread>;
+    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, StateReadError>;
 
     /// Passes the chunks of a snapshot of the current state, with its revision, to `take`. Stops early if `take`
     /// returns false. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread>;
+    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), StateReadError>;
 
     /// Returns a directory for anonymous temporary files.
-    fn folder(&self) -> &Path;
+    fn directory(&self) -> &Path;
 
     /// Releases the disk space of removed data. This is slow.
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn reclaim(&self) -> Result<(), Unread>;
+    fn reclaim(&self) -> Result<(), StateReadError>;
 }

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::listen::{self, ByteCounts, Doors, Port, Tls};
-use api::{Api, Names, Served};
+use api::listen::{self, TrafficMetrics, RejectionMetrics, Port, PortTls};
+use api::{Api, KeyspaceResolver, KeyspaceServices};
 use base::failure::{FatalError, during};
 use engine::drain::{DrainHandle, DrainSignals};
 use engine::metrics::{ApiMetrics, NodeGauges, QuorumGauges, QuorumAnalyzer, RecentStats, RenewalMetrics};
@@ -27,8 +27,8 @@ pub(super) struct Ports {
     http: TcpListener,
     /// The dedicated ports of other keyspaces, by keyspace name.
     keyspaces: Vec<(String, TcpListener)>,
-    client_tls: Option<Tls>,
-    http_tls: Option<Tls>,
+    client_tls: Option<PortTls>,
+    http_tls: Option<PortTls>,
 }
 
 pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
@@ -40,7 +40,7 @@ pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
         let listener = listener.map_err(during(format!("cannot listen for clients of keyspace {name} on {at}")))?;
         keyspaces.push((name.clone(), listener));
     }
-    let tls = |files: &Option<_>, protocols| Tls::load_if(files.as_ref(), protocols, &settings.data_dir);
+    let tls = |files: &Option<_>, protocols| PortTls::load_optional(files.as_ref(), protocols, &settings.data_dir);
     Ok(Ports {
         keyspaces,
         clients: listen::bind(clients).map_err(during(format!("cannot listen for clients on {clients}")))?,
@@ -71,9 +71,9 @@ impl Edges {
         signs: DrainSignals,
         stopping: &watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + use<> {
-        let (doors, bytes) = (Doors::new(&registry), ByteCounts::new(&registry));
+        let (doors, bytes) = (RejectionMetrics::new(&registry), TrafficMetrics::new(&registry));
         let (present, requests) = (handles.present.clone(), handles.requests.clone());
-        let names: Arc<dyn Names> = Arc::new(Lookup::new(settings, self.logs.directory.clone(), present, requests));
+        let names: Arc<dyn KeyspaceResolver> = Arc::new(Lookup::new(settings, self.logs.directory.clone(), present, requests));
         self.follow_certificates(settings, &ports, &names, stopping);
         let catalogue = Catalogue {
             directory: self.logs.directory.clone(),
@@ -98,29 +98,29 @@ impl Edges {
                 .client_tls
                 .clone()
                 .map(|tls| tls.with_domain(settings.domain.as_deref())),
-            turned_away: doors.at("clients"),
-            traffic: bytes.at("clients"),
+            rejections: doors.for_port("clients"),
+            traffic: bytes.for_port("clients"),
             pages: http::for_clients(pages.clone()),
-            names: names.clone(),
+            resolver: names.clone(),
         };
         let operators = Port {
             tls: ports.http_tls,
-            turned_away: doors.at("http"),
-            traffic: bytes.at("http"),
-            names: names.clone(),
+            rejections: doors.for_port("http"),
+            traffic: bytes.for_port("http"),
+            resolver: names.clone(),
             ..ports.http.into()
         };
         let DrainSignals { shut, empty, .. } = signs;
         let mut keyspaces = Vec::new();
         for (name, listener) in ports.keyspaces {
             let port = Port {
-                tls: ports.client_tls.as_ref().map(|tls| tls.of_keyspace(&name)),
-                turned_away: doors.at("clients"),
-                traffic: bytes.at("clients"),
-                names: names.clone(),
+                tls: ports.client_tls.as_ref().map(|tls| tls.for_keyspace(&name)),
+                rejections: doors.for_port("clients"),
+                traffic: bytes.for_port("clients"),
+                resolver: names.clone(),
                 ..listener.into()
             };
-            keyspaces.push(tokio::spawn(api::serve_one(name, port, shut.clone())));
+            keyspaces.push(tokio::spawn(api::serve_keyspace(name, port, shut.clone())));
         }
         let clients = tokio::spawn(async move {
             api::serve(api, clients, shut).await;
@@ -147,7 +147,7 @@ impl Edges {
         &self,
         settings: &Settings,
         ports: &Ports,
-        names: &Arc<dyn Names>,
+        names: &Arc<dyn KeyspaceResolver>,
         stopping: &watch::Receiver<bool>,
     ) {
         if settings
@@ -155,7 +155,7 @@ impl Edges {
             .as_ref()
             .is_none_or(|files| files.keyspace_ca_dir.is_none())
         {
-            listen::abandon_tenants(&settings.data_dir);
+            listen::forget_keyspace_cas(&settings.data_dir);
         }
         for (port, table, tls) in [
             ("clients", "client_tls", &ports.client_tls),
@@ -169,7 +169,7 @@ impl Edges {
                         transport.record_certificate_expiry(table, at);
                     }
                 };
-                tokio::spawn(tls.follow(port, names.clone(), told, stopping.clone()));
+                tokio::spawn(tls.reload_on_change(port, names.clone(), told, stopping.clone()));
             }
         }
     }
@@ -184,14 +184,14 @@ impl Edges {
     ) -> Open {
         let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
         let (api, pages) = self.offer(settings, handles, registry, None);
-        let api = api.of_keyspace(api::Further {
+        let api = api.with_keyspace_urls(api::KeyspaceUrls {
             domain: settings.domain.clone(),
             url: settings.keyspace_url(),
         });
         tokio::spawn(http::remember(pages.clone(), stop.clone()));
         Open {
             requests,
-            clients: Arc::new(Served::new(api, http::for_clients(pages.clone()), &shut)),
+            clients: Arc::new(KeyspaceServices::new(api, http::for_clients(pages.clone()), &shut)),
             pages: http::of_a_log(pages.clone()),
             shown: pages,
         }
@@ -207,7 +207,7 @@ impl Edges {
         others: Option<Others>,
     ) -> (Api, Arc<Pages>) {
         let metrics = ApiMetrics::new(&registry);
-        let identity = api::Identity {
+        let identity = api::MemberIdentity {
             cluster: settings.cluster_id().0,
             member: settings.node.0,
         };
@@ -242,17 +242,17 @@ impl Edges {
             drain: self.drain.clone(),
             registry,
             ready_lag: settings.limits.ready_lag,
-            checks: api::single_checks(api.clone()),
+            checks: api::health_check_routes(api.clone()),
             request_timeout: settings.timing.request_timeout,
             listen: settings.listen,
             operator_token: settings.admin_token_file.clone(),
             commits: handles.consensus.commits(),
             backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
             present: handles.present,
-            callers: api.callers(),
+            callers: api.recent_clients(),
             largest_request: limits.max_request_bytes,
             share: handles.share,
-            console: Console::new(api::json_calls(api.clone()), settings.http_tls.is_some()),
+            console: Console::new(api::json_gateway(api.clone()), settings.http_tls.is_some()),
             others,
         };
         (api, Arc::new(pages))

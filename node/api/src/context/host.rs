@@ -5,7 +5,7 @@
 //! A host is therefore parsed as a list of words.
 
 /// Replaces every character that cannot be part of a name. This character is valid in an HTTP authority.
-pub(crate) const GAP: u8 = b'~';
+pub(crate) const SEPARATOR: u8 = b'~';
 
 /// The host of a request, normalized: lower case, percent-decoded, and with [`SEPARATOR`] between the words.
 pub struct Host(String);
@@ -13,20 +13,20 @@ pub struct Host(String);
 impl Host {
     /// Parses the value of `:authority` or `Host`, or the server name of a TLS handshake.
     #[must_use]
-    pub fn read(mut input: &[u8]) -> Host {
+    pub fn parse(mut input: &[u8]) -> Host {
         let mut text = String::with_capacity(input.len());
         while let Some((first, rest)) = input.split_first() {
             let byte;
-            (byte, input) = unescaped(input).unwrap_or((*first, rest));
+            (byte, input) = percent_decode(input).unwrap_or((*first, rest));
             let is_plain = byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-            text.push(char::from(if is_plain { byte.to_ascii_lowercase() } else { GAP }));
+            text.push(char::from(if is_plain { byte.to_ascii_lowercase() } else { SEPARATOR }));
         }
         Host(text)
     }
 
     /// Returns the words of the host (names, addresses, schemes, ports and path segments) without trailing dots.
     pub fn words(&self) -> impl DoubleEndedIterator<Item = &str> + Clone {
-        let words = self.0.split(char::from(GAP)).map(|word| word.trim_end_matches('.'));
+        let words = self.0.split(char::from(SEPARATOR)).map(|word| word.trim_end_matches('.'));
         words.filter(|word| !word.is_empty())
     }
 
@@ -38,9 +38,9 @@ impl Host {
 
     /// Returns the keyspace in an admin endpoint such as `10.1.0.1:2379/keyspaces/orders`.
     #[must_use]
-    pub fn path(&self) -> Option<&str> {
-        let mut path = self.words().skip_while(|word| word.parse::<u16>().is_err()).skip(1);
-        path.next().filter(|word| *word == "keyspaces").and(path.next())
+    pub fn keyspace_in_path(&self) -> Option<&str> {
+        let mut keyspace_in_path = self.words().skip_while(|word| word.parse::<u16>().is_err()).skip(1);
+        keyspace_in_path.next().filter(|word| *word == "keyspaces").and(keyspace_in_path.next())
     }
 
     /// Returns the normalized bytes. They are no longer than the input, and parse to the same words.
@@ -50,7 +50,7 @@ impl Host {
 }
 
 /// Decodes a leading escape such as `%2F`. Returns the decoded byte and the remaining input.
-fn unescaped(input: &[u8]) -> Option<(u8, &[u8])> {
+fn percent_decode(input: &[u8]) -> Option<(u8, &[u8])> {
     let [b'%', high, low, rest @ ..] = input else {
         return None;
     };
@@ -60,15 +60,15 @@ fn unescaped(input: &[u8]) -> Option<(u8, &[u8])> {
 
 /// Returns the part of a [word](Host::words) before `domain`, or `None` if the word is not a subdomain of `domain`.
 #[must_use]
-pub fn before<'w>(word: &'w str, domain: &str) -> Option<&'w str> {
+pub fn strip_domain<'w>(word: &'w str, domain: &str) -> Option<&'w str> {
     word.strip_suffix(domain)?.strip_suffix('.')
 }
 
 /// Returns the part before `domain` of the first word in `host` that is a subdomain of `domain`.
 #[must_use]
-pub fn label(host: &str, domain: &str) -> Option<String> {
-    let host = Host::read(host.as_bytes());
-    host.words().find_map(|word| before(word, domain)).map(str::to_owned)
+pub fn find_subdomain(host: &str, domain: &str) -> Option<String> {
+    let host = Host::parse(host.as_bytes());
+    host.words().find_map(|word| strip_domain(word, domain)).map(str::to_owned)
 }
 
 /// Returns all hosts of a request: the one in its URI or `:authority`, and each `Host` header.

@@ -10,11 +10,11 @@ use tokio::sync::{mpsc, watch};
 
 /// The addresses of both ends of a client's connection, and whether it uses TLS.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub struct Reached {
+pub struct ConnectionInfo {
     /// The address of the client, or of a proxy in between.
-    pub from: SocketAddr,
+    pub remote: SocketAddr,
     /// The local address. The client dialled this address, unless there is a NAT in between.
-    pub at: SocketAddr,
+    pub local: SocketAddr,
     /// Whether the connection uses TLS.
     pub encrypted: bool,
 }
@@ -25,22 +25,22 @@ pub struct CertificateName(pub String);
 
 /// The results of a TLS handshake that determine the keyspace of a connection.
 #[derive(Clone, Debug)]
-pub struct Handshake {
+pub struct TlsHandshake {
     /// The server name that the client sent (SNI).
-    pub called: Option<String>,
+    pub server_name: Option<String>,
     /// The keyspace whose own CA verified the client's certificate, if any.
     pub tenant: Option<String>,
     /// The host names in the node's certificate, in lower case.
-    pub certified: Arc<[String]>,
+    pub certificate_hosts: Arc<[String]>,
 }
 
-impl Handshake {
+impl TlsHandshake {
     /// Returns whether the node's certificate is valid for `host`, which must be in lower case.
     #[must_use]
-    pub fn certifies(&self, host: &str) -> bool {
+    pub fn certificate_covers(&self, host: &str) -> bool {
         let parent = host.split_once('.').map(|(_, parent)| parent);
         let covers = |name: &String| name == host || parent.is_some() && name.strip_prefix("*.") == parent;
-        self.certified.iter().any(covers)
+        self.certificate_hosts.iter().any(covers)
     }
 }
 

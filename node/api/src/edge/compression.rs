@@ -19,16 +19,16 @@ const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 const GZIP: HeaderValue = HeaderValue::from_static("gzip");
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
-const PREFIX: usize = 5;
+const PREFIX_LEN: usize = 5;
 /// Messages below this size are not compressed, because they would hardly shrink.
-const SHORT: usize = 256;
+const MIN_COMPRESSED_BYTES: usize = 256;
 /// Messages of at least this size are compressed on a blocking thread.
-const LONG: usize = 16 << 10;
+const OFFLOAD_THRESHOLD_BYTES: usize = 16 << 10;
 /// Messages above this size are not compressed, because compression buffers the whole message in memory.
-const LONGEST: usize = 8 << 20;
+const MAX_COMPRESSED_BYTES: usize = 8 << 20;
 
 /// Returns whether the headers announce gzip-compressed messages.
-pub(crate) fn is_used(headers: &HeaderMap) -> bool {
+pub(crate) fn is_gzip(headers: &HeaderMap) -> bool {
     headers.get(ENCODING) == Some(&GZIP)
 }
 
@@ -39,59 +39,59 @@ pub(crate) fn compress(mut answer: http::Response<Body>) -> http::Response<Body>
     }
     answer.headers_mut().insert(ENCODING, GZIP);
     answer.map(|plain| {
-        Body::new(Compressed {
-            plain,
-            come: BytesMut::new(),
-            passing: 0,
-            work: None,
+        Body::new(CompressedBody {
+            inner: plain,
+            buffer: BytesMut::new(),
+            passthrough_bytes: 0,
+            task: None,
         })
     })
 }
 
 /// A response body that compresses each message separately.
-struct Compressed {
-    plain: Body,
+struct CompressedBody {
+    inner: Body,
     /// Bytes read from the inner body and not yet sent.
-    come: BytesMut,
+    buffer: BytesMut,
     /// The number of bytes left of the current message, if that message is sent uncompressed.
-    passing: usize,
-    work: Option<JoinHandle<Bytes>>,
+    passthrough_bytes: usize,
+    task: Option<JoinHandle<Bytes>>,
 }
 
-impl Compressed {
+impl CompressedBody {
     /// Returns the next bytes to send, or `None` if more input is needed or a compression task was started.
     fn next(&mut self) -> Option<Bytes> {
-        if self.passing == 0 {
-            let [_, length @ ..] = *self.come.first_chunk::<PREFIX>()?;
-            let length = PREFIX + u32::from_be_bytes(length) as usize;
-            if (SHORT..=LONGEST).contains(&length) {
-                if self.come.len() < length {
+        if self.passthrough_bytes == 0 {
+            let [_, length @ ..] = *self.buffer.first_chunk::<PREFIX_LEN>()?;
+            let length = PREFIX_LEN + u32::from_be_bytes(length) as usize;
+            if (MIN_COMPRESSED_BYTES..=MAX_COMPRESSED_BYTES).contains(&length) {
+                if self.buffer.len() < length {
                     return None;
                 }
-                let message = self.come.split_to(length).freeze();
-                if length < LONG {
-                    return Some(shorter(message));
+                let message = self.buffer.split_to(length).freeze();
+                if length < OFFLOAD_THRESHOLD_BYTES {
+                    return Some(compress_message(message));
                 }
-                self.work = Some(tokio::task::spawn_blocking(|| shorter(message)));
+                self.task = Some(tokio::task::spawn_blocking(|| compress_message(message)));
                 return None;
             }
-            self.passing = length;
+            self.passthrough_bytes = length;
         }
-        let part = self.come.split_to(self.passing.min(self.come.len()));
-        self.passing -= part.len();
+        let part = self.buffer.split_to(self.passthrough_bytes.min(self.buffer.len()));
+        self.passthrough_bytes -= part.len();
         (!part.is_empty()).then(|| part.freeze())
     }
 }
 
-impl hyper::body::Body for Compressed {
+impl hyper::body::Body for CompressedBody {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         loop {
-            if let Some(work) = &mut self.work {
-                let done = ready!(Pin::new(work).poll(cx));
-                self.work = None;
+            if let Some(task) = &mut self.task {
+                let done = ready!(Pin::new(task).poll(cx));
+                self.task = None;
                 let done =
                     done.map_err(|error| Status::internal(format!("synod: failed to compress the response: {error}")));
                 return Poll::Ready(Some(done.map(Frame::data)));
@@ -99,12 +99,12 @@ impl hyper::body::Body for Compressed {
             if let Some(data) = self.next() {
                 return Poll::Ready(Some(Ok(Frame::data(data))));
             }
-            if self.work.is_some() {
+            if self.task.is_some() {
                 continue;
             }
-            match ready!(Pin::new(&mut self.plain).poll_frame(cx)) {
+            match ready!(Pin::new(&mut self.inner).poll_frame(cx)) {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => self.come.extend_from_slice(&data),
+                    Ok(data) => self.buffer.extend_from_slice(&data),
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 },
                 end => return Poll::Ready(end),
@@ -114,16 +114,16 @@ impl hyper::body::Body for Compressed {
 }
 
 /// Compresses a prefixed message. Returns the original if compression does not make it shorter.
-fn shorter(message: Bytes) -> Bytes {
-    let mut encoder = GzEncoder::new(vec![0; PREFIX], Compression::fast());
-    let written = encoder.write_all(&message[PREFIX..]).and_then(|()| encoder.finish());
+fn compress_message(message: Bytes) -> Bytes {
+    let mut encoder = GzEncoder::new(vec![0; PREFIX_LEN], Compression::fast());
+    let written = encoder.write_all(&message[PREFIX_LEN..]).and_then(|()| encoder.finish());
     let mut compressed = written.expect("writing to a vector does not fail");
     if compressed.len() >= message.len() {
         return message;
     }
-    let length = u32::try_from(compressed.len() - PREFIX).expect("the compressed message is shorter than the original");
+    let length = u32::try_from(compressed.len() - PREFIX_LEN).expect("the compressed message is shorter than the original");
     compressed[0] = 1;
-    compressed[1..PREFIX].copy_from_slice(&length.to_be_bytes());
+    compressed[1..PREFIX_LEN].copy_from_slice(&length.to_be_bytes());
     compressed.into()
 }
 
@@ -145,7 +145,7 @@ mod tests {
 
     #[tokio::test]
     async fn messages_round_trip_with_any_chunk_size() {
-        let lengths = [0, 10, 1000, SHORT, LONG, 100_000, 3, LONGEST + 1, 5000];
+        let lengths = [0, 10, 1000, MIN_COMPRESSED_BYTES, OFFLOAD_THRESHOLD_BYTES, 100_000, 3, MAX_COMPRESSED_BYTES + 1, 5000];
         let plain = lengths.map(message).concat();
         for cut in [900, 70_000, usize::MAX] {
             let pieces = plain
@@ -153,13 +153,13 @@ mod tests {
                 .map(|piece| Ok::<_, Status>(Bytes::copy_from_slice(piece)));
             let pieces = Pieces::from_stream(tokio_stream::iter(pieces.collect::<Vec<_>>()));
             let answer = compress(http::Response::new(Body::new(pieces)));
-            assert!(is_used(answer.headers()));
+            assert!(is_gzip(answer.headers()));
             let whole = to_bytes(Pieces::new(answer.into_body()), usize::MAX).await;
             let whole = whole.expect("it does not fail");
             assert!(whole.len() < plain.len() - 90_000);
             let mut rest = &whole[..];
             for length in lengths {
-                let (prefix, after) = rest.split_first_chunk::<PREFIX>().expect("another message");
+                let (prefix, after) = rest.split_first_chunk::<PREFIX_LEN>().expect("another message");
                 let (text, after) =
                     after.split_at(u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize);
                 let mut decoded = Vec::new();
@@ -170,7 +170,7 @@ mod tests {
                 } else {
                     decoded.extend_from_slice(text);
                 }
-                assert!(decoded == message(length)[PREFIX..], "{length} bytes, cut at {cut}");
+                assert!(decoded == message(length)[PREFIX_LEN..], "{length} bytes, cut at {cut}");
                 rest = after;
             }
             assert!(rest.is_empty());

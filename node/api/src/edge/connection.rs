@@ -24,7 +24,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::body::Body;
 
-use super::http2::Responding;
+use super::http2::ResponseFuture;
 
 const STREAM_WINDOW: u32 = 1 << 20;
 const CONNECTION_WINDOW: u32 = 8 << 20;
@@ -38,51 +38,51 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum total size of a request's headers. A larger request is rejected, and one that is several times larger
 /// closes the connection.
-pub(crate) const MAX_HEADERS: usize = 128 << 10;
+pub(crate) const MAX_HEADER_LIST_BYTES: usize = 128 << 10;
 
 /// A service that handles the requests of an HTTP/2 connection.
-pub(crate) trait Responds:
-    Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Responding>
+pub(crate) trait HyperService:
+    Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = ResponseFuture>
 {
 }
 
-impl<C> Responds for C where
-    C: Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = Responding>
+impl<C> HyperService for C where
+    C: Service<http::Request<Incoming>, Response = http::Response<Body>, Error = Infallible, Future = ResponseFuture>
 {
 }
 
-type Http<S, C> = http2::Connection<TokioIo<S>, C, Arrivals>;
+type Http<S, C> = http2::Connection<TokioIo<S>, C, RequestQueue>;
 
 /// An HTTP/2 connection served by hyper, with its in-flight requests.
-pub(crate) struct Connection<S, C: Responds> {
+pub(crate) struct HyperConnection<S, C: HyperService> {
     http: Pin<Box<Http<S, C>>>,
-    arrivals: Arrivals,
+    queue: RequestQueue,
     requests: FuturesUnordered<Request>,
     /// The number of in-flight requests, shared with the fast path.
     count: Arc<AtomicUsize>,
 }
 
-impl<S, C> Connection<S, C>
+impl<S, C> HyperConnection<S, C>
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    C: Responds,
+    C: HyperService,
 {
-    pub(crate) fn new(socket: S, service: C, count: Arc<AtomicUsize>) -> Connection<S, C> {
-        let arrivals = Arrivals::default();
-        let mut builder = http2::Builder::new(arrivals.clone());
+    pub(crate) fn new(socket: S, service: C, count: Arc<AtomicUsize>) -> HyperConnection<S, C> {
+        let queue = RequestQueue::default();
+        let mut builder = http2::Builder::new(queue.clone());
         builder
             .timer(TokioTimer::new())
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .max_concurrent_streams(MAX_STREAMS)
-            .max_header_list_size(MAX_HEADERS as u32)
+            .max_header_list_size(MAX_HEADER_LIST_BYTES as u32)
             .max_pending_accept_reset_streams(MAX_RESET_STREAMS)
             .keep_alive_interval(KEEPALIVE_INTERVAL)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT)
             .auto_date_header(false);
-        Connection {
+        HyperConnection {
             http: Box::pin(builder.serve_connection(TokioIo::new(socket), service)),
-            arrivals,
+            queue,
             requests: FuturesUnordered::new(),
             count,
         }
@@ -103,10 +103,10 @@ where
     }
 }
 
-impl<S, C> Future for Connection<S, C>
+impl<S, C> Future for HyperConnection<S, C>
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    C: Responds,
+    C: HyperService,
 {
     type Output = hyper::Result<()>;
 
@@ -117,7 +117,7 @@ where
             if let Poll::Ready(ended) = self.http.as_mut().poll(cx) {
                 return Poll::Ready(ended);
             }
-            let arrived = self.arrivals.take();
+            let arrived = self.queue.take();
             self.count.store(self.requests.len() + arrived.len(), Ordering::Relaxed);
             if arrived.is_empty() {
                 return Poll::Pending;
@@ -131,16 +131,16 @@ type Request = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// An executor that queues the requests that hyper has read, so that the connection's own task can run them.
 #[derive(Clone, Default)]
-struct Arrivals(Arc<Mutex<Vec<Request>>>);
+struct RequestQueue(Arc<Mutex<Vec<Request>>>);
 
-impl Arrivals {
+impl RequestQueue {
     fn take(&self) -> Vec<Request> {
         // The vector stays valid if another thread panicked while holding the lock.
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Arrivals {
+impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestQueue {
     fn execute(&self, request: F) {
         let mut arrivals = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         arrivals.push(Box::pin(request));

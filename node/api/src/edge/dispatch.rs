@@ -17,35 +17,35 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tonic::codegen::{BoxFuture, Service as _, StdError};
 use tonic::{Request, Status};
 
-use super::fast_path::call::{self, Message, Reply, Replying};
-use super::intake::Intake;
+use super::fast_path::call::{self, Message, KvReply, KvReplyFuture};
+use super::intake::RequestBudget;
 use crate::Api;
 use crate::reads::answer;
-use crate::services::auth::Guard;
-use crate::services::client_url::Called;
-use crate::services::holding::Held;
-use crate::services::open_stream::{needs_leader, says_it_needs_leader};
+use crate::services::auth::AuthGuard;
+use crate::services::client_url::RequestHost;
+use crate::services::holding::DelayedMarker;
+use crate::services::open_stream::{needs_leader, headers_need_leader};
 
 /// How far tonic's message limit exceeds the maximum request size. With this margin, a request that is slightly too
 /// large gets etcd's error instead of tonic's.
-const OVERHEAD: usize = 512 << 10;
+const MESSAGE_LIMIT_MARGIN: usize = 512 << 10;
 
 /// tonic's default message limit, which applies to the services that set no other.
-const OTHERS: usize = 4 << 20;
+const DEFAULT_MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 /// Returns the size of the largest message that any service accepts.
-pub(crate) fn longest(limits: RequestLimits) -> usize {
-    (limits.max_request_bytes + OVERHEAD).max(OTHERS)
+pub(crate) fn max_message_bytes(limits: RequestLimits) -> usize {
+    (limits.max_request_bytes + MESSAGE_LIMIT_MARGIN).max(DEFAULT_MAX_MESSAGE_BYTES)
 }
 
 /// Selects the gRPC service by the path prefix. A few string comparisons are cheaper than a general-purpose router.
 #[derive(Clone)]
-pub(crate) struct Dispatch {
+pub(crate) struct ServiceRouter {
     pub(super) api: Api,
-    open: Services<Api>,
+    unguarded: Services<Api>,
     /// The services that are used while authentication is enabled.
-    guarded: Services<Guard>,
-    auth: AuthServer<Guard>,
+    guarded: Services<AuthGuard>,
+    auth: AuthServer<AuthGuard>,
 }
 
 /// All services that are subject to permission checks.
@@ -62,16 +62,16 @@ struct Services<A> {
     election: ElectionServer<A>,
 }
 
-impl Dispatch {
+impl ServiceRouter {
     /// Returns the memory budget for partially received requests.
-    pub(crate) fn intake(&self) -> &Arc<Intake> {
-        &self.api.inner.intake
+    pub(crate) fn request_budget(&self) -> &Arc<RequestBudget> {
+        &self.api.inner.request_budget
     }
 
-    pub(crate) fn new(api: Api) -> Dispatch {
-        let largest = api.inner.limits.max_request_bytes + OVERHEAD;
-        Dispatch {
-            open: Services::new(api.clone(), largest),
+    pub(crate) fn new(api: Api) -> ServiceRouter {
+        let largest = api.inner.limits.max_request_bytes + MESSAGE_LIMIT_MARGIN;
+        ServiceRouter {
+            unguarded: Services::new(api.clone(), largest),
             guarded: Services::new(api.guarded(), largest),
             auth: AuthServer::new(api.guarded()).accept_compressed(Gzip),
             api,
@@ -109,7 +109,7 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
         let path = request.uri().path();
         if matches!(path, "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/RangeStream") {
             let call = self.kv.clone().call(request);
-            Box::pin(async move { call.await.map(answer::unpack) })
+            Box::pin(async move { call.await.map(answer::use_encoded_body) })
         } else if path.starts_with("/etcdserverpb.KV/") {
             self.kv.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Lease/") {
@@ -119,7 +119,7 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
         } else if path.starts_with("/etcdserverpb.Watch/") {
             self.watch.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Cluster/") {
-            self.cluster.clone().call(Called::noted(request))
+            self.cluster.clone().call(RequestHost::attach(request))
         } else if path.starts_with("/v3lockpb.Lock/") {
             self.lock.clone().call(request)
         } else if path.starts_with("/v3electionpb.Election/") {
@@ -132,17 +132,17 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
     }
 }
 
-impl Dispatch {
+impl ServiceRouter {
     /// Handles a gRPC call from a client connection or from the JSON gateway.
     pub(crate) fn call<B>(&self, mut request: http::Request<B>) -> BoxFuture<http::Response<Body>, Infallible>
     where
         B: tonic::codegen::Body<Data: Send, Error: Into<StdError> + Send> + Send + 'static,
     {
-        let needs_leader = says_it_needs_leader(request.headers());
-        let Some(held) = self.api.hold(request.uri().path(), needs_leader) else {
+        let needs_leader = headers_need_leader(request.headers());
+        let Some(held) = self.api.admission_delay(request.uri().path(), needs_leader) else {
             return self.call_now(request);
         };
-        request.extensions_mut().insert(Held);
+        request.extensions_mut().insert(DelayedMarker);
         let this = self.clone();
         Box::pin(async move {
             match held.await {
@@ -158,32 +158,32 @@ impl Dispatch {
     {
         if request.uri().path().starts_with("/etcdserverpb.Auth/") {
             self.auth.clone().call(request)
-        } else if self.api.asks_who() {
+        } else if self.api.is_auth_enabled() {
             self.guarded.call(request)
         } else {
-            self.open.call(request)
+            self.unguarded.call(request)
         }
     }
 
     /// Handles a KV call whose message the fast path has already decoded.
-    pub(crate) fn answer_kv(&self, request: Request<Message>) -> Replying {
-        let Some(held) = self.api.hold("/etcdserverpb.KV/", needs_leader(request.metadata())) else {
-            return self.answer_kv_now(request);
+    pub(crate) fn call_kv(&self, request: Request<Message>) -> KvReplyFuture {
+        let Some(held) = self.api.admission_delay("/etcdserverpb.KV/", needs_leader(request.metadata())) else {
+            return self.call_kv_now(request);
         };
         let this = self.clone();
         Box::pin(async move {
             match held.await {
-                Ok(()) => this.answer_kv_now(request).await,
-                Err(status) => Reply::Error(status),
+                Ok(()) => this.call_kv_now(request).await,
+                Err(status) => KvReply::Error(status),
             }
         })
     }
 
-    fn answer_kv_now(&self, request: Request<Message>) -> Replying {
-        if self.api.asks_who() {
-            Box::pin(call::answer(self.guarded.handler.clone(), request))
+    fn call_kv_now(&self, request: Request<Message>) -> KvReplyFuture {
+        if self.api.is_auth_enabled() {
+            Box::pin(call::handle(self.guarded.handler.clone(), request))
         } else {
-            Box::pin(call::answer(self.open.handler.clone(), request))
+            Box::pin(call::handle(self.unguarded.handler.clone(), request))
         }
     }
 }

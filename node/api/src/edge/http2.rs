@@ -16,54 +16,54 @@ use tonic::codegen::BoxFuture;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-use super::dispatch::Dispatch;
-use super::fast_path::call::{Calls, Message, Reply, Replying};
-use super::fast_path::{Call, Serves};
-use super::intake::{Arrival, larger_than_max};
-use super::served::Reception;
+use super::dispatch::ServiceRouter;
+use super::fast_path::call::{KvService, Message, KvReply, KvReplyFuture};
+use super::fast_path::{CallHeaders, FastPathService};
+use super::intake::{BudgetedBody, larger_than_max};
+use super::served::ConnectionRouter;
 use super::{compression, reflection};
 use crate::context::host::hosts;
-use crate::context::{CertificateName, Reached};
+use crate::context::{CertificateName, ConnectionInfo};
 use crate::deadline;
 
 /// Handles all requests of one HTTP/2 connection.
 #[derive(Clone)]
 pub(crate) struct Http2Service {
-    reception: Reception,
-    reached: Reached,
+    router: ConnectionRouter,
+    reached: ConnectionInfo,
     name: Option<CertificateName>,
 }
 
 impl Service<http::Request<Incoming>> for Http2Service {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Responding;
+    type Future = ResponseFuture;
 
-    fn call(&self, mut request: http::Request<Incoming>) -> Responding {
-        if !is_call(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
+    fn call(&self, mut request: http::Request<Incoming>) -> ResponseFuture {
+        if !is_grpc(request.headers()) || request.uri().path().starts_with(reflection::PREFIX) {
             request.extensions_mut().insert(self.reached);
-            let page = self.reception.page(request.map(axum::body::Body::new));
-            return Responding::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));
+            let page = self.router.handle_http(request.map(axum::body::Body::new));
+            return ResponseFuture::plain(Box::pin(async move { Ok(page.await?.map(Body::new)) }));
         }
-        match self.reception.served(hosts(&request)) {
-            Ok(served) => self.answer(&served.calls, request),
-            Err(refusal) => Responding::refusal(refusal.status_of_call(request.uri().path())),
+        match self.router.services(hosts(&request)) {
+            Ok(served) => self.handle_grpc(&served.grpc, request),
+            Err(error) => ResponseFuture::error(error.into_call_status(request.uri().path())),
         }
     }
 }
 
-impl Calls for Http2Service {
-    fn begin(&self, call: &Call, message: Message) -> Replying {
-        let refuse = |status| -> Replying { Box::pin(ready(Reply::Error(status))) };
+impl KvService for Http2Service {
+    fn start_call(&self, call: &CallHeaders, message: Message) -> KvReplyFuture {
+        let refuse = |status| -> KvReplyFuture { Box::pin(ready(KvReply::Error(status))) };
         let served = match self
-            .reception
-            .served(call.host.iter().map(|host| host.as_str().as_bytes()))
+            .router
+            .services(call.host.iter().map(|host| host.as_str().as_bytes()))
         {
             Ok(served) => served,
             Err(refusal) => return refuse(refusal.into_kv_status(&message)),
         };
-        if deadline::is_over(&call.metadata) {
-            return refuse(too_late());
+        if deadline::is_expired(&call.metadata) {
+            return refuse(deadline_exceeded());
         }
         let mut extensions = Extensions::new();
         if let Some(name) = &self.name {
@@ -71,31 +71,31 @@ impl Calls for Http2Service {
         }
         let metadata = MetadataMap::from_headers(call.metadata.clone());
         served
-            .calls
-            .answer_kv(Request::from_parts(metadata, extensions, message))
+            .grpc
+            .call_kv(Request::from_parts(metadata, extensions, message))
     }
 }
 
-impl Serves for Http2Service {}
+impl FastPathService for Http2Service {}
 
 /// Returns the error for a request whose deadline expired before it could be executed.
-fn too_late() -> Status {
+fn deadline_exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }
 
 impl Http2Service {
-    pub(crate) fn new(reception: Reception, reached: Reached, name: Option<CertificateName>) -> Http2Service {
+    pub(crate) fn new(router: ConnectionRouter, reached: ConnectionInfo, name: Option<CertificateName>) -> Http2Service {
         Http2Service {
-            reception,
+            router,
             reached,
             name,
         }
     }
 
     /// Handles a gRPC call that hyper has read.
-    fn answer(&self, calls: &Dispatch, mut request: http::Request<Incoming>) -> Responding {
-        if deadline::is_over(request.headers()) {
-            return Responding::refusal(too_late());
+    fn handle_grpc(&self, calls: &ServiceRouter, mut request: http::Request<Incoming>) -> ResponseFuture {
+        if deadline::is_expired(request.headers()) {
+            return ResponseFuture::error(deadline_exceeded());
         }
         // Inserting an extension costs time, and only these services need the addresses.
         let path = request.uri().path();
@@ -105,45 +105,45 @@ impl Http2Service {
         if let Some(name) = &self.name {
             request.extensions_mut().insert(name.clone());
         }
-        Responding {
-            compressed: compression::is_used(request.headers()),
-            made: calls.call(request.map(|body| Arrival::new(body, calls.intake().clone()))),
+        ResponseFuture {
+            compressed: compression::is_gzip(request.headers()),
+            inner: calls.call(request.map(|body| BudgetedBody::new(body, calls.request_budget().clone()))),
         }
     }
 }
 
 /// Returns whether the request is a gRPC call.
-pub(crate) fn is_call(headers: &HeaderMap) -> bool {
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(header::CONTENT_TYPE).map(HeaderValue::as_bytes);
     kind.is_some_and(|kind| kind.starts_with(b"application/grpc"))
 }
 
 /// The future of an HTTP response.
-pub(crate) struct Responding {
-    made: BoxFuture<http::Response<Body>, Infallible>,
+pub(crate) struct ResponseFuture {
+    inner: BoxFuture<http::Response<Body>, Infallible>,
     /// Whether the response must be compressed.
     compressed: bool,
 }
 
-impl Responding {
-    pub(crate) fn plain(made: BoxFuture<http::Response<Body>, Infallible>) -> Responding {
-        Responding {
-            made,
+impl ResponseFuture {
+    pub(crate) fn plain(inner: BoxFuture<http::Response<Body>, Infallible>) -> ResponseFuture {
+        ResponseFuture {
+            inner,
             compressed: false,
         }
     }
 
-    fn refusal(status: Status) -> Responding {
-        Responding::plain(Box::pin(ready(Ok(status.into_http()))))
+    fn error(status: Status) -> ResponseFuture {
+        ResponseFuture::plain(Box::pin(ready(Ok(status.into_http()))))
     }
 }
 
-impl Future for Responding {
+impl Future for ResponseFuture {
     type Output = Result<http::Response<Body>, Infallible>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        Poll::Ready(ready!(self.made.as_mut().poll(cx)).map(|mut answer| {
-            as_etcd(answer.headers_mut());
+        Poll::Ready(ready!(self.inner.as_mut().poll(cx)).map(|mut answer| {
+            rewrite_size_error(answer.headers_mut());
             if self.compressed {
                 compression::compress(answer)
             } else {
@@ -155,7 +155,7 @@ impl Future for Responding {
 
 /// Replaces tonic's OUT_OF_RANGE error for an oversized message with etcd's error, because etcd clients interpret that
 /// code as "the revision is compacted".
-pub(crate) fn as_etcd(headers: &mut HeaderMap) {
+pub(crate) fn rewrite_size_error(headers: &mut HeaderMap) {
     const OUT_OF_RANGE: HeaderValue = HeaderValue::from_static("11");
     const TOO_LARGE: &str = "message length too large";
     if headers.get(Status::GRPC_STATUS) != Some(&OUT_OF_RANGE) {

@@ -20,69 +20,69 @@ use tonic::Status;
 use tonic::codegen::StdError;
 
 /// The maximum total size of all partially received messages.
-const ROOM: usize = 64 << 20;
+const BUDGET_BYTES: usize = 64 << 20;
 
 /// The number of bytes that one semaphore permit stands for.
-const UNIT: usize = 1 << 10;
+const BYTES_PER_PERMIT: usize = 1 << 10;
 
 /// The maximum number of messages that wait for a reservation. Further messages are rejected.
-const WAITING: usize = 2048;
+const MAX_WAITERS: usize = 2048;
 
 /// How long a message may wait for its reservation, and then how long it may take to arrive.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
-const HEAD: usize = 5;
+const PREFIX_LEN: usize = 5;
 
 /// The memory budget for all partially received messages.
-pub(crate) struct Intake {
-    room: Arc<Semaphore>,
-    places: Semaphore,
+pub(crate) struct RequestBudget {
+    memory: Arc<Semaphore>,
+    waiters: Semaphore,
     /// Longer messages need no reservation, because the decoder rejects them as soon as it sees their length.
-    longest: usize,
-    patience: Duration,
+    max_message_bytes: usize,
+    timeout: Duration,
 }
 
-impl Intake {
-    pub(crate) fn new(longest: usize) -> Arc<Intake> {
-        Arc::new(Intake {
-            room: Arc::new(Semaphore::new(ROOM / UNIT)),
-            places: Semaphore::new(WAITING),
-            longest,
-            patience: PATIENCE,
+impl RequestBudget {
+    pub(crate) fn new(max_message_bytes: usize) -> Arc<RequestBudget> {
+        Arc::new(RequestBudget {
+            memory: Arc::new(Semaphore::new(BUDGET_BYTES / BYTES_PER_PERMIT)),
+            waiters: Semaphore::new(MAX_WAITERS),
+            max_message_bytes,
+            timeout: RECEIVE_TIMEOUT,
         })
     }
 
     /// Reserves `bytes` bytes, waiting until they are available.
-    async fn enter(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
+    async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Status> {
         let full = || Status::resource_exhausted("etcdserver: too many requests");
-        let units = u32::try_from(bytes.min(ROOM).div_ceil(UNIT)).unwrap_or(u32::MAX);
-        if let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(units) {
-            return Ok(room);
+        let units = u32::try_from(bytes.min(BUDGET_BYTES).div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX);
+        if let Ok(memory) = Arc::clone(&self.memory).try_acquire_many_owned(units) {
+            return Ok(memory);
         }
-        let _place = self.places.try_acquire().map_err(|_| full())?;
-        let room = timeout(self.patience, Arc::clone(&self.room).acquire_many_owned(units)).await;
-        room.ok().and_then(Result::ok).ok_or_else(full)
+        let _place = self.waiters.try_acquire().map_err(|_| full())?;
+        let memory = timeout(self.timeout, Arc::clone(&self.memory).acquire_many_owned(units)).await;
+        memory.ok().and_then(Result::ok).ok_or_else(full)
     }
 
     /// Reads a body of at most `most` bytes. The reservation lasts until the result is dropped.
     pub(crate) async fn read(&self, body: axum::body::Body, most: usize) -> Result<BufferedBody, Status> {
         let size_hint = body.size_hint().upper().and_then(|length| usize::try_from(length).ok());
-        let room = self.enter(size_hint.map_or(most, |length| length.min(most))).await?;
-        let read = timeout(self.patience, gather(body, most)).await;
-        let bytes = read.map_err(|_elapsed| timeout_error(self.patience))??;
-        Ok(BufferedBody { bytes, _room: room })
+        let memory = self.reserve(size_hint.map_or(most, |length| length.min(most))).await?;
+        let read = timeout(self.timeout, collect_body(body, most)).await;
+        let bytes = read.map_err(|_elapsed| timeout_error(self.timeout))??;
+        Ok(BufferedBody { bytes, _room: memory })
     }
 
     /// Returns the maximum size of a message.
-    pub(crate) fn longest(&self) -> usize {
-        self.longest
+    pub(crate) fn max_message_bytes(&self) -> usize {
+        self.max_message_bytes
     }
 }
 
 /// Collects a body. An oversized body is discarded but still read to its end, because many clients do not read the
 /// response until they have sent everything.
-async fn gather(body: axum::body::Body, most: usize) -> Result<Bytes, Status> {
+async fn collect_body(body: axum::body::Body, most: usize) -> Result<Bytes, Status> {
     let mut pieces = body.into_data_stream();
     let (mut whole, mut length) = (BytesMut::new(), 0);
     while let Some(piece) = pieces.next().await {
@@ -105,9 +105,9 @@ pub(crate) fn larger_than_max(length: impl Display, most: impl Display) -> Statu
     Status::resource_exhausted(format!("grpc: received message larger than max ({length} vs. {most})"))
 }
 
-fn timeout_error(patience: Duration) -> Status {
+fn timeout_error(timeout: Duration) -> Status {
     Status::deadline_exceeded(format!(
-        "synod: the request was not received completely within {patience:?}"
+        "synod: the request was not received completely within {timeout:?}"
     ))
 }
 
@@ -118,63 +118,63 @@ pub(crate) struct BufferedBody {
 }
 
 /// A gRPC request body that reserves memory for each partially received message.
-pub(crate) struct Arrival<B> {
+pub(crate) struct BudgetedBody<B> {
     body: B,
-    intake: Arc<Intake>,
-    progress: Progress,
-    message: Admission,
+    budget: Arc<RequestBudget>,
+    progress: MessageTracker,
+    message: ReservationState,
 }
 
 /// The reservation state of the message that is being received.
-enum Admission {
+enum ReservationState {
     /// No message is partially received.
-    Whole,
+    Idle,
     /// The first chunk has arrived and is held back until the whole message's size is reserved.
-    Waits(
+    Reserving(
         Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, Status>> + Send>>,
         Frame<Bytes>,
     ),
     /// The memory is reserved, and the message must be complete before the timer fires.
-    Comes {
+    Receiving {
         end: Pin<Box<Sleep>>,
-        _room: OwnedSemaphorePermit,
+        _reservation: OwnedSemaphorePermit,
     },
 }
 
-impl<B> Arrival<B> {
-    pub(crate) fn new(body: B, intake: Arc<Intake>) -> Arrival<B> {
-        Arrival {
+impl<B> BudgetedBody<B> {
+    pub(crate) fn new(body: B, budget: Arc<RequestBudget>) -> BudgetedBody<B> {
+        BudgetedBody {
             body,
-            intake,
-            progress: Progress::default(),
-            message: Admission::Whole,
+            budget,
+            progress: MessageTracker::default(),
+            message: ReservationState::Idle,
         }
     }
 }
 
-impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
+impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for BudgetedBody<B> {
     type Data = Bytes;
     type Error = Status;
 
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
         match &mut this.message {
-            Admission::Whole => {}
-            Admission::Waits(room, _) => {
+            ReservationState::Idle => {}
+            ReservationState::Reserving(room, _) => {
                 let room = ready!(room.as_mut().poll(cx));
-                let Admission::Waits(_, frame) = std::mem::replace(&mut this.message, Admission::Whole) else {
+                let ReservationState::Reserving(_, frame) = std::mem::replace(&mut this.message, ReservationState::Idle) else {
                     unreachable!("the state was matched above")
                 };
                 return Poll::Ready(Some(room.map(|room| {
-                    let end = Box::pin(sleep(this.intake.patience));
-                    this.message = Admission::Comes { end, _room: room };
+                    let end = Box::pin(sleep(this.budget.timeout));
+                    this.message = ReservationState::Receiving { end, _reservation: room };
                     frame
                 })));
             }
-            Admission::Comes { end, .. } => {
+            ReservationState::Receiving { end, .. } => {
                 if end.as_mut().poll(cx).is_ready() {
-                    this.message = Admission::Whole;
-                    return Poll::Ready(Some(Err(timeout_error(this.intake.patience))));
+                    this.message = ReservationState::Idle;
+                    return Poll::Ready(Some(Err(timeout_error(this.budget.timeout))));
                 }
             }
         }
@@ -183,15 +183,15 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
             Some(Err(error)) => return Poll::Ready(Some(Err(Status::from_error(error.into())))),
             None => return Poll::Ready(None),
         };
-        let unfinished = frame.data_ref().and_then(|data| this.progress.take(data));
-        let has_room = matches!(this.message, Admission::Comes { .. });
+        let unfinished = frame.data_ref().and_then(|data| this.progress.advance(data));
+        let has_room = matches!(this.message, ReservationState::Receiving { .. });
         match unfinished {
-            None => this.message = Admission::Whole,
-            Some(length) if has_room || length > this.intake.longest => {}
+            None => this.message = ReservationState::Idle,
+            Some(length) if has_room || length > this.budget.max_message_bytes => {}
             Some(length) => {
-                let intake = this.intake.clone();
-                let room = Box::pin(async move { intake.enter(length).await });
-                this.message = Admission::Waits(room, frame);
+                let budget = this.budget.clone();
+                let room = Box::pin(async move { budget.reserve(length).await });
+                this.message = ReservationState::Reserving(room, frame);
                 return Pin::new(this).poll_frame(cx);
             }
         }
@@ -199,41 +199,41 @@ impl<B: Body<Data = Bytes, Error: Into<StdError>> + Unpin> Body for Arrival<B> {
     }
 
     fn is_end_stream(&self) -> bool {
-        !matches!(self.message, Admission::Waits(..)) && self.body.is_end_stream()
+        !matches!(self.message, ReservationState::Reserving(..)) && self.body.is_end_stream()
     }
 }
 
 /// Tracks the message boundaries in a gRPC request body.
 #[derive(Default)]
-struct Progress {
-    head: [u8; HEAD],
+struct MessageTracker {
+    head: [u8; PREFIX_LEN],
     /// The number of prefix bytes received so far.
-    known: usize,
+    prefix_bytes: usize,
     /// The number of message bytes that have not arrived yet.
     missing: usize,
 }
 
-impl Progress {
+impl MessageTracker {
     /// Records received bytes. Returns the full length of the last message if that message is incomplete.
-    fn take(&mut self, mut data: &[u8]) -> Option<usize> {
+    fn advance(&mut self, mut data: &[u8]) -> Option<usize> {
         loop {
-            if self.known == HEAD {
+            if self.prefix_bytes == PREFIX_LEN {
                 let came = self.missing.min(data.len());
                 self.missing -= came;
                 data = &data[came..];
                 if self.missing > 0 {
                     return Some(self.length());
                 }
-                self.known = 0;
+                self.prefix_bytes = 0;
             }
             if data.is_empty() {
                 return None;
             }
-            let came = (HEAD - self.known).min(data.len());
-            self.head[self.known..][..came].copy_from_slice(&data[..came]);
-            self.known += came;
+            let came = (PREFIX_LEN - self.prefix_bytes).min(data.len());
+            self.head[self.prefix_bytes..][..came].copy_from_slice(&data[..came]);
+            self.prefix_bytes += came;
             data = &data[came..];
-            if self.known < HEAD {
+            if self.prefix_bytes < PREFIX_LEN {
                 return None;
             }
             self.missing = self.length();
@@ -254,12 +254,12 @@ mod tests {
 
     use super::*;
 
-    fn intake(units: usize, patience: Duration) -> Arc<Intake> {
-        Arc::new(Intake {
-            room: Arc::new(Semaphore::new(units)),
-            places: Semaphore::new(1),
-            longest: ROOM,
-            patience,
+    fn intake(units: usize, timeout: Duration) -> Arc<RequestBudget> {
+        Arc::new(RequestBudget {
+            memory: Arc::new(Semaphore::new(units)),
+            waiters: Semaphore::new(1),
+            max_message_bytes: BUDGET_BYTES,
+            timeout,
         })
     }
 
@@ -269,13 +269,13 @@ mod tests {
     }
 
     /// Returns a body that yields `pieces` and then stays pending.
-    fn arrival(intake: &Arc<Intake>, pieces: &[&[u8]]) -> Arrival<axum::body::Body> {
+    fn arrival(intake: &Arc<RequestBudget>, pieces: &[&[u8]]) -> BudgetedBody<axum::body::Body> {
         let pieces: Vec<_> = pieces.iter().map(|piece| Bytes::copy_from_slice(piece)).collect();
         let pieces = iter(pieces).map(Ok::<_, std::convert::Infallible>).chain(pending());
-        Arrival::new(axum::body::Body::from_stream(pieces), intake.clone())
+        BudgetedBody::new(axum::body::Body::from_stream(pieces), intake.clone())
     }
 
-    async fn next(arrival: &mut Arrival<axum::body::Body>) -> Result<usize, Status> {
+    async fn next(arrival: &mut BudgetedBody<axum::body::Body>) -> Result<usize, Status> {
         let frame = poll_fn(|cx| Pin::new(&mut *arrival).poll_frame(cx)).await;
         let frame = frame.expect("it goes on")?;
         Ok(frame.into_data().expect("there is nothing else").len())
@@ -285,21 +285,21 @@ mod tests {
     fn only_a_partially_received_message_is_reported() {
         let two = [message(3), message(0), message(300)].concat();
         for cut in 0..=two.len() {
-            let mut progress = Progress::default();
+            let mut progress = MessageTracker::default();
             let expected = match cut {
                 5..8 => Some(3),
                 18..318 => Some(300),
                 _ => None,
             };
-            assert_eq!(progress.take(&two[..cut]), expected, "after {cut} bytes");
-            assert_eq!(progress.take(&two[cut..]), None, "after {cut} bytes and the rest");
+            assert_eq!(progress.advance(&two[..cut]), expected, "after {cut} bytes");
+            assert_eq!(progress.advance(&two[cut..]), None, "after {cut} bytes and the rest");
         }
     }
 
     #[tokio::test]
     async fn partial_messages_of_all_clients_share_one_budget() {
-        let intake = intake(4, PATIENCE);
-        let large = message(2 * UNIT);
+        let intake = intake(4, RECEIVE_TIMEOUT);
+        let large = message(2 * BYTES_PER_PERMIT);
         let (begun, rest) = large.split_at(100);
         let mut first = arrival(&intake, &[begun, rest]);
         let mut second = arrival(&intake, &[begun, rest]);
@@ -310,7 +310,7 @@ mod tests {
         let waits = poll_fn(|cx| Poll::Ready(Pin::new(&mut third).poll_frame(cx).is_pending())).await;
         assert!(waits, "the budget is too small for a third message");
         // A message that arrives in one chunk needs no reservation.
-        let small = message(3 * UNIT);
+        let small = message(3 * BYTES_PER_PERMIT);
         assert_eq!(next(&mut arrival(&intake, &[&small])).await.ok(), Some(small.len()));
         assert_eq!(next(&mut first).await.ok(), Some(rest.len()));
         assert_eq!(
@@ -319,13 +319,13 @@ mod tests {
             "the first message is complete and has released its reservation"
         );
         drop((second, third));
-        assert_eq!(intake.room.available_permits(), 4);
+        assert_eq!(intake.memory.available_permits(), 4);
     }
 
     #[tokio::test]
     async fn an_incomplete_message_times_out() {
         let intake = intake(4, Duration::from_millis(1));
-        let begun = &message(4 * UNIT)[..100];
+        let begun = &message(4 * BYTES_PER_PERMIT)[..100];
         let mut endless = arrival(&intake, &[begun]);
         assert_eq!(next(&mut endless).await.ok(), Some(100));
         let mut late = arrival(&intake, &[begun]);
@@ -333,10 +333,10 @@ mod tests {
         assert_eq!(refused.message(), "etcdserver: too many requests");
         let ended = next(&mut endless).await.expect_err("nothing more comes");
         assert_eq!(ended.code(), tonic::Code::DeadlineExceeded);
-        assert_eq!(intake.room.available_permits(), 4);
+        assert_eq!(intake.memory.available_permits(), 4);
 
         let slow = axum::body::Body::from_stream(pending::<Result<Bytes, std::convert::Infallible>>());
-        let ended = intake.read(slow, 2 * UNIT).await.err().expect("nothing comes");
+        let ended = intake.read(slow, 2 * BYTES_PER_PERMIT).await.err().expect("nothing comes");
         assert_eq!(ended.code(), tonic::Code::DeadlineExceeded);
     }
 }

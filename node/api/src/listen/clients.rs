@@ -27,7 +27,7 @@ use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 /// Revoked certificates, identified by issuer and serial number.
-pub(super) type Revoked = BTreeSet<(Vec<u8>, Vec<u8>)>;
+pub(super) type RevokedCertificates = BTreeSet<(Vec<u8>, Vec<u8>)>;
 
 /// Why a certificate revocation list could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -41,12 +41,12 @@ pub enum CrlError {
 }
 
 /// Parses a CRL file: one or more lists in PEM format, or one list in DER format.
-pub(super) fn parse_crl(content: &[u8]) -> Result<Revoked, CrlError> {
+pub(super) fn parse_crl(content: &[u8]) -> Result<RevokedCertificates, CrlError> {
     let mut lists = CertificateRevocationListDer::pem_slice_iter(content).collect::<Result<Vec<_>, _>>()?;
     if lists.is_empty() {
         lists.push(CertificateRevocationListDer::from(content.to_vec()));
     }
-    let mut revoked = Revoked::new();
+    let mut revoked = RevokedCertificates::new();
     for list in &lists {
         let (_, list) = CertificateRevocationList::from_der(list).map_err(|_| CrlError::NotFound)?;
         let issuer = list.issuer().as_raw().to_vec();
@@ -60,7 +60,7 @@ pub(super) fn parse_crl(content: &[u8]) -> Result<Revoked, CrlError> {
 pub(super) fn verifier(
     cas: Vec<CertificateDer<'static>>,
     required: bool,
-    revoked: Revoked,
+    revoked: RevokedCertificates,
 ) -> Result<Arc<dyn ClientCertVerifier>, PemError> {
     let library = |cas: &[CertificateDer<'static>]| {
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(pem::roots(cas)?), provider());
@@ -72,41 +72,41 @@ pub(super) fn verifier(
         verifier.build().map_err(PemError::Verifier)
     };
     let usual = library(&cas)?;
-    let (listed, fallen) = without_revoked(cas, &revoked);
+    let (listed, fallen) = partition_revoked(cas, &revoked);
     let issuers: Vec<_> = listed.iter().filter(|one| may_issue(one)).cloned().collect();
-    Ok(Arc::new(Clients {
-        usual,
+    Ok(Arc::new(ClientVerifier {
+        inner: usual,
         chains: (!issuers.is_empty()).then(|| library(&issuers)).transpose()?,
-        listed,
+        trusted: listed,
         issuers,
-        fallen,
+        revoked_cas: fallen,
         revoked,
         algorithms: provider().signature_verification_algorithms,
     }))
 }
 
 #[derive(Debug)]
-struct Clients {
+struct ClientVerifier {
     /// The rustls verifier for everything except chain verification.
-    usual: Arc<dyn ClientCertVerifier>,
+    inner: Arc<dyn ClientCertVerifier>,
     /// The rustls verifier for chains that lead to one of the `issuers`; `None` if there are no issuers.
     chains: Option<Arc<dyn ClientCertVerifier>>,
     /// The certificates in the CA file that are not revoked.
-    listed: Vec<CertificateDer<'static>>,
+    trusted: Vec<CertificateDer<'static>>,
     /// The subset of `trusted` that may issue other certificates.
     issuers: Vec<CertificateDer<'static>>,
     /// The certificates in the CA file that are revoked.
-    fallen: Vec<CertificateDer<'static>>,
-    revoked: Revoked,
+    revoked_cas: Vec<CertificateDer<'static>>,
+    revoked: RevokedCertificates,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-fn parsed<'c>(certificate: &'c CertificateDer<'_>) -> Result<X509Certificate<'c>, CertificateError> {
+fn parse_certificate<'c>(certificate: &'c CertificateDer<'_>) -> Result<X509Certificate<'c>, CertificateError> {
     let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     Ok(certificate)
 }
 
-fn is_revoked(certificate: &X509Certificate<'_>, revoked: &Revoked) -> bool {
+fn is_revoked(certificate: &X509Certificate<'_>, revoked: &RevokedCertificates) -> bool {
     revoked.contains(&(
         certificate.issuer().as_raw().to_vec(),
         certificate.raw_serial().to_vec(),
@@ -114,8 +114,8 @@ fn is_revoked(certificate: &X509Certificate<'_>, revoked: &Revoked) -> bool {
 }
 
 /// Returns whether one of these CAs signed the certificate directly.
-fn is_signed(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
-    cas.iter().flat_map(parsed).any(|ca| {
+fn is_signed_by(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> bool {
+    cas.iter().flat_map(parse_certificate).any(|ca| {
         ca.subject().as_raw() == certificate.issuer().as_raw()
             && certificate.verify_signature(Some(ca.public_key())).is_ok()
     })
@@ -123,15 +123,15 @@ fn is_signed(certificate: &X509Certificate<'_>, cas: &[CertificateDer<'_>]) -> b
 
 /// Splits certificates into valid ones and those that are revoked, directly or through their issuer. If a revoked CA
 /// also has a valid certificate for the same key, the certificates below it stay valid.
-fn without_revoked(
+fn partition_revoked(
     mut good: Vec<CertificateDer<'static>>,
-    revoked: &Revoked,
+    revoked: &RevokedCertificates,
 ) -> (Vec<CertificateDer<'static>>, Vec<CertificateDer<'static>>) {
     let mut fallen = Vec::new();
     loop {
         let falls = |one: &CertificateDer<'_>| {
-            parsed(one)
-                .is_ok_and(|one| is_revoked(&one, revoked) || is_signed(&one, &fallen) && !is_signed(&one, &good))
+            parse_certificate(one)
+                .is_ok_and(|one| is_revoked(&one, revoked) || is_signed_by(&one, &fallen) && !is_signed_by(&one, &good))
         };
         match good.iter().position(falls) {
             Some(index) => fallen.push(good.remove(index)),
@@ -144,14 +144,14 @@ fn without_revoked(
 /// as a CA, so a trusted client could otherwise issue itself a certificate with any user name. For compatibility with
 /// released versions, a certificate that declares no purpose still counts as a CA.
 fn may_issue(certificate: &CertificateDer<'_>) -> bool {
-    parsed(certificate).is_ok_and(|certificate| {
+    parse_certificate(certificate).is_ok_and(|certificate| {
         let has_no_purpose =
             matches!(certificate.basic_constraints(), Ok(None)) && matches!(certificate.extended_key_usage(), Ok(None));
         certificate.is_ca() || has_no_purpose
     })
 }
 
-fn verify_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+fn verify_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let now = ASN1Time::from_timestamp(now.as_secs().cast_signed()).map_err(|_| CertificateError::Expired)?;
     match certificate.validity() {
         validity if now < validity.not_before => Err(CertificateError::NotValidYet),
@@ -161,19 +161,19 @@ fn verify_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), C
 }
 
 /// Verifies a client certificate that is itself in the CA file.
-fn verify_listed(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+fn verify_pinned(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     let usage = certificate
         .extended_key_usage()
         .map_err(|_| CertificateError::BadEncoding)?;
     if usage.is_some_and(|usage| !usage.value.client_auth && !usage.value.any) {
         return Err(CertificateError::InvalidPurpose);
     }
-    verify_time(certificate, now)
+    verify_validity(certificate, now)
 }
 
-impl Clients {
+impl ClientVerifier {
     /// Returns the public key if this is an X.509 version 1 certificate, which rustls cannot parse.
-    fn old_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'a>> {
+    fn v1_public_key<'a>(certificate: &'a CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'a>> {
         let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
         let key = certificate.public_key().raw;
         (certificate.version() == X509Version::V1).then(|| SubjectPublicKeyInfoDer::from(key.to_vec()))
@@ -209,15 +209,15 @@ impl Clients {
     }
 
     /// Verifies an X.509 version 1 certificate, which a CA must have signed directly.
-    fn verify_old(&self, certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    fn verify_v1(&self, certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
         let algorithm = &certificate.signature_algorithm.algorithm;
         if [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(algorithm) {
             return Err(CertificateError::BadSignature);
         }
-        if !is_signed(certificate, &self.issuers) {
+        if !is_signed_by(certificate, &self.issuers) {
             return Err(CertificateError::UnknownIssuer);
         }
-        verify_time(certificate, now)
+        verify_validity(certificate, now)
     }
 
     /// Verifies a client's certificate chain against the trusted certificates.
@@ -227,11 +227,11 @@ impl Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        match (parsed(end_entity), &self.chains) {
-            (Ok(certificate), _) if self.listed.iter().any(|one| one[..] == end_entity[..]) => {
-                Ok(verify_listed(&certificate, now)?)
+        match (parse_certificate(end_entity), &self.chains) {
+            (Ok(certificate), _) if self.trusted.iter().any(|one| one[..] == end_entity[..]) => {
+                Ok(verify_pinned(&certificate, now)?)
             }
-            (Ok(certificate), _) if certificate.version() == X509Version::V1 => Ok(self.verify_old(&certificate, now)?),
+            (Ok(certificate), _) if certificate.version() == X509Version::V1 => Ok(self.verify_v1(&certificate, now)?),
             // For a self-signed CA certificate, rustls would report only that a CA cannot be a client, which is less
             // helpful.
             (Ok(certificate), _) if certificate.is_ca() && certificate.subject() == certificate.issuer() => {
@@ -243,17 +243,17 @@ impl Clients {
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn offer_client_auth(&self) -> bool {
-        self.usual.offer_client_auth()
+        self.inner.offer_client_auth()
     }
 
     fn client_auth_mandatory(&self) -> bool {
-        self.usual.client_auth_mandatory()
+        self.inner.client_auth_mandatory()
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.usual.root_hint_subjects()
+        self.inner.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -265,8 +265,8 @@ impl ClientCertVerifier for Clients {
         let verified = self.verify_chain(end_entity, intermediates, now);
         if !self.revoked.is_empty() {
             for certificate in std::iter::once(end_entity).chain(intermediates) {
-                let certificate = parsed(certificate)?;
-                if is_revoked(&certificate, &self.revoked) || verified.is_err() && is_signed(&certificate, &self.fallen)
+                let certificate = parse_certificate(certificate)?;
+                if is_revoked(&certificate, &self.revoked) || verified.is_err() && is_signed_by(&certificate, &self.revoked_cas)
                 {
                     return Err(CertificateError::Revoked.into());
                 }
@@ -281,9 +281,9 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match Clients::old_key(certificate) {
+        match ClientVerifier::v1_public_key(certificate) {
             Some(key) => self.verify_tls12_with(&key, message, signed),
-            None => self.usual.verify_tls12_signature(message, certificate, signed),
+            None => self.inner.verify_tls12_signature(message, certificate, signed),
         }
     }
 
@@ -293,14 +293,14 @@ impl ClientCertVerifier for Clients {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match Clients::old_key(certificate) {
+        match ClientVerifier::v1_public_key(certificate) {
             Some(key) => verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms),
-            None => self.usual.verify_tls13_signature(message, certificate, signed),
+            None => self.inner.verify_tls13_signature(message, certificate, signed),
         }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }
 

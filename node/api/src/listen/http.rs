@@ -16,39 +16,39 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::{Guest, Refusal, Speaks};
+use super::{AcceptedConnection, RequestRejection, HttpVersion};
 use crate::context::ConnectionGuard;
 pub use crate::context::host::is_address;
 
 /// The timeout for a request's headers, which also limits how long a connection may be idle.
-const HEAD: Duration = Duration::from_secs(60);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a request's headers.
-const MOST_HEAD: usize = 64 << 10;
+const MAX_HEADER_BYTES: usize = 64 << 10;
 /// How long a rejected connection may stay open.
-const REFUSAL: Duration = Duration::from_secs(10);
+const REJECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves HTTP/1.1 until the client disconnects, or until `stop` resolves and the current request has completed.
-pub async fn serve<A>(guest: Guest, pages: impl Fn(Request<Body>) -> A, stop: impl Future<Output = ()>)
+pub async fn serve<A>(guest: AcceptedConnection, pages: impl Fn(Request<Body>) -> A, stop: impl Future<Output = ()>)
 where
     A: Future<Output = Result<Response, Infallible>>,
 {
     let (open, mut guards) = mpsc::channel(1);
-    talk(guest, pages, stop, ConnectionGuard { _open: open }).await;
+    serve_connection(guest, pages, stop, ConnectionGuard { _open: open }).await;
     // Nothing is ever sent on this channel. It closes when the last guard is dropped, including that of an upgraded
     // connection.
     let _ = guards.recv().await;
 }
 
-async fn talk<A>(
-    guest: Guest,
+async fn serve_connection<A>(
+    guest: AcceptedConnection,
     pages: impl Fn(Request<Body>) -> A,
     stop: impl Future<Output = ()>,
     guard: ConnectionGuard,
 ) where
     A: Future<Output = Result<Response, Infallible>>,
 {
-    let reached = guest.reached;
-    let from = reached.from;
+    let reached = guest.info;
+    let from = reached.remote;
     let answer = service_fn(move |request: Request<Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(ConnectInfo(from));
@@ -60,8 +60,8 @@ async fn talk<A>(
     let mut connection = std::pin::pin!(
         http1::Builder::new()
             .timer(TokioTimer::new())
-            .header_read_timeout(HEAD)
-            .max_buf_size(MOST_HEAD)
+            .header_read_timeout(HEADER_READ_TIMEOUT)
+            .max_buf_size(MAX_HEADER_BYTES)
             .serve_connection(socket, answer)
             .with_upgrades()
     );
@@ -79,21 +79,21 @@ async fn talk<A>(
 }
 
 /// Rejects a client's first request and closes the connection, so that the client reconnects and may be served then.
-pub async fn refuse(guest: Guest, refusal: Refusal) {
-    let from = guest.reached.from;
-    let result = match guest.speaks {
-        Speaks::Http1 => {
+pub async fn reject(guest: AcceptedConnection, refusal: RequestRejection) {
+    let from = guest.info.remote;
+    let result = match guest.version {
+        HttpVersion::Http1 => {
             let service = service_fn(move |request: Request<Incoming>| {
-                let response = refusal.clone().answer(request.map(Body::new));
+                let response = refusal.clone().respond(request.map(Body::new));
                 async move { Ok::<_, Infallible>(response.await) }
             });
             let socket = TokioIo::new(guest.socket.with_unread(guest.read));
             let served = http1::Builder::new()
                 .keep_alive(false)
                 .serve_connection(socket, service);
-            timeout(REFUSAL, served).await.map(|served| served.map_err(Into::into))
+            timeout(REJECTION_TIMEOUT, served).await.map(|served| served.map_err(Into::into))
         }
-        Speaks::Http2 => timeout(REFUSAL, refusal.reject_http2(guest.socket, guest.read)).await,
+        HttpVersion::Http2 => timeout(REJECTION_TIMEOUT, refusal.reject_http2(guest.socket, guest.read)).await,
     };
     debug!(client = %from, ?result, "client connection rejected");
 }
@@ -103,7 +103,7 @@ mod tests {
     use bytes::BytesMut;
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::super::{Reached, Socket};
+    use super::super::{ConnectionInfo, ClientSocket};
     use super::*;
 
     #[tokio::test]
@@ -112,19 +112,19 @@ mod tests {
         let at = listener.local_addr().expect("it is bound");
         let (socket, accepted) = tokio::join!(TcpStream::connect(at), listener.accept());
         let (accepted, from) = accepted.expect("a client comes");
-        let guest = Guest {
-            socket: Socket::plain(accepted),
+        let guest = AcceptedConnection {
+            socket: ClientSocket::plain(accepted),
             read: BytesMut::new(),
-            speaks: Speaks::Http2,
-            reached: Reached {
-                from,
-                at,
+            version: HttpVersion::Http2,
+            info: ConnectionInfo {
+                remote: from,
+                local: at,
                 encrypted: false,
             },
-            name: None,
+            certificate_name: None,
             handshake: None,
         };
-        tokio::spawn(refuse(guest, Refusal::unserved("not yet")));
+        tokio::spawn(reject(guest, RequestRejection::unavailable("not yet")));
         let socket = socket.expect("it is accepted");
         let (client, connection) = h2::client::handshake(socket).await.expect("HTTP/2");
         let connection = tokio::spawn(connection);

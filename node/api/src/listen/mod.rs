@@ -41,46 +41,46 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use crate::context::{CertificateName, Handshake};
-use crate::edge::entrance::{Names, OnlyDefault};
+use crate::context::{CertificateName, TlsHandshake};
+use crate::edge::entrance::{KeyspaceResolver, DefaultKeyspaceResolver};
 use ::http::StatusCode;
 
-pub use crate::context::host::{Host, before, hosts, label};
-pub use crate::context::{Reached, stopped};
-pub use crate::edge::refusal::Refusal;
+pub use crate::context::host::{Host, strip_domain, hosts, find_subdomain};
+pub use crate::context::{ConnectionInfo, stopped};
+pub use crate::edge::refusal::RequestRejection;
 pub use clients::CrlError;
-pub use socket::Socket;
-pub use tenants::abandon_tenants;
-pub use tls::{Tls, TlsError, TlsLoadError};
-pub use traffic::{ByteCounts, Traffic};
-pub use turned_away::{Doors, TurnedAway, Why};
+pub use socket::ClientSocket;
+pub use tenants::forget_keyspace_cas;
+pub use tls::{PortTls, TlsError, TlsLoadError};
+pub use traffic::{TrafficMetrics, TrafficCounter};
+pub use turned_away::{RejectionMetrics, RejectionCounter, RejectReason};
 
 /// The length of the accept queue. It is long because all clients of a cluster may reconnect at once. The kernel may
 /// cap it (`net.core.somaxconn`).
 const BACKLOG: u32 = 4096;
 /// The delay before accepting again after an error, or while the limit on open files is nearly reached.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The timeout for the TLS handshake and protocol detection together.
-const GREETING: Duration = Duration::from_secs(10);
+const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The size of the buffer for protocol detection.
-const FIRST: usize = 1024;
+const DETECTION_BUFFER_BYTES: usize = 1024;
 /// The first byte of a TLS connection.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_RECORD: u8 = 0x16;
 
 /// A listening port with its configuration.
 pub struct Port {
     /// The listening socket.
     pub listener: TcpListener,
     /// Set if the port requires TLS.
-    pub tls: Option<Tls>,
+    pub tls: Option<PortTls>,
     /// Counts rejected connections.
-    pub turned_away: TurnedAway,
+    pub rejections: RejectionCounter,
     /// Counts the bytes of accepted connections.
-    pub traffic: Traffic,
+    pub traffic: TrafficCounter,
     /// The routes for plain HTTP requests.
     pub pages: Router,
     /// Looks up the other keyspaces that clients may select.
-    pub names: Arc<dyn Names>,
+    pub resolver: Arc<dyn KeyspaceResolver>,
 }
 
 impl From<TcpListener> for Port {
@@ -90,33 +90,33 @@ impl From<TcpListener> for Port {
         Port {
             listener,
             tls: None,
-            turned_away: TurnedAway::uncounted(),
-            traffic: Traffic::uncounted(),
+            rejections: RejectionCounter::unregistered(),
+            traffic: TrafficCounter::unregistered(),
             pages: Router::new().fallback((StatusCode::NOT_FOUND, elsewhere)),
-            names: Arc::new(OnlyDefault),
+            resolver: Arc::new(DefaultKeyspaceResolver),
         }
     }
 }
 
 /// An accepted connection whose protocol is known.
-pub struct Guest {
+pub struct AcceptedConnection {
     /// The connection's socket.
-    pub socket: Socket,
+    pub socket: ClientSocket,
     /// The bytes that were already read to detect the protocol.
     pub read: BytesMut,
     /// The detected protocol.
-    pub speaks: Speaks,
+    pub version: HttpVersion,
     /// The addresses of both ends.
-    pub reached: Reached,
+    pub info: ConnectionInfo,
     /// The user name in the client's certificate, if any.
-    pub name: Option<CertificateName>,
+    pub certificate_name: Option<CertificateName>,
     /// The results of the TLS handshake, if there was one.
-    pub handshake: Option<Handshake>,
+    pub handshake: Option<TlsHandshake>,
 }
 
 /// The HTTP version of a connection.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub enum Speaks {
+pub enum HttpVersion {
     /// HTTP/1.1, used for HTTP pages, probes and the JSON gateway.
     Http1,
     /// HTTP/2, used mainly for gRPC.
@@ -141,17 +141,17 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Calls `serve` for each client until `stop` becomes true. Then stops accepting, and returns when all connections have
 /// closed.
-pub async fn accept<F>(port: Port, stop: watch::Receiver<bool>, serve: impl Fn(Guest) -> F + Clone + Send + 'static)
+pub async fn accept<F>(port: Port, stop: watch::Receiver<bool>, serve: impl Fn(AcceptedConnection) -> F + Clone + Send + 'static)
 where
     F: Future<Output = ()> + Send,
 {
     let Port {
         listener,
         tls,
-        turned_away,
+        rejections,
         traffic,
         pages: _,
-        names: _,
+        resolver: _,
     } = port;
     let mut connections = JoinSet::new();
     // The number of connections when the limit was reached. It stays set until a tenth of them have closed, so that the
@@ -171,40 +171,40 @@ where
         tokio::select! {
             () = &mut stopping => break,
             // Check again later, because other parts of the node may close files.
-            () = tokio::time::sleep(PAUSE), if !has_room => {}
+            () = tokio::time::sleep(ACCEPT_RETRY_DELAY), if !has_room => {}
             accepted = listener.accept(), if has_room => match accepted {
                 Ok((stream, from)) => {
                     // Disable Nagle's algorithm. Responses are written in one piece, so delaying them gains nothing.
                     let _ = stream.set_nodelay(true);
-                    let (tls, turned_away, serve) = (tls.clone(), turned_away.clone(), serve.clone());
+                    let (tls, rejections, serve) = (tls.clone(), rejections.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
                     let counted = allowance::ConnectionGuard::register();
                     connections.spawn(async move {
                         let _counted = counted;
                         // The future is boxed, so that the memory for the handshake is freed afterwards.
-                        let greeting = timeout(GREETING, Box::pin(greet(stream, from, tls.as_ref())));
+                        let greeting = timeout(NEGOTIATION_TIMEOUT, Box::pin(negotiate(stream, from, tls.as_ref())));
                         let greeted = tokio::select! {
                             greeted = greeting => greeted,
                             () = stop => return,
                         };
-                        match greeted.unwrap_or(Err(Turned::Silent)) {
-                            Ok(guest) if tls.is_some() && !guest.reached.encrypted => {
-                                Turned::Plain.tell(from, &turned_away);
-                                Box::pin(http::refuse(guest, Refusal::wrong_port(TLS_REQUIRED_MESSAGE))).await;
+                        match greeted.unwrap_or(Err(NegotiationError::Timeout)) {
+                            Ok(guest) if tls.is_some() && !guest.info.encrypted => {
+                                NegotiationError::TlsRequired.report(from, &rejections);
+                                Box::pin(http::reject(guest, RequestRejection::wrong_port(TLS_REQUIRED_MESSAGE))).await;
                             }
                             Ok(mut guest) => {
-                                guest.socket.count(traffic, guest.read.len());
+                                guest.socket.count_traffic(traffic, guest.read.len());
                                 serve(guest).await;
                             }
-                            Err(Turned::Gone(error)) => debug!(client = %from, %error, "client disconnected before sending a request"),
-                            Err(turned) => turned.tell(from, &turned_away),
+                            Err(NegotiationError::Disconnected(error)) => debug!(client = %from, %error, "client disconnected before sending a request"),
+                            Err(turned) => turned.report(from, &rejections),
                         }
                     });
                 }
                 Err(error) => {
                     warn!(%error, "failed to accept client connection");
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
             Some(_) = connections.join_next() => {}
@@ -215,31 +215,31 @@ where
 }
 
 /// Why a new connection cannot be served.
-enum Turned {
+enum NegotiationError {
     /// The client disconnected.
-    Gone(io::Error),
+    Disconnected(io::Error),
     /// The client sent nothing before the timeout.
-    Silent,
+    Timeout,
     /// The TLS handshake failed.
     Handshake(io::Error),
     /// The client used TLS on a plain-text port.
-    Encrypted,
+    UnexpectedTls,
     /// The client used plain text on a TLS port.
-    Plain,
+    TlsRequired,
 }
 
-impl Turned {
-    fn tell(self, client: SocketAddr, metrics: &TurnedAway) {
+impl NegotiationError {
+    fn report(self, client: SocketAddr, metrics: &RejectionCounter) {
         let (why, reason) = match self {
-            Turned::Gone(error) => (Why::Handshake, error.to_string()),
-            Turned::Silent => {
-                metrics.count(Why::Silent);
+            NegotiationError::Disconnected(error) => (RejectReason::Handshake, error.to_string()),
+            NegotiationError::Timeout => {
+                metrics.count(RejectReason::Timeout);
                 return debug!(%client, "client timed out before sending a request");
             }
-            Turned::Handshake(error) => tls::explain(&error),
-            Turned::Plain => (Why::Plain, "the client does not use TLS, and this port requires it".to_owned()),
-            Turned::Encrypted => (
-                Why::Encrypted,
+            NegotiationError::Handshake(error) => tls::describe_handshake_error(&error),
+            NegotiationError::TlsRequired => (RejectReason::TlsRequired, "the client does not use TLS, and this port requires it".to_owned()),
+            NegotiationError::UnexpectedTls => (
+                RejectReason::UnexpectedTls,
                 "the client uses TLS, and this port does not: use an http:// endpoint, or configure a certificate for this port"
                     .to_owned(),
             ),
@@ -251,18 +251,18 @@ impl Turned {
 }
 
 /// Performs the TLS handshake, if any, and detects the client's protocol.
-async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result<Guest, Turned> {
-    let at = stream.local_addr().map_err(Turned::Gone)?;
+async fn negotiate(stream: TcpStream, from: SocketAddr, tls: Option<&PortTls>) -> Result<AcceptedConnection, NegotiationError> {
+    let at = stream.local_addr().map_err(NegotiationError::Disconnected)?;
     let mut first = [0];
-    let there = stream.peek(&mut first).await.map_err(Turned::Gone)?;
-    let encrypted = there > 0 && first[0] == HANDSHAKE;
-    let (mut name, mut handshake) = (None, None);
+    let there = stream.peek(&mut first).await.map_err(NegotiationError::Disconnected)?;
+    let encrypted = there > 0 && first[0] == TLS_HANDSHAKE_RECORD;
+    let (mut certificate_name, mut handshake) = (None, None);
     let mut socket = match (tls, encrypted) {
         (Some(tls), true) => {
-            let (stream, result) = tls.accept(stream).await.map_err(Turned::Handshake)?;
-            name = tls::name(&stream);
+            let (stream, result) = tls.accept(stream).await.map_err(NegotiationError::Handshake)?;
+            certificate_name = tls::name(&stream);
             handshake = Some(result);
-            Socket::tls(stream)
+            ClientSocket::tls(stream)
         }
         (None, true) => {
             let mut stream = stream;
@@ -272,27 +272,27 @@ async fn greet(stream: TcpStream, from: SocketAddr, tls: Option<&Tls>) -> Result
                     b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\nTLS is not enabled at this port: use http://\n",
                 )
                 .await;
-            return Err(Turned::Encrypted);
+            return Err(NegotiationError::UnexpectedTls);
         }
-        (_, false) => Socket::plain(stream),
+        (_, false) => ClientSocket::plain(stream),
     };
-    let mut read = BytesMut::with_capacity(FIRST);
+    let mut read = BytesMut::with_capacity(DETECTION_BUFFER_BYTES);
     while read.len() < PREFACE.len() && PREFACE.starts_with(&read) {
-        if socket.read_buf(&mut read).await.map_err(Turned::Gone)? == 0 {
-            return Err(Turned::Gone(io::ErrorKind::UnexpectedEof.into()));
+        if socket.read_buf(&mut read).await.map_err(NegotiationError::Disconnected)? == 0 {
+            return Err(NegotiationError::Disconnected(io::ErrorKind::UnexpectedEof.into()));
         }
     }
-    let speaks = if read.starts_with(PREFACE) {
-        Speaks::Http2
+    let version = if read.starts_with(PREFACE) {
+        HttpVersion::Http2
     } else {
-        Speaks::Http1
+        HttpVersion::Http1
     };
-    Ok(Guest {
+    Ok(AcceptedConnection {
         socket,
         read,
-        speaks,
-        reached: Reached { from, at, encrypted },
-        name,
+        version,
+        info: ConnectionInfo { remote: from, local: at, encrypted },
+        certificate_name,
         handshake,
     })
 }

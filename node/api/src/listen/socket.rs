@@ -11,20 +11,20 @@ use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 use tokio_rustls::server::TlsStream;
 
-use super::Traffic;
+use super::TrafficCounter;
 
 /// How long to wait for the client to close the connection after this side has shut down.
-const FAREWELL: Duration = Duration::from_secs(1);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A client's TCP connection, with or without TLS.
-pub struct Socket {
+pub struct ClientSocket {
     stream: Transport,
     /// Bytes that reads return before any more are taken from `stream`.
     unread: BytesMut,
     /// Counts the bytes read and written.
-    traffic: Option<Traffic>,
+    traffic: Option<TrafficCounter>,
     /// The linger timer, which starts when this side shuts down.
-    farewell: Option<Pin<Box<Sleep>>>,
+    linger: Option<Pin<Box<Sleep>>>,
 }
 
 enum Transport {
@@ -42,39 +42,39 @@ macro_rules! either {
     };
 }
 
-impl Socket {
+impl ClientSocket {
     /// Wraps an unencrypted connection.
-    pub fn plain(stream: TcpStream) -> Socket {
-        Socket {
+    pub fn plain(stream: TcpStream) -> ClientSocket {
+        ClientSocket {
             stream: Transport::Plain(stream),
             unread: BytesMut::new(),
             traffic: None,
-            farewell: None,
+            linger: None,
         }
     }
 
     /// Wraps a TLS connection after its handshake.
-    pub fn tls(stream: TlsStream<TcpStream>) -> Socket {
-        Socket {
+    pub fn tls(stream: TlsStream<TcpStream>) -> ClientSocket {
+        ClientSocket {
             stream: Transport::Tls(Box::new(stream)),
             unread: BytesMut::new(),
             traffic: None,
-            farewell: None,
+            linger: None,
         }
     }
 
     /// Starts counting traffic, including the `first` bytes that were already read.
-    pub fn count(&mut self, traffic: Traffic, first: usize) {
+    pub fn count_traffic(&mut self, traffic: TrafficCounter, first: usize) {
         traffic.received.inc_by(first as u64);
         self.traffic = Some(traffic);
     }
 
     /// Puts back bytes that were already read and counted, so that the next reads return them again.
-    pub(super) fn with_unread(self, unread: BytesMut) -> Socket {
-        Socket { unread, ..self }
+    pub(super) fn with_unread(self, unread: BytesMut) -> ClientSocket {
+        ClientSocket { unread, ..self }
     }
 
-    fn note_sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+    fn record_sent(&self, written: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
         if let (Some(traffic), Poll::Ready(Ok(bytes))) = (&self.traffic, &written) {
             traffic.sent.inc_by(*bytes as u64);
         }
@@ -82,7 +82,7 @@ impl Socket {
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for ClientSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.unread.is_empty() {
             let length = self.unread.len().min(buffer.remaining());
@@ -103,10 +103,10 @@ impl AsyncRead for Socket {
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for ClientSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = either!(self.as_mut(), inner => Pin::new(inner).poll_write(cx, bytes));
-        self.note_sent(written)
+        self.record_sent(written)
     }
 
     fn poll_write_vectored(
@@ -115,7 +115,7 @@ impl AsyncWrite for Socket {
         bytes: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = either!(self.as_mut(), inner => Pin::new(inner).poll_write_vectored(cx, bytes));
-        self.note_sent(written)
+        self.record_sent(written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -132,14 +132,14 @@ impl AsyncWrite for Socket {
     /// Shuts down the write side, then discards input until the client closes too. Closing a socket with unread input
     /// resets the connection, and the client could lose responses that it has not read yet.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.farewell.is_none() {
+        if self.linger.is_none() {
             ready!(either!(self.as_mut(), inner => Pin::new(inner).poll_shutdown(cx)))?;
-            self.farewell = Some(Box::pin(sleep(FAREWELL)));
+            self.linger = Some(Box::pin(sleep(LINGER_TIMEOUT)));
         }
         let mut unread = [0; 1024];
         loop {
-            if let Some(farewell) = &mut self.farewell
-                && farewell.as_mut().poll(cx).is_ready()
+            if let Some(linger) = &mut self.linger
+                && linger.as_mut().poll(cx).is_ready()
             {
                 return Poll::Ready(Ok(()));
             }

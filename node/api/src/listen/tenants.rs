@@ -16,98 +16,98 @@ use settings::keyspace::DEFAULT;
 use tracing::warn;
 
 use super::TlsError;
-use crate::edge::entrance::Names;
+use crate::edge::entrance::KeyspaceResolver;
 
 /// The file in the data directory that lists the keyspaces that have had a CA, one per line.
-const KEPT: &str = "tenants.txt";
+const TENANTS_FILE: &str = "tenants.txt";
 
 /// The directory of keyspace CAs, and the record of which keyspaces require one.
 #[derive(Debug)]
-pub(super) struct Tenants {
-    folder: CredentialDirectory,
+pub(super) struct KeyspaceCaDirectory {
+    directory: CredentialDirectory,
     data_dir: PathBuf,
-    memory: Mutex<Memory>,
+    record: Mutex<TenantRecord>,
 }
 
 #[derive(Debug)]
-struct Memory {
-    locked: BTreeSet<String>,
+struct TenantRecord {
+    required: BTreeSet<String>,
     /// The keyspaces that are currently listed in [`TENANTS_FILE`].
-    kept: BTreeSet<String>,
+    persisted: BTreeSet<String>,
 }
 
 /// The contents of the CA directory at one point in time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Authorities {
+pub(super) struct KeyspaceCas {
     /// For each keyspace that requires a CA: the content of its file, or the reason why it is unavailable.
-    pub(super) authorities: BTreeMap<String, Result<Vec<u8>, String>>,
+    pub(super) by_keyspace: BTreeMap<String, Result<Vec<u8>, String>>,
     /// A warning for each file that protects no keyspace, and for a failure to write [`TENANTS_FILE`].
-    pub(super) remarks: Vec<String>,
+    pub(super) warnings: Vec<String>,
 }
 
-impl Tenants {
+impl KeyspaceCaDirectory {
     /// Loads the list of keyspaces that require a CA from `data_dir`.
-    pub(super) fn open(folder: &CredentialDirectory, data_dir: &Path) -> Result<Tenants, TlsError> {
+    pub(super) fn open(directory: &CredentialDirectory, data_dir: &Path) -> Result<KeyspaceCaDirectory, TlsError> {
         let kept = read_tenants_file(data_dir)?;
-        Ok(Tenants {
-            folder: folder.to_owned(),
+        Ok(KeyspaceCaDirectory {
+            directory: directory.to_owned(),
             data_dir: data_dir.to_owned(),
-            memory: Mutex::new(Memory {
-                locked: kept.clone(),
-                kept,
+            record: Mutex::new(TenantRecord {
+                required: kept.clone(),
+                persisted: kept,
             }),
         })
     }
 
     /// Reads the CA directory. `names` is `None` before the node has opened its data directory, and nothing is written
     /// in that case.
-    pub(super) fn read(&self, names: Option<&dyn Names>) -> Result<Authorities, TlsError> {
-        let files = files(&self.folder).map_err(|error| TlsError::Read {
-            path: self.folder.path.clone(),
+    pub(super) fn read(&self, names: Option<&dyn KeyspaceResolver>) -> Result<KeyspaceCas, TlsError> {
+        let files = files(&self.directory).map_err(|error| TlsError::Read {
+            path: self.directory.path.clone(),
             error,
         })?;
         // The sets stay valid after a panic.
-        let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut record = self.record.lock().unwrap_or_else(PoisonError::into_inner);
         let is_ca_removed = |name: &str| files.contains_key(&format!("{name}.none"));
-        let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.lacks(name));
-        memory.locked.retain(|name| !is_ca_removed(name) && !is_erased(name));
-        let mut found = Authorities::default();
-        for name in &memory.locked {
-            let reason = format!("{} is missing", self.folder.path.join(format!("{name}.pem")).display());
-            found.authorities.insert(name.clone(), Err(advice(name, &reason)));
+        let is_erased = |name: &str| name == DEFAULT || names.is_some_and(|names| names.is_known_absent(name));
+        record.required.retain(|name| !is_ca_removed(name) && !is_erased(name));
+        let mut found = KeyspaceCas::default();
+        for name in &record.required {
+            let reason = format!("{} is missing", self.directory.path.join(format!("{name}.pem")).display());
+            found.by_keyspace.insert(name.clone(), Err(missing_ca_message(name, &reason)));
         }
         for (file, readable) in &files {
-            let (path, lower) = (self.folder.path.join(file), file.to_ascii_lowercase());
+            let (path, lower) = (self.directory.path.join(file), file.to_ascii_lowercase());
             let (name, shown) = (lower.split('.').next().unwrap_or_default(), path.display());
-            let (right, is_keyspace) = (format!("{name}.pem"), names.is_none_or(|names| names.has(name)));
+            let (right, is_keyspace) = (format!("{name}.pem"), names.is_none_or(|names| names.contains(name)));
             if *file == right {
                 let read = fs::read(readable).map_err(|error| format!("{shown}: {error}"));
-                found.authorities.insert(name.to_owned(), read);
-                memory.locked.insert(name.to_owned());
+                found.by_keyspace.insert(name.to_owned(), read);
+                record.required.insert(name.to_owned());
             } else if files.contains_key(&right) || is_ca_removed(name) {
                 continue;
             } else if is_keyspace && name != DEFAULT {
                 let reason = format!("{shown} is not named {right}");
-                found.authorities.insert(name.to_owned(), Err(advice(name, &reason)));
+                found.by_keyspace.insert(name.to_owned(), Err(missing_ca_message(name, &reason)));
             }
             if name == DEFAULT {
                 let remark =
                     format!("{shown} does not apply to the keyspace default, whose CA is client_tls.trusted_ca_file");
-                found.remarks.push(remark);
+                found.warnings.push(remark);
             } else if !is_keyspace {
                 let remark = format!("{shown} is unused: there is no keyspace {name}. Rename it or remove it");
-                found.remarks.push(remark);
+                found.warnings.push(remark);
             }
         }
         if names.is_some() {
-            found.remarks.extend(memory.keep(&self.data_dir).err());
+            found.warnings.extend(record.persist(&self.data_dir).err());
         }
         Ok(found)
     }
 }
 
 /// Handles a node without `client_tls.keyspace_ca_dir`: warns once about each keyspace that had its own CA before.
-pub fn abandon_tenants(data_dir: &Path) {
+pub fn forget_keyspace_cas(data_dir: &Path) {
     for keyspace in read_tenants_file(data_dir).unwrap_or_default() {
         warn!(
             keyspace,
@@ -115,40 +115,40 @@ pub fn abandon_tenants(data_dir: &Path) {
         );
     }
     // Most nodes have no such file.
-    let _ = fs::remove_file(data_dir.join(KEPT));
+    let _ = fs::remove_file(data_dir.join(TENANTS_FILE));
 }
 
-impl Memory {
-    fn keep(&mut self, data_dir: &Path) -> Result<(), String> {
-        if self.kept != self.locked {
-            let text: String = self.locked.iter().flat_map(|name| [name, "\n"]).collect();
-            write_atomically(data_dir, KEPT, &text).map_err(|error| {
-                let file = data_dir.join(KEPT);
+impl TenantRecord {
+    fn persist(&mut self, data_dir: &Path) -> Result<(), String> {
+        if self.persisted != self.required {
+            let text: String = self.required.iter().flat_map(|name| [name, "\n"]).collect();
+            write_atomically(data_dir, TENANTS_FILE, &text).map_err(|error| {
+                let file = data_dir.join(TENANTS_FILE);
                 format!(
                     "{}: {error}: a missing keyspace CA would not be detected after a restart",
                     file.display()
                 )
             })?;
-            self.kept.clone_from(&self.locked);
+            self.persisted.clone_from(&self.required);
         }
         Ok(())
     }
 }
 
-fn advice(name: &str, reason: &str) -> String {
+fn missing_ca_message(name: &str, reason: &str) -> String {
     format!(
         "{reason}. Put the keyspace's CA certificate into {name}.pem, or create an empty file {name}.none to remove its CA"
     )
 }
 
 /// Returns the files of a directory by name. Hidden files are skipped, because editors and Kubernetes create them.
-fn files(folder: &CredentialDirectory) -> io::Result<BTreeMap<String, PathBuf>> {
-    let files = folder.files()?.into_iter();
+fn files(directory: &CredentialDirectory) -> io::Result<BTreeMap<String, PathBuf>> {
+    let files = directory.files()?.into_iter();
     Ok(files.filter(|(name, _)| !name.starts_with('.')).collect())
 }
 
 fn read_tenants_file(data_dir: &Path) -> Result<BTreeSet<String>, TlsError> {
-    let file = data_dir.join(KEPT);
+    let file = data_dir.join(TENANTS_FILE);
     match fs::read_to_string(&file) {
         Ok(text) => Ok(text.split_whitespace().map(str::to_owned).collect()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),

@@ -22,10 +22,10 @@ use transport::pem::{self, PemError, provider};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
-use super::tenants::{Authorities, Tenants};
-use super::{CrlError, Why, clients, label};
-use crate::context::{CertificateName, Handshake};
-use crate::edge::entrance::Names;
+use super::tenants::{KeyspaceCas, KeyspaceCaDirectory};
+use super::{CrlError, RejectReason, clients, find_subdomain};
+use crate::context::{CertificateName, TlsHandshake};
+use crate::edge::entrance::KeyspaceResolver;
 
 /// The protocols of a port, as ALPN names in the order of preference.
 pub type Protocols = &'static [&'static str];
@@ -99,16 +99,16 @@ fn in_file(path: &Path) -> impl FnOnce(PemError) -> TlsError {
 
 /// The contents of all TLS files of a port.
 #[derive(Clone, PartialEq, Eq)]
-struct Content {
+struct TlsFileContents {
     certificate: Vec<u8>,
     key: Vec<u8>,
-    authority: Vec<u8>,
+    ca: Vec<u8>,
     revoked: Vec<u8>,
-    keyspaces: Authorities,
+    keyspaces: KeyspaceCas,
 }
 
-impl Content {
-    fn read(files: &PortTlsSettings, tenants: Option<&Tenants>, names: Option<&dyn Names>) -> Result<Content, TlsError> {
+impl TlsFileContents {
+    fn read(files: &PortTlsSettings, tenants: Option<&KeyspaceCaDirectory>, names: Option<&dyn KeyspaceResolver>) -> Result<TlsFileContents, TlsError> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|error| TlsError::Read {
                 path: path.to_owned(),
@@ -116,31 +116,31 @@ impl Content {
             })
         };
         let read_if = |path: Option<&PathBuf>| path.map_or(Ok(Vec::new()), |path| read(path));
-        let authority = files.client_ca.as_ref();
-        Ok(Content {
+        let ca = files.client_ca.as_ref();
+        Ok(TlsFileContents {
             certificate: read(&files.certificate)?,
             key: read(&files.key)?,
-            authority: read_if(authority.map(|authority| &authority.file))?,
-            revoked: read_if(authority.and_then(|authority| authority.crl_file.as_ref()))?,
-            keyspaces: tenants.map_or(Ok(Authorities::default()), |tenants| tenants.read(names))?,
+            ca: read_if(ca.map(|ca| &ca.file))?,
+            revoked: read_if(ca.and_then(|ca| ca.crl_file.as_ref()))?,
+            keyspaces: tenants.map_or(Ok(KeyspaceCas::default()), |tenants| tenants.read(names))?,
         })
     }
 }
 
 /// The rustls configurations of a port: a default one, and one for each keyspace with its own CA.
-struct Accepted {
-    usual: Arc<ServerConfig>,
+struct ServerConfigs {
+    default_config: Arc<ServerConfig>,
     /// For each keyspace with its own CA: the configuration, or the reason why the CA cannot be used.
     keyspaces: BTreeMap<String, Result<Arc<ServerConfig>, String>>,
     /// The host names in the node's certificate.
-    certified: Arc<[String]>,
+    certificate_hosts: Arc<[String]>,
     /// When the node's certificate expires, as a Unix timestamp.
-    ends: i64,
+    expires_at: i64,
 }
 
 /// How a port determines the keyspace of a client.
 #[derive(Clone, Debug)]
-enum Meaning {
+enum KeyspaceSource {
     /// By the subdomain of this domain in the handshake's server name.
     Domain(Option<String>),
     /// All clients of the port use this keyspace.
@@ -149,17 +149,17 @@ enum Meaning {
 
 /// The TLS configuration of a port. Cheap to clone; all clones see reloaded files.
 #[derive(Clone)]
-pub struct Tls {
+pub struct PortTls {
     files: PortTlsSettings,
     protocols: Protocols,
-    meaning: Meaning,
-    tenants: Option<Arc<Tenants>>,
-    accepted: Arc<Mutex<Arc<Accepted>>>,
+    keyspace_source: KeyspaceSource,
+    tenants: Option<Arc<KeyspaceCaDirectory>>,
+    configs: Arc<Mutex<Arc<ServerConfigs>>>,
     /// The file contents that were loaded at startup.
-    first: Arc<Content>,
+    initial_contents: Arc<TlsFileContents>,
 }
 
-impl fmt::Debug for Tls {
+impl fmt::Debug for PortTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tls")
             .field("files", &self.files)
@@ -167,51 +167,51 @@ impl fmt::Debug for Tls {
     }
 }
 
-impl Tls {
+impl PortTls {
     /// Loads the TLS files of a port, or returns `None` if it has none. `data_dir` records which keyspaces have had
     /// their own CA.
     ///
     /// # Errors
     /// Fails if a file cannot be read or used.
-    pub fn load_if(files: Option<&PortTlsSettings>, protocols: Protocols, data_dir: &Path) -> Result<Option<Tls>, TlsLoadError> {
+    pub fn load_optional(files: Option<&PortTlsSettings>, protocols: Protocols, data_dir: &Path) -> Result<Option<PortTls>, TlsLoadError> {
         let loaded = files
-            .map(|files| Tls::load(files.clone(), protocols, data_dir))
+            .map(|files| PortTls::load(files.clone(), protocols, data_dir))
             .transpose();
         loaded.map_err(TlsLoadError)
     }
 
-    fn load(files: PortTlsSettings, protocols: Protocols, data_dir: &Path) -> Result<Tls, TlsError> {
-        let tenants = files.keyspace_ca_dir.as_ref().map(|folder| Tenants::open(folder, data_dir));
+    fn load(files: PortTlsSettings, protocols: Protocols, data_dir: &Path) -> Result<PortTls, TlsError> {
+        let tenants = files.keyspace_ca_dir.as_ref().map(|directory| KeyspaceCaDirectory::open(directory, data_dir));
         let tenants = tenants.transpose()?.map(Arc::new);
-        let first = Content::read(&files, tenants.as_deref(), None)?;
-        let accepted = build_configs(&files, protocols, &first)?;
-        if accepted.ends < unix_time().as_secs().cast_signed() {
+        let initial_contents = TlsFileContents::read(&files, tenants.as_deref(), None)?;
+        let configs = build_configs(&files, protocols, &initial_contents)?;
+        if configs.expires_at < unix_time().as_secs().cast_signed() {
             // The node starts anyway, because its peers still need it.
             warn!(certificate = %files.certificate.display(), "server certificate has expired, clients will reject it");
         }
-        Ok(Tls {
+        Ok(PortTls {
             files,
             protocols,
-            meaning: Meaning::Domain(None),
+            keyspace_source: KeyspaceSource::Domain(None),
             tenants,
-            accepted: Arc::new(Mutex::new(Arc::new(accepted))),
-            first: Arc::new(first),
+            configs: Arc::new(Mutex::new(Arc::new(configs))),
+            initial_contents: Arc::new(initial_contents),
         })
     }
 
     /// Configures the port for clients that select a keyspace by a subdomain of `domain`.
     #[must_use]
-    pub fn with_domain(self, domain: Option<&str>) -> Tls {
-        let meaning = Meaning::Domain(domain.map(str::to_owned));
-        Tls { meaning, ..self }
+    pub fn with_domain(self, domain: Option<&str>) -> PortTls {
+        let keyspace_source = KeyspaceSource::Domain(domain.map(str::to_owned));
+        PortTls { keyspace_source, ..self }
     }
 
     /// Returns a copy of this configuration for a port that is dedicated to the keyspace `name`.
     #[must_use]
-    pub fn of_keyspace(&self, name: &str) -> Tls {
-        let meaning = Meaning::Keyspace(name.to_owned());
-        Tls {
-            meaning,
+    pub fn for_keyspace(&self, name: &str) -> PortTls {
+        let keyspace_source = KeyspaceSource::Keyspace(name.to_owned());
+        PortTls {
+            keyspace_source,
             ..self.clone()
         }
     }
@@ -221,32 +221,32 @@ impl Tls {
     ///
     /// `on_reload` receives the expiry of a newly loaded certificate as a Unix timestamp, and whether all files are
     /// valid.
-    pub async fn follow(
+    pub async fn reload_on_change(
         self,
         port: &'static str,
-        names: Arc<dyn Names>,
+        names: Arc<dyn KeyspaceResolver>,
         on_reload: impl Fn(Option<i64>, bool) + Send + Sync,
         stop: watch::Receiver<bool>,
     ) {
-        let take = |accepted: Arc<Accepted>, content: &Content| {
-            let remarks = &content.keyspaces.remarks;
-            let (ends, is_valid) = (
-                accepted.ends,
-                remarks.is_empty() && accepted.keyspaces.values().all(Result::is_ok),
+        let take = |configs: Arc<ServerConfigs>, content: &TlsFileContents| {
+            let remarks = &content.keyspaces.warnings;
+            let (expires_at, is_valid) = (
+                configs.expires_at,
+                remarks.is_empty() && configs.keyspaces.values().all(Result::is_ok),
             );
-            *self.accepted.lock().unwrap_or_else(PoisonError::into_inner) = accepted;
-            on_reload(Some(ends), is_valid);
+            *self.configs.lock().unwrap_or_else(PoisonError::into_inner) = configs;
+            on_reload(Some(expires_at), is_valid);
             for remark in remarks {
                 warn!("client_tls.keyspace_ca_dir: {remark}");
             }
         };
-        take(self.accepted(), &self.first);
-        let renew = |content: Result<Content, String>| match content.and_then(|content| {
-            let accepted = build_configs(&self.files, self.protocols, &content);
-            Ok((accepted.map_err(|error| error.to_string())?, content))
+        take(self.configs(), &self.initial_contents);
+        let renew = |content: Result<TlsFileContents, String>| match content.and_then(|content| {
+            let configs = build_configs(&self.files, self.protocols, &content);
+            Ok((configs.map_err(|error| error.to_string())?, content))
         }) {
-            Ok((accepted, content)) => {
-                take(Arc::new(accepted), &content);
+            Ok((configs, content)) => {
+                take(Arc::new(configs), &content);
                 info!(
                     port,
                     "TLS certificate or CA files reloaded, new connections use the new files"
@@ -258,7 +258,7 @@ impl Tls {
             }
         };
         renewed::poll_for_changes(
-            Ok(Content::clone(&self.first)),
+            Ok(TlsFileContents::clone(&self.initial_contents)),
             || self.read(names.clone()),
             renew,
             stop,
@@ -267,69 +267,69 @@ impl Tls {
     }
 
     /// Reads the files on a blocking thread. An error is returned as text, so that it can be compared with the previous one.
-    async fn read(&self, names: Arc<dyn Names>) -> Result<Content, String> {
+    async fn read(&self, names: Arc<dyn KeyspaceResolver>) -> Result<TlsFileContents, String> {
         let (files, tenants) = (self.files.clone(), self.tenants.clone());
-        let read = tokio::task::spawn_blocking(move || Content::read(&files, tenants.as_deref(), Some(&*names))).await;
+        let read = tokio::task::spawn_blocking(move || TlsFileContents::read(&files, tenants.as_deref(), Some(&*names))).await;
         read.map_err(|panic| panic.to_string())?
             .map_err(|error| error.to_string())
     }
 
-    fn accepted(&self) -> Arc<Accepted> {
+    fn configs(&self) -> Arc<ServerConfigs> {
         // The value is replaced as a whole, so it stays valid after a panic.
-        self.accepted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.configs.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Performs the TLS handshake with a client.
-    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, Handshake)> {
+    pub(super) async fn accept(&self, stream: TcpStream) -> io::Result<(TlsStream<TcpStream>, TlsHandshake)> {
         let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let called = start.client_hello().server_name().map(str::to_owned);
-        let keyspace = match &self.meaning {
-            Meaning::Keyspace(name) => Some(name.clone()),
-            Meaning::Domain(domain) => called
+        let keyspace = match &self.keyspace_source {
+            KeyspaceSource::Keyspace(name) => Some(name.clone()),
+            KeyspaceSource::Domain(domain) => called
                 .as_ref()
                 .zip(domain.as_ref())
-                .and_then(|(host, domain)| label(host, domain)),
+                .and_then(|(host, domain)| find_subdomain(host, domain)),
         };
-        let accepted = self.accepted();
-        let tenant = keyspace.filter(|name| accepted.keyspaces.contains_key(name));
+        let configs = self.configs();
+        let tenant = keyspace.filter(|name| configs.keyspaces.contains_key(name));
         let config = tenant
             .as_ref()
-            .map_or(Ok(&accepted.usual), |name| accepted.keyspaces[name].as_ref());
+            .map_or(Ok(&configs.default_config), |name| configs.keyspaces[name].as_ref());
         let config = config.map_err(|reason| io::Error::other(reason.clone()))?;
-        let handshake = Handshake {
-            called,
+        let handshake = TlsHandshake {
+            server_name: called,
             tenant,
-            certified: accepted.certified.clone(),
+            certificate_hosts: configs.certificate_hosts.clone(),
         };
         Ok((start.into_stream(config.clone()).await?, handshake))
     }
 }
 
 /// Builds the rustls configurations from the file contents.
-fn build_configs(files: &PortTlsSettings, protocols: Protocols, content: &Content) -> Result<Accepted, TlsError> {
+fn build_configs(files: &PortTlsSettings, protocols: Protocols, content: &TlsFileContents) -> Result<ServerConfigs, TlsError> {
     let chain = pem::certificates("certificate", &content.certificate).map_err(in_file(&files.certificate))?;
-    let ends = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
-    let configure = |verifier| configuration(files, protocols, chain.clone(), &content.key, verifier);
-    let authority = files.client_ca.as_ref();
-    let revoked = match authority.and_then(|authority| authority.crl_file.as_ref()) {
+    let expires_at = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
+    let configure = |verifier| build_server_config(files, protocols, chain.clone(), &content.key, verifier);
+    let ca = files.client_ca.as_ref();
+    let revoked = match ca.and_then(|ca| ca.crl_file.as_ref()) {
         Some(file) => clients::parse_crl(&content.revoked).map_err(|error| TlsError::Crl {
             path: file.clone(),
             error,
         })?,
-        None => clients::Revoked::new(),
+        None => clients::RevokedCertificates::new(),
     };
     let build_verifier = |authorities: &[u8], required| {
         let authorities = pem::certificates("CA certificate", authorities)?;
         clients::verifier(authorities, required, revoked.clone())
     };
-    let usual = match authority {
-        Some(authority) => {
-            let verifier = build_verifier(&content.authority, authority.required);
-            configure(Some(verifier.map_err(in_file(&authority.file))?))?
+    let default_config = match ca {
+        Some(ca) => {
+            let verifier = build_verifier(&content.ca, ca.required);
+            configure(Some(verifier.map_err(in_file(&ca.file))?))?
         }
         None => configure(None)?,
     };
-    let keyspaces = content.keyspaces.authorities.iter().map(|(name, authorities)| {
+    let keyspaces = content.keyspaces.by_keyspace.iter().map(|(name, authorities)| {
         let verifier = authorities
             .clone()
             .and_then(|authorities| build_verifier(&authorities, true).map_err(|error| error.to_string()));
@@ -339,11 +339,11 @@ fn build_configs(files: &PortTlsSettings, protocols: Protocols, content: &Conten
         });
         (name.clone(), config)
     });
-    Ok(Accepted {
-        usual,
+    Ok(ServerConfigs {
+        default_config,
         keyspaces: keyspaces.collect(),
-        certified: host_names(&chain[0]).unwrap_or_default().into(),
-        ends,
+        certificate_hosts: host_names(&chain[0]).unwrap_or_default().into(),
+        expires_at,
     })
 }
 
@@ -358,7 +358,7 @@ fn host_names(certificate: &CertificateDer<'_>) -> Option<Vec<String>> {
     Some(hosts.collect())
 }
 
-fn configuration(
+fn build_server_config(
     files: &PortTlsSettings,
     protocols: Protocols,
     chain: Vec<CertificateDer<'static>>,
@@ -405,12 +405,12 @@ pub(super) fn name(stream: &TlsStream<TcpStream>) -> Option<CertificateName> {
 }
 
 /// Classifies a failed handshake and describes it for the log.
-pub(super) fn explain(error: &io::Error) -> (Why, String) {
+pub(super) fn describe_handshake_error(error: &io::Error) -> (RejectReason, String) {
     let known = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let Some(known) = known else {
-        return (Why::Handshake, format!("the TLS handshake did not complete: {error}"));
+        return (RejectReason::Handshake, format!("the TLS handshake did not complete: {error}"));
     };
-    let of_client = |reason: &str| (Why::Certificate, reason.to_owned());
+    let of_client = |reason: &str| (RejectReason::Certificate, reason.to_owned());
     match known {
         rustls::Error::NoCertificatesPresented => {
             of_client("the client sent no certificate, and this port requires one")
@@ -432,7 +432,7 @@ pub(super) fn explain(error: &io::Error) -> (Why, String) {
                 of_client("the client's certificate is not valid for client authentication (extended key usage)")
             }
             other => (
-                Why::Certificate,
+                RejectReason::Certificate,
                 format!("the client's certificate cannot be accepted: {other}"),
             ),
         },
@@ -443,18 +443,18 @@ pub(super) fn explain(error: &io::Error) -> (Why, String) {
                 AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
                     "the client does not accept this node's certificate: does the certificate have the name or address that the client dials?"
                 }
-                _ => return (Why::Handshake, format!("the client aborted the TLS handshake: {known}")),
+                _ => return (RejectReason::Handshake, format!("the client aborted the TLS handshake: {known}")),
             };
-            (Why::Distrusted, reason.to_owned())
+            (RejectReason::Distrusted, reason.to_owned())
         }
         rustls::Error::PeerIncompatible(
             PeerIncompatible::SupportedVersionsExtensionRequired
             | PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled,
         ) => (
-            Why::Handshake,
+            RejectReason::Handshake,
             "the client offers no TLS version that this port accepts (min_version)".to_owned(),
         ),
-        other => (Why::Handshake, format!("the TLS handshake failed: {other}")),
+        other => (RejectReason::Handshake, format!("the TLS handshake failed: {other}")),
     }
 }

@@ -17,17 +17,17 @@ use proto::etcdserverpb::{RangeResponse, ResponseHeader};
 use storage::machine::{KeyValueRef, Page, RangeSummary};
 use tonic::{Response, Status};
 
-use super::budget::{GivenUp, ResponseBudget, Unsent};
+use super::budget::{EvictedError, ResponseBudget, UnsentResponse};
 
 /// The space reserved before the keys: the gRPC prefix, the wrapper field of a streamed response, and the header.
-const FRONT: usize = 5 + 6 + 2 + 4 * 11;
+const RESERVED_FRONT_BYTES: usize = 5 + 6 + 2 + 4 * 11;
 /// The space reserved after the keys, for the fields `more` and `count`.
-const BACK: usize = 2 + 11;
+const RESERVED_BACK_BYTES: usize = 2 + 11;
 
 /// The size of the first chunk, unless the first key needs more, and the maximum size of later chunks. A client on a
 /// slow link must be able to read one chunk before it counts as stalled.
-const FIRST: usize = 1 << 10;
-const LARGEST: usize = 256 << 10;
+const MIN_CHUNK_BYTES: usize = 1 << 10;
+const MAX_CHUNK_BYTES: usize = 256 << 10;
 
 /// The message type that carries the response.
 #[derive(Copy, Clone, PartialEq, Eq)]
@@ -39,58 +39,58 @@ pub(crate) enum Framing {
 }
 
 /// Encodes the key-value pairs of a range response into chunks.
-pub(crate) struct Keys {
-    full: Vec<Bytes>,
-    open: BytesMut,
+pub(crate) struct RangeEncoder {
+    chunks: Vec<Bytes>,
+    current: BytesMut,
     /// The encoded size of the key-value pairs so far.
     bytes: usize,
     /// The size above which no more pairs are accepted.
-    most: usize,
-    is_over: bool,
+    max_bytes: usize,
+    is_full: bool,
     framing: Framing,
 }
 
-impl Keys {
+impl RangeEncoder {
     /// Creates an encoder that stops accepting pairs when they would exceed `most` bytes.
-    pub(crate) fn new(most: usize) -> Keys {
-        Keys {
-            full: Vec::new(),
-            open: BytesMut::new(),
+    pub(crate) fn new(max_bytes: usize) -> RangeEncoder {
+        RangeEncoder {
+            chunks: Vec::new(),
+            current: BytesMut::new(),
             bytes: 0,
-            most,
-            is_over: false,
+            max_bytes,
+            is_full: false,
             framing: Framing::Unary,
         }
     }
 
     /// Returns whether the encoder has rejected a pair because of its size limit.
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_over
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full
     }
 
     /// Ensures that the current chunk has space for `bytes` more bytes.
     fn reserve(&mut self, bytes: usize) {
-        if self.open.capacity() - self.open.len() >= bytes + BACK {
+        if self.current.capacity() - self.current.len() >= bytes + RESERVED_BACK_BYTES {
             return;
         }
-        if self.open.is_empty() {
-            self.open = BytesMut::with_capacity(FRONT + FIRST.max(bytes + BACK));
-            self.open.put_bytes(0, FRONT);
+        if self.current.is_empty() {
+            self.current = BytesMut::with_capacity(RESERVED_FRONT_BYTES + MIN_CHUNK_BYTES.max(bytes + RESERVED_BACK_BYTES));
+            self.current.put_bytes(0, RESERVED_FRONT_BYTES);
             return;
         }
         // Chunks grow with the response, so that a large response needs few chunks and a small one wastes little space.
-        let next = BytesMut::with_capacity((2 * self.bytes).clamp(FIRST, LARGEST).max(bytes + BACK));
-        let full = std::mem::replace(&mut self.open, next);
-        self.full.push(full.freeze());
+        let next = BytesMut::with_capacity((2 * self.bytes).clamp(MIN_CHUNK_BYTES, MAX_CHUNK_BYTES).max(bytes + RESERVED_BACK_BYTES));
+        let chunks = std::mem::replace(&mut self.current, next);
+        self.chunks.push(chunks.freeze());
     }
 
     /// Sets the message type that carries the response.
-    pub(crate) fn framed(self, framing: Framing) -> Keys {
-        Keys { framing, ..self }
+    pub(crate) fn with_framing(self, framing: Framing) -> RangeEncoder {
+        RangeEncoder { framing, ..self }
     }
 
     /// Completes the message, charges it to `budget`, and attaches it to an otherwise empty response.
-    pub(crate) fn send(
+    pub(crate) fn finish(
         mut self,
         header: &ResponseHeader,
         summary: RangeSummary,
@@ -98,18 +98,18 @@ impl Keys {
     ) -> Result<Response<RangeResponse>, Status> {
         self.reserve(0);
         if summary.more {
-            encode_key(3, WireType::Varint, &mut self.open);
-            self.open.put_u8(1);
+            encode_key(3, WireType::Varint, &mut self.current);
+            self.current.put_u8(1);
         }
-        encode_int_field(4, summary.count, &mut self.open);
-        self.full.push(self.open.freeze());
+        encode_int_field(4, summary.count, &mut self.current);
+        self.chunks.push(self.current.freeze());
 
-        let mut front = BytesMut::with_capacity(FRONT);
+        let mut front = BytesMut::with_capacity(RESERVED_FRONT_BYTES);
         front.put_bytes(0, 5);
         let too_large =
             || Status::out_of_range("synod: the response exceeds the maximum message size: set a limit on the range");
         if self.framing == Framing::Streamed {
-            let behind_header = self.full.iter().map(Bytes::len).sum::<usize>() - FRONT;
+            let behind_header = self.chunks.iter().map(Bytes::len).sum::<usize>() - RESERVED_FRONT_BYTES;
             let inner = 1 + encoded_len_varint(header.encoded_len() as u64) + header.encoded_len() + behind_header;
             encode_key(1, WireType::LengthDelimited, &mut front);
             encode_varint(u32::try_from(inner).map_err(|_| too_large())?.into(), &mut front);
@@ -117,24 +117,24 @@ impl Keys {
         encode_key(1, WireType::LengthDelimited, &mut front);
         encode_varint(header.encoded_len() as u64, &mut front);
         header.encode(&mut front).expect("the buffer grows as needed");
-        let unused = FRONT - front.len();
-        let length = self.full.iter().map(Bytes::len).sum::<usize>() - unused - 5;
+        let unused = RESERVED_FRONT_BYTES - front.len();
+        let length = self.chunks.iter().map(Bytes::len).sum::<usize>() - unused - 5;
         let length = u32::try_from(length).map_err(|_| too_large())?;
         front[1..5].copy_from_slice(&length.to_be_bytes());
-        let first = std::mem::take(&mut self.full[0]);
+        let first = std::mem::take(&mut self.chunks[0]);
         let mut first = first
             .try_into_mut()
             .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
-        first[unused..FRONT].copy_from_slice(&front);
-        self.full[0] = first.freeze().slice(unused..);
+        first[unused..RESERVED_FRONT_BYTES].copy_from_slice(&front);
+        self.chunks[0] = first.freeze().slice(unused..);
 
         let mut response = Response::new(RangeResponse::default());
-        response.extensions_mut().insert(Parcel(budget.track(self.full)));
+        response.extensions_mut().insert(EncodedMessage(budget.track(self.chunks)));
         Ok(response)
     }
 }
 
-impl Page for Keys {
+impl Page for RangeEncoder {
     fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
         let numbers = [
             (2, found.create_revision),
@@ -154,13 +154,13 @@ impl Page for Keys {
                 .map(|(_, number)| 1 + encoded_len_varint(number.cast_unsigned()))
                 .sum::<usize>();
         let whole = 1 + encoded_len_varint(length as u64) + length;
-        if self.bytes > 0 && self.bytes + whole > self.most {
-            self.is_over = true;
+        if self.bytes > 0 && self.bytes + whole > self.max_bytes {
+            self.is_full = true;
             return false;
         }
         self.reserve(whole);
         self.bytes += whole;
-        let to = &mut self.open;
+        let to = &mut self.current;
         encode_key(2, WireType::LengthDelimited, to);
         encode_varint(length as u64, to);
         encode_bytes_field(1, found.key, to);
@@ -173,12 +173,12 @@ impl Page for Keys {
     }
 
     fn holds(&mut self, bytes: usize) -> bool {
-        self.is_over |= self.bytes + bytes > self.most;
-        !self.is_over
+        self.is_full |= self.bytes + bytes > self.max_bytes;
+        !self.is_full
     }
 
     fn clear(&mut self) {
-        *self = Keys::new(self.most);
+        *self = RangeEncoder::new(self.max_bytes);
     }
 }
 
@@ -201,29 +201,29 @@ fn encode_int_field(tag: u32, value: i64, to: &mut BytesMut) {
 
 /// A response extension that carries an already encoded message past tonic, which would otherwise encode it again.
 #[derive(Clone)]
-struct Parcel(Arc<Unsent>);
+struct EncodedMessage(Arc<UnsentResponse>);
 
 /// Replaces the empty body of a response with its pre-encoded message, if it has one.
-pub(crate) fn unpack(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
-    match response.extensions_mut().remove::<Parcel>() {
-        Some(Parcel(unsent)) => response.map(|_| tonic::body::Body::new(Remainder { unsent, ended: false })),
+pub(crate) fn use_encoded_body(mut response: http::Response<tonic::body::Body>) -> http::Response<tonic::body::Body> {
+    match response.extensions_mut().remove::<EncodedMessage>() {
+        Some(EncodedMessage(unsent)) => response.map(|_| tonic::body::Body::new(EncodedBody { unsent, ended: false })),
         None => response,
     }
 }
 
 /// Removes and returns the pre-encoded message of a response, if it has one.
-pub(crate) fn packed(response: &mut Response<RangeResponse>) -> Option<Arc<Unsent>> {
-    let Parcel(unsent) = response.extensions_mut().remove()?;
+pub(crate) fn take_encoded(response: &mut Response<RangeResponse>) -> Option<Arc<UnsentResponse>> {
+    let EncodedMessage(unsent) = response.extensions_mut().remove()?;
     Some(unsent)
 }
 
 /// A response body that sends a pre-encoded message, followed by the trailers.
-struct Remainder {
-    unsent: Arc<Unsent>,
+struct EncodedBody {
+    unsent: Arc<UnsentResponse>,
     ended: bool,
 }
 
-impl Body for Remainder {
+impl Body for EncodedBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -239,7 +239,7 @@ impl Body for Remainder {
                 trailers.insert("grpc-status", HeaderValue::from_static("0"));
                 Ok(Frame::trailers(trailers))
             }
-            Err(GivenUp) => {
+            Err(EvictedError) => {
                 self.ended = true;
                 Err(Status::unavailable(
                     "synod: the response was dropped because the client stopped reading while other reads were waiting for memory",

@@ -15,72 +15,72 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
 /// No large read starts while more than this many bytes are unsent.
-const ROOM: usize = 64 << 20;
+const BUDGET_BYTES: usize = 64 << 20;
 
 /// Smaller responses are never evicted, because the connection limits already bound their memory.
-const SMALL: usize = 4 << 10;
+const MIN_EVICTABLE_BYTES: usize = 4 << 10;
 
 /// The maximum number of reads that wait for the budget. Further reads are rejected.
-const WAITING: usize = 2048;
+const MAX_WAITERS: usize = 2048;
 
 /// Too many reads are already waiting.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct Full;
+pub(crate) struct QueueFullError;
 
 /// A response may be evicted once its client has not read anything for this long.
-const PATIENCE: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tracks the memory of all unsent responses.
 pub(crate) struct ResponseBudget {
     bytes: AtomicUsize,
-    relieved: Notify,
-    unsent: Mutex<Vec<Weak<Unsent>>>,
+    available: Notify,
+    unsent: Mutex<Vec<Weak<UnsentResponse>>>,
     /// The single permit to build a response of unlimited size.
     unlimited: Semaphore,
-    places: Semaphore,
+    waiters: Semaphore,
     gauge: IntGauge,
 }
 
 /// The unsent chunks of one response.
-pub(crate) struct Unsent {
+pub(crate) struct UnsentResponse {
     budget: Arc<ResponseBudget>,
-    held: Mutex<Held>,
+    state: Mutex<UnsentChunks>,
 }
 
-struct Held {
-    pieces: VecDeque<Bytes>,
+struct UnsentChunks {
+    chunks: VecDeque<Bytes>,
     bytes: usize,
     /// When the client last took a chunk.
-    moved: Instant,
-    given_up: bool,
+    last_read_at: Instant,
+    evicted: bool,
 }
 
 impl ResponseBudget {
     pub(crate) fn new(gauge: IntGauge) -> Arc<ResponseBudget> {
         Arc::new(ResponseBudget {
             bytes: AtomicUsize::new(0),
-            relieved: Notify::new(),
+            available: Notify::new(),
             unsent: Mutex::default(),
             unlimited: Semaphore::new(1),
-            places: Semaphore::new(WAITING),
+            waiters: Semaphore::new(MAX_WAITERS),
             gauge,
         })
     }
 
     /// Charges a response to the budget.
-    pub(crate) fn track(self: &Arc<ResponseBudget>, pieces: Vec<Bytes>) -> Arc<Unsent> {
+    pub(crate) fn track(self: &Arc<ResponseBudget>, pieces: Vec<Bytes>) -> Arc<UnsentResponse> {
         let bytes = pieces.iter().map(Bytes::len).sum();
         self.add(bytes);
-        let answer = Arc::new(Unsent {
+        let answer = Arc::new(UnsentResponse {
             budget: self.clone(),
-            held: Mutex::new(Held {
-                pieces: pieces.into(),
+            state: Mutex::new(UnsentChunks {
+                chunks: pieces.into(),
                 bytes,
-                moved: Instant::now(),
-                given_up: false,
+                last_read_at: Instant::now(),
+                evicted: false,
             }),
         });
-        if bytes >= SMALL {
+        if bytes >= MIN_EVICTABLE_BYTES {
             let mut unsent = self.unsent();
             if unsent.len() == unsent.capacity() {
                 unsent.retain(|answer| answer.strong_count() > 0);
@@ -90,48 +90,48 @@ impl ResponseBudget {
         answer
     }
 
-    pub(crate) fn has_room(&self) -> bool {
-        self.bytes.load(Ordering::Relaxed) <= ROOM
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.bytes.load(Ordering::Relaxed) <= BUDGET_BYTES
     }
 
     /// Waits until the budget is no longer exceeded. Fails immediately if too many reads are waiting.
-    pub(crate) async fn enter(&self) -> Result<(), Full> {
-        if self.has_room() {
+    pub(crate) async fn admit(&self) -> Result<(), QueueFullError> {
+        if self.has_capacity() {
             return Ok(());
         }
-        let _place = self.places.try_acquire().map_err(|_| Full)?;
-        self.room().await;
+        let _place = self.waiters.try_acquire().map_err(|_| QueueFullError)?;
+        self.wait_for_capacity().await;
         Ok(())
     }
 
-    async fn room(&self) {
+    async fn wait_for_capacity(&self) {
         loop {
-            let mut relieved = std::pin::pin!(self.relieved.notified());
-            relieved.as_mut().enable();
-            if self.has_room() {
+            let mut available = std::pin::pin!(self.available.notified());
+            available.as_mut().enable();
+            if self.has_capacity() {
                 return;
             }
-            if timeout(PATIENCE / 10, relieved).await.is_err() {
-                self.give_up_stalled();
+            if timeout(STALL_TIMEOUT / 10, available).await.is_err() {
+                self.evict_stalled();
             }
         }
     }
 
     /// Waits for the permit to build a response of unlimited size, and then until the budget is no longer exceeded.
-    pub(crate) async fn acquire_unlimited(&self) -> Result<SemaphorePermit<'_>, Full> {
-        let _place = self.places.try_acquire().map_err(|_| Full)?;
-        let permit = self.unlimited.acquire().await.map_err(|_closed| Full)?;
-        self.room().await;
+    pub(crate) async fn acquire_unlimited(&self) -> Result<SemaphorePermit<'_>, QueueFullError> {
+        let _place = self.waiters.try_acquire().map_err(|_| QueueFullError)?;
+        let permit = self.unlimited.acquire().await.map_err(|_closed| QueueFullError)?;
+        self.wait_for_capacity().await;
         Ok(permit)
     }
 
-    fn give_up_stalled(&self) {
+    fn evict_stalled(&self) {
         let unsent: Vec<_> = self.unsent().iter().filter_map(Weak::upgrade).collect();
         for answer in unsent {
-            let mut held = answer.held();
-            if held.moved.elapsed() >= PATIENCE && held.bytes > 0 {
-                held.given_up = true;
-                held.pieces.clear();
+            let mut held = answer.state();
+            if held.last_read_at.elapsed() >= STALL_TIMEOUT && held.bytes > 0 {
+                held.evicted = true;
+                held.chunks.clear();
                 let bytes = std::mem::take(&mut held.bytes);
                 drop(held);
                 self.remove(bytes);
@@ -139,7 +139,7 @@ impl ResponseBudget {
         }
     }
 
-    fn unsent(&self) -> MutexGuard<'_, Vec<Weak<Unsent>>> {
+    fn unsent(&self) -> MutexGuard<'_, Vec<Weak<UnsentResponse>>> {
         self.unsent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -151,41 +151,41 @@ impl ResponseBudget {
     fn remove(&self, bytes: usize) {
         let before = self.bytes.fetch_sub(bytes, Ordering::Relaxed);
         self.gauge.sub(bytes as i64);
-        if before > ROOM && before - bytes <= ROOM {
-            self.relieved.notify_waiters();
+        if before > BUDGET_BYTES && before - bytes <= BUDGET_BYTES {
+            self.available.notify_waiters();
         }
     }
 }
 
 /// The response was evicted, because its client stopped reading while other reads were waiting.
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct GivenUp;
+pub(crate) struct EvictedError;
 
-impl Unsent {
+impl UnsentResponse {
     /// Returns the next chunk and releases its share of the budget.
-    pub(crate) fn next(&self) -> Result<Option<Bytes>, GivenUp> {
-        let mut held = self.held();
-        if held.given_up {
-            return Err(GivenUp);
+    pub(crate) fn next(&self) -> Result<Option<Bytes>, EvictedError> {
+        let mut state = self.state();
+        if state.evicted {
+            return Err(EvictedError);
         }
-        let Some(piece) = held.pieces.pop_front() else {
+        let Some(piece) = state.chunks.pop_front() else {
             return Ok(None);
         };
-        held.bytes -= piece.len();
-        held.moved = Instant::now();
-        drop(held);
+        state.bytes -= piece.len();
+        state.last_read_at = Instant::now();
+        drop(state);
         self.budget.remove(piece.len());
         Ok(Some(piece))
     }
 
-    fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, UnsentChunks> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Unsent {
+impl Drop for UnsentResponse {
     fn drop(&mut self) {
-        let bytes = std::mem::take(&mut self.held().bytes);
+        let bytes = std::mem::take(&mut self.state().bytes);
         self.budget.remove(bytes);
     }
 }

@@ -19,49 +19,49 @@ use tokio::time::timeout_at;
 use tracing::error;
 
 /// The maximum number of threads. It is high enough that shorter reads find a free thread while a few long reads run.
-const THREADS: usize = 8;
+const MAX_THREADS: usize = 8;
 
 /// The maximum number of reads that wait for a thread. Further reads are rejected.
-const WAITING: usize = 2048;
+const MAX_QUEUED_READS: usize = 2048;
 
 /// A thread pool with a queue of reads. Threads are started on demand.
-pub(crate) struct Readers {
-    pool: Arc<Pool>,
+pub(crate) struct ReaderPool {
+    pool: Arc<PoolState>,
     metrics: ApiMetrics,
 }
 
 /// Why a read did not complete.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Unserved {
+pub(crate) enum ReaderPoolError {
     /// The queue is full.
-    Full,
+    QueueFull,
     /// The deadline expired.
-    Late,
+    DeadlineExceeded,
     /// The read panicked. The log has the details.
-    Broken,
+    Panicked,
 }
 
-struct Pool {
-    queue: Mutex<Queue>,
-    called: Condvar,
+struct PoolState {
+    queue: Mutex<ReadQueue>,
+    wakeup: Condvar,
 }
 
 #[derive(Default)]
-struct Queue {
-    waiting: VecDeque<Read>,
+struct ReadQueue {
+    waiting: VecDeque<ReadJob>,
     threads: Vec<JoinHandle<()>>,
     idle: usize,
     closed: bool,
 }
 
-type Read = Box<dyn FnOnce() + Send>;
+type ReadJob = Box<dyn FnOnce() + Send>;
 
-impl Readers {
-    pub(crate) fn new(metrics: ApiMetrics) -> Readers {
-        Readers {
-            pool: Arc::new(Pool {
+impl ReaderPool {
+    pub(crate) fn new(metrics: ApiMetrics) -> ReaderPool {
+        ReaderPool {
+            pool: Arc::new(PoolState {
                 queue: Mutex::default(),
-                called: Condvar::new(),
+                wakeup: Condvar::new(),
             }),
             metrics,
         }
@@ -73,10 +73,10 @@ impl Readers {
         &self,
         until: Option<Instant>,
         read: impl FnOnce(StillWanted<'_>) -> Option<T> + Send + 'static,
-    ) -> Result<T, Unserved> {
+    ) -> Result<T, ReaderPoolError> {
         let (sender, answer) = oneshot::channel();
         let mut place = self.metrics.reads().enter();
-        self.pool.enter(Box::new(move || {
+        self.pool.submit(Box::new(move || {
             let wanted = || !sender.is_closed() && until.is_none_or(|until| Instant::now() < until);
             let found = if wanted() {
                 place.begin();
@@ -91,21 +91,21 @@ impl Readers {
         let answer = match until {
             Some(until) => timeout_at(until.into(), answer)
                 .await
-                .map_err(|_elapsed| Unserved::Late)?,
+                .map_err(|_elapsed| ReaderPoolError::DeadlineExceeded)?,
             None => answer.await,
         };
-        answer.map_err(|_broken| Unserved::Broken)?.ok_or(Unserved::Late)
+        answer.map_err(|_broken| ReaderPoolError::Panicked)?.ok_or(ReaderPoolError::DeadlineExceeded)
     }
 }
 
-impl Drop for Readers {
+impl Drop for ReaderPool {
     /// Joins all threads, so that no read keeps the state open afterwards.
     fn drop(&mut self) {
         let mut queue = self.pool.queue();
         queue.closed = true;
         let (threads, waiting) = (std::mem::take(&mut queue.threads), std::mem::take(&mut queue.waiting));
         drop(queue);
-        self.pool.called.notify_all();
+        self.pool.wakeup.notify_all();
         drop(waiting);
         for thread in threads {
             // Panics in reads were already caught and logged.
@@ -114,27 +114,27 @@ impl Drop for Readers {
     }
 }
 
-impl Pool {
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+impl PoolState {
+    fn queue(&self) -> MutexGuard<'_, ReadQueue> {
         // No code under this lock can leave the data inconsistent.
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn enter(self: &Arc<Pool>, read: Read) -> Result<(), Unserved> {
+    fn submit(self: &Arc<PoolState>, read: ReadJob) -> Result<(), ReaderPoolError> {
         let mut queue = self.queue();
-        if queue.waiting.len() >= WAITING {
-            return Err(Unserved::Full);
+        if queue.waiting.len() >= MAX_QUEUED_READS {
+            return Err(ReaderPoolError::QueueFull);
         }
-        if queue.waiting.len() >= queue.idle && queue.threads.len() < THREADS {
+        if queue.waiting.len() >= queue.idle && queue.threads.len() < MAX_THREADS {
             let pool = Arc::clone(self);
             let thread = std::thread::Builder::new()
                 .name("reader".to_owned())
-                .spawn(move || pool.serve());
+                .spawn(move || pool.run_worker());
             match thread {
                 Ok(thread) => queue.threads.push(thread),
                 Err(error) if queue.threads.is_empty() => {
                     error!(%error, "failed to start a reader thread");
-                    return Err(Unserved::Full);
+                    return Err(ReaderPoolError::QueueFull);
                 }
                 // One of the existing threads will run the read.
                 Err(_) => {}
@@ -142,11 +142,11 @@ impl Pool {
         }
         queue.waiting.push_back(read);
         drop(queue);
-        self.called.notify_one();
+        self.wakeup.notify_one();
         Ok(())
     }
 
-    fn serve(&self) {
+    fn run_worker(&self) {
         lower_thread_priority();
         let mut queue = self.queue();
         while !queue.closed {
@@ -159,7 +159,7 @@ impl Pool {
                 queue = self.queue();
             } else {
                 queue.idle += 1;
-                queue = self.called.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                queue = self.wakeup.wait(queue).unwrap_or_else(PoisonError::into_inner);
                 queue.idle -= 1;
             }
         }
@@ -175,14 +175,14 @@ mod tests {
 
     use super::*;
 
-    fn readers() -> Readers {
-        Readers::new(ApiMetrics::new(&prometheus::Registry::new()))
+    fn readers() -> ReaderPool {
+        ReaderPool::new(ApiMetrics::new(&prometheus::Registry::new()))
     }
 
     /// Blocks every thread until the returned value is dropped.
-    async fn occupy(readers: &Arc<Readers>) -> Vec<std::sync::mpsc::SyncSender<()>> {
+    async fn occupy(readers: &Arc<ReaderPool>) -> Vec<std::sync::mpsc::SyncSender<()>> {
         let mut held = Vec::new();
-        for _ in 0..THREADS {
+        for _ in 0..MAX_THREADS {
             let (hold, released) = sync_channel::<()>(0);
             let (begun, began) = oneshot::channel();
             let readers = readers.clone();
@@ -210,7 +210,7 @@ mod tests {
             None::<()>
         };
         let soon = Instant::now() + Duration::from_millis(5);
-        assert_eq!(readers.read(Some(soon), endless).await, Err(Unserved::Late));
+        assert_eq!(readers.read(Some(soon), endless).await, Err(ReaderPoolError::DeadlineExceeded));
         let (done, ended) = oneshot::channel();
         let asking = readers.clone();
         let (begun, began) = oneshot::channel();
@@ -233,20 +233,20 @@ mod tests {
         let readers = Arc::new(readers());
         let held = occupy(&readers).await;
         let mut waiting = Vec::new();
-        for _ in 0..WAITING {
+        for _ in 0..MAX_QUEUED_READS {
             let mut read = Box::pin(readers.read(None, |_| Some(7)));
             let queued = poll_fn(|cx| Poll::Ready(read.as_mut().poll(cx).is_pending())).await;
             assert!(queued);
             waiting.push(read);
         }
-        assert_eq!(readers.read(None, |_| Some(7)).await, Err(Unserved::Full));
+        assert_eq!(readers.read(None, |_| Some(7)).await, Err(ReaderPoolError::QueueFull));
         drop(held);
         for read in waiting {
             assert_eq!(read.await, Ok(7));
         }
-        for _ in 0..2 * THREADS {
+        for _ in 0..2 * MAX_THREADS {
             let broken = readers.read(None, |_| -> Option<()> { panic!("on purpose") }).await;
-            assert_eq!(broken, Err(Unserved::Broken));
+            assert_eq!(broken, Err(ReaderPoolError::Panicked));
         }
         assert_eq!(readers.read(None, |_| Some(8)).await, Ok(8));
     }

@@ -23,25 +23,25 @@ use tokio::time::timeout_at;
 use tonic::metadata::MetadataMap;
 use tonic::{Response, Status};
 
-use super::answer::{Framing, Keys};
-use super::budget::Full;
-use super::readers::Unserved;
-use crate::error::{of_failure, of_read_failure, of_unread};
-use crate::{Api, AppliedState, Unread, deadline};
+use super::answer::{Framing, RangeEncoder};
+use super::budget::QueueFullError;
+use super::readers::ReaderPoolError;
+use crate::error::{from_failure, from_read_failure, from_state_error};
+use crate::{Api, AppliedState, StateReadError, deadline};
 
 /// The maximum size of responses that are built concurrently. Larger responses are built one at a time.
-const LARGE: usize = 8 << 20;
+const MAX_CONCURRENT_RESPONSE_BYTES: usize = 8 << 20;
 
 /// A range with a larger limit than this is not tried inline.
-const SHORT: i64 = 200;
+const MAX_INLINE_LIMIT: i64 = 200;
 
 /// Returns the client's deadline, if it set one. Reads have no other time limit.
 pub(crate) fn read_deadline(metadata: &MetadataMap) -> Option<Instant> {
-    deadline::own(metadata).and_then(|limit| Instant::now().checked_add(limit))
+    deadline::client_timeout(metadata).and_then(|limit| Instant::now().checked_add(limit))
 }
 
 /// Runs long work other than a client's read on a blocking thread.
-pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| Status::internal(format!("synod: a background task failed: {error}")))
@@ -49,134 +49,134 @@ pub(crate) async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + '
 
 impl Api {
     /// Reads a range and encodes the response. The caller must ensure that the local state is recent enough.
-    pub(crate) async fn answer(&self, range: Range, until: Option<Instant>) -> Result<Response<RangeResponse>, Status> {
-        self.answer_as(Framing::Unary, range, until).await
+    pub(crate) async fn read_range(&self, range: Range, until: Option<Instant>) -> Result<Response<RangeResponse>, Status> {
+        self.read_range_as(Framing::Unary, range, until).await
     }
 
     /// Like [`Api::read_range`], but for either message type.
-    pub(crate) async fn answer_as(
+    pub(crate) async fn read_range_as(
         &self,
         framing: Framing,
         range: Range,
         until: Option<Instant>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let budget = &self.inner.budget;
+        let budget = &self.inner.response_budget;
         let range = Arc::new(range);
         // A single key is always read inline, because that is fastest. A long page is not tried inline, because it
         // would be read twice.
-        if range.range_end.is_empty() || range.limit <= SHORT && budget.has_room() {
+        if range.range_end.is_empty() || range.limit <= MAX_INLINE_LIMIT && budget.has_capacity() {
             let range = range.clone();
             let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-                let mut answer = Keys::new(LARGE);
-                let found = store.range(&range, &mut answer, wanted)?;
-                Ok(found.map(|(summary, revision)| (answer, summary, revision)))
+                let mut read_range = RangeEncoder::new(MAX_CONCURRENT_RESPONSE_BYTES);
+                let found = store.range(&range, &mut read_range, wanted)?;
+                Ok(found.map(|(summary, revision)| (read_range, summary, revision)))
             };
-            let (result, _) = self.glance(until, read).await?;
-            if let Some((answer, summary, revision)) = result.map_err(|unread| self.unread(unread))? {
-                return answer.framed(framing).send(&self.header(revision), summary, budget);
+            let (result, _) = self.try_read_inline(until, read).await?;
+            if let Some((read_range, summary, revision)) = result.map_err(|state_error| self.state_error(state_error))? {
+                return read_range.with_framing(framing).finish(&self.header(revision), summary, budget);
             }
         }
-        self.in_time(until, budget.enter()).await?;
-        let (answer, summary, revision) = match self.page(&range, LARGE, until).await? {
-            Some(page) => page,
+        self.wait_with_deadline(until, budget.admit()).await?;
+        let (read_range, summary, revision) = match self.read_page(&range, MAX_CONCURRENT_RESPONSE_BYTES, until).await? {
+            Some(read_page) => read_page,
             None => {
-                let _turn = self.in_time(until, budget.acquire_unlimited()).await?;
-                let page = self.page(&range, usize::MAX, until).await?;
-                let (answer, summary, revision) = page.ok_or_else(|| Status::internal("synod: the read failed"))?;
-                return answer.framed(framing).send(&self.header(revision), summary, budget);
+                let _turn = self.wait_with_deadline(until, budget.acquire_unlimited()).await?;
+                let read_page = self.read_page(&range, usize::MAX, until).await?;
+                let (read_range, summary, revision) = read_page.ok_or_else(|| Status::internal("synod: the read failed"))?;
+                return read_range.with_framing(framing).finish(&self.header(revision), summary, budget);
             }
         };
-        answer.framed(framing).send(&self.header(revision), summary, budget)
+        read_range.with_framing(framing).finish(&self.header(revision), summary, budget)
     }
 
     /// Reads a range on the reader pool. Returns `None` if the response would exceed `most` bytes.
-    async fn page(
+    async fn read_page(
         &self,
         range: &Arc<Range>,
         most: usize,
         until: Option<Instant>,
-    ) -> Result<Option<(Keys, RangeSummary, Revision)>, Status> {
+    ) -> Result<Option<(RangeEncoder, RangeSummary, Revision)>, Status> {
         let range = range.clone();
         let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-            let mut answer = Keys::new(most);
-            let found = store.range(&range, &mut answer, wanted)?;
+            let mut read_range = RangeEncoder::new(most);
+            let found = store.range(&range, &mut read_range, wanted)?;
             Ok(match found {
-                Some((summary, revision)) => Some(Some((answer, summary, revision))),
-                None if answer.is_over() => Some(None),
+                Some((summary, revision)) => Some(Some((read_range, summary, revision))),
+                None if read_range.is_full() => Some(None),
                 None => None,
             })
         };
-        self.read_much(until, read).await
+        self.read_on_pool(until, read).await
     }
 
     /// Runs a read inline if it is quick, and on the reader pool otherwise.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         until: Option<Instant>,
-        read: impl Fn(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
+        read: impl Fn(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, StateReadError> + Send + 'static,
     ) -> Result<T, Status> {
-        let (result, read) = self.glance(until, read).await?;
-        match result.map_err(|unread| self.unread(unread))? {
+        let (result, read) = self.try_read_inline(until, read).await?;
+        match result.map_err(|state_error| self.state_error(state_error))? {
             Some(found) => Ok(found),
-            None => self.read_much(until, read).await,
+            None => self.read_on_pool(until, read).await,
         }
     }
 
     /// Tries a read with a short time limit. Also returns `read`, so that the caller can run it again if it took too
     /// long.
-    async fn glance<T, R>(&self, until: Option<Instant>, read: R) -> Result<(Result<Option<T>, Unread>, R), Status>
+    async fn try_read_inline<T, R>(&self, until: Option<Instant>, read: R) -> Result<(Result<Option<T>, StateReadError>, R), Status>
     where
         T: Send + 'static,
-        R: Fn(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
+        R: Fn(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, StateReadError> + Send + 'static,
     {
         let short_reads = &self.inner.short_reads;
-        if short_reads.are_quick() {
-            let found = short_reads.here(|| read(&*self.inner.store, &|| false));
+        if short_reads.can_run_inline() {
+            let found = short_reads.run_inline(|| read(&*self.inner.store, &|| false));
             return Ok((found, read));
         }
         let store = self.inner.store.clone();
         let attempt = move || (read(&*store, &|| false), read);
-        self.in_time(until, short_reads.elsewhere(attempt)).await?
+        self.wait_with_deadline(until, short_reads.run_offloaded(attempt)).await?
     }
 
     /// Runs a read on the reader pool, until it completes, the client disconnects or `until` is reached.
-    pub(crate) async fn read_much<T: Send + 'static>(
+    pub(crate) async fn read_on_pool<T: Send + 'static>(
         &self,
         until: Option<Instant>,
-        read: impl FnOnce(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, Unread> + Send + 'static,
+        read: impl FnOnce(&dyn AppliedState, StillWanted<'_>) -> Result<Option<T>, StateReadError> + Send + 'static,
     ) -> Result<T, Status> {
         let store = self.inner.store.clone();
         let read = move |wanted: StillWanted<'_>| read(&*store, wanted).transpose();
         match self.inner.readers.read(until, read).await {
-            Ok(found) => found.map_err(|unread| self.unread(unread)),
-            Err(Unserved::Full) => Err(self.full()),
-            Err(Unserved::Late) => Err(self.late()),
-            Err(Unserved::Broken) => Err(Status::internal("synod: the read failed")),
+            Ok(found) => found.map_err(|state_error| self.state_error(state_error)),
+            Err(ReaderPoolError::QueueFull) => Err(self.overloaded_error()),
+            Err(ReaderPoolError::DeadlineExceeded) => Err(self.timeout_error()),
+            Err(ReaderPoolError::Panicked) => Err(Status::internal("synod: the read failed")),
         }
     }
 
     /// Waits for `room` until the deadline `until`.
-    async fn in_time<T>(
+    async fn wait_with_deadline<T>(
         &self,
         until: Option<Instant>,
-        room: impl Future<Output = Result<T, Full>>,
+        room: impl Future<Output = Result<T, QueueFullError>>,
     ) -> Result<T, Status> {
         let room = match until {
-            Some(until) => timeout_at(until.into(), room).await.map_err(|_elapsed| self.late())?,
+            Some(until) => timeout_at(until.into(), room).await.map_err(|_elapsed| self.timeout_error())?,
             None => room.await,
         };
-        room.map_err(|Full| self.full())
+        room.map_err(|QueueFullError| self.overloaded_error())
     }
 
-    fn unread(&self, unread: Unread) -> Status {
-        of_unread(unread, &self.status())
+    fn state_error(&self, state_error: StateReadError) -> Status {
+        from_state_error(state_error, &self.status())
     }
 
-    fn full(&self) -> Status {
-        of_failure(RequestError::Refused(RejectionReason::Overloaded), &self.status())
+    fn overloaded_error(&self) -> Status {
+        from_failure(RequestError::Refused(RejectionReason::Overloaded), &self.status())
     }
 
-    fn late(&self) -> Status {
-        of_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &self.status())
+    fn timeout_error(&self) -> Status {
+        from_read_failure(RequestError::Unknown(UnknownOutcome::TimedOut), &self.status())
     }
 }

@@ -12,76 +12,76 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use super::budget::Full;
-use super::reading::aside;
+use super::budget::QueueFullError;
+use super::reading::run_blocking;
 
 /// A read that takes at least this long counts as slow.
-const SLOW: Duration = Duration::from_millis(2);
+const SLOW_READ_THRESHOLD: Duration = Duration::from_millis(2);
 
 /// After this many fast reads in a row, reads run inline again.
-const QUICK: u32 = 1000;
+const FAST_READS_TO_RECOVER: u32 = 1000;
 
 /// The maximum number of offloaded reads that run concurrently.
-const THREADS: usize = 32;
+const MAX_OFFLOADED_READS: usize = 32;
 
 /// The maximum number of short reads that wait for a thread. Further reads are rejected.
-const WAITING: usize = 2048;
+const MAX_WAITERS: usize = 2048;
 
 /// Tracks whether short reads are fast, and limits how many are offloaded.
-pub(crate) struct ShortReads {
+pub(crate) struct ShortReadScheduler {
     /// The number of fast reads that are still needed before reads run inline again; 0 while they do.
-    missing: AtomicU32,
+    fast_reads_needed: AtomicU32,
     threads: Arc<Semaphore>,
-    places: Semaphore,
+    waiters: Semaphore,
 }
 
-impl ShortReads {
-    pub(crate) fn new() -> Arc<ShortReads> {
-        Arc::new(ShortReads {
-            missing: AtomicU32::new(0),
-            threads: Arc::new(Semaphore::new(THREADS)),
-            places: Semaphore::new(WAITING),
+impl ShortReadScheduler {
+    pub(crate) fn new() -> Arc<ShortReadScheduler> {
+        Arc::new(ShortReadScheduler {
+            fast_reads_needed: AtomicU32::new(0),
+            threads: Arc::new(Semaphore::new(MAX_OFFLOADED_READS)),
+            waiters: Semaphore::new(MAX_WAITERS),
         })
     }
 
     /// Returns whether the next read may run on a thread that must not block.
-    pub(crate) fn are_quick(&self) -> bool {
-        self.missing.load(Ordering::Relaxed) == 0
+    pub(crate) fn can_run_inline(&self) -> bool {
+        self.fast_reads_needed.load(Ordering::Relaxed) == 0
     }
 
     /// Runs a short read on the current thread, and records its duration.
-    pub(crate) fn here<T>(&self, read: impl FnOnce() -> T) -> T {
+    pub(crate) fn run_inline<T>(&self, read: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let found = read();
-        self.note(begun.elapsed(), has_read_from_disk);
+        self.record(begun.elapsed(), has_read_from_disk);
         found
     }
 
     /// Runs a short read on a blocking thread.
-    pub(crate) async fn elsewhere<T: Send + 'static>(
-        self: &Arc<ShortReads>,
+    pub(crate) async fn run_offloaded<T: Send + 'static>(
+        self: &Arc<ShortReadScheduler>,
         read: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<Result<T, Status>, Full> {
-        let _place = self.places.try_acquire().map_err(|_| Full)?;
-        let thread = self.threads.clone().acquire_owned().await.map_err(|_closed| Full)?;
+    ) -> Result<Result<T, Status>, QueueFullError> {
+        let _place = self.waiters.try_acquire().map_err(|_| QueueFullError)?;
+        let thread = self.threads.clone().acquire_owned().await.map_err(|_closed| QueueFullError)?;
         let reads = self.clone();
         let read = move || {
             // If the client disconnects, the read still runs to its end.
             let _thread = thread;
-            reads.here(read)
+            reads.run_inline(read)
         };
-        Ok(aside(read).await)
+        Ok(run_blocking(read).await)
     }
 
     /// Records the duration of a read and, if it was slow, whether the disk was the reason.
-    fn note(&self, took: Duration, from_disk: impl FnOnce() -> bool) {
-        if took >= SLOW && from_disk() {
-            self.missing.store(QUICK, Ordering::Relaxed);
-        } else if !self.are_quick() {
-            let one_less = |missing: u32| missing.checked_sub(1);
+    fn record(&self, took: Duration, from_disk: impl FnOnce() -> bool) {
+        if took >= SLOW_READ_THRESHOLD && from_disk() {
+            self.fast_reads_needed.store(FAST_READS_TO_RECOVER, Ordering::Relaxed);
+        } else if !self.can_run_inline() {
+            let one_less = |fast_reads_needed: u32| fast_reads_needed.checked_sub(1);
             // This fails if another thread has already counted down to 0.
             let _ = self
-                .missing
+                .fast_reads_needed
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less);
         }
     }
@@ -108,51 +108,51 @@ fn bytes_from_disk() -> Option<u64> {
 mod tests {
     use super::*;
 
-    const INSTANT: Duration = Duration::from_micros(20);
+    const FAST_READ: Duration = Duration::from_micros(20);
 
     #[test]
     fn after_a_slow_disk_read_reads_are_offloaded_until_enough_were_fast() {
-        let reads = ShortReads::new();
-        assert!(reads.are_quick());
-        reads.note(SLOW, || true);
-        for _ in 1..QUICK {
-            reads.note(INSTANT, || true);
-            assert!(!reads.are_quick());
+        let reads = ShortReadScheduler::new();
+        assert!(reads.can_run_inline());
+        reads.record(SLOW_READ_THRESHOLD, || true);
+        for _ in 1..FAST_READS_TO_RECOVER {
+            reads.record(FAST_READ, || true);
+            assert!(!reads.can_run_inline());
         }
         // Another slow read restarts the count.
-        reads.note(SLOW, || true);
-        for _ in 0..QUICK {
-            assert!(!reads.are_quick());
-            reads.note(INSTANT, || true);
+        reads.record(SLOW_READ_THRESHOLD, || true);
+        for _ in 0..FAST_READS_TO_RECOVER {
+            assert!(!reads.can_run_inline());
+            reads.record(FAST_READ, || true);
         }
-        assert!(reads.are_quick());
-        reads.note(INSTANT, || true);
-        assert!(reads.are_quick());
+        assert!(reads.can_run_inline());
+        reads.record(FAST_READ, || true);
+        assert!(reads.can_run_inline());
     }
 
     #[test]
     fn a_busy_cpu_does_not_cause_offloading() {
-        let reads = ShortReads::new();
-        reads.note(100 * SLOW, || false);
-        assert!(reads.are_quick());
+        let reads = ShortReadScheduler::new();
+        reads.record(100 * SLOW_READ_THRESHOLD, || false);
+        assert!(reads.can_run_inline());
     }
 
     #[tokio::test]
     async fn an_offloaded_read_blocks_no_task_and_a_full_queue_rejects_reads() {
-        let reads = ShortReads::new();
+        let reads = ShortReadScheduler::new();
         let (go, wait) = std::sync::mpsc::sync_channel::<()>(0);
         // The runtime has only one thread. If the read ran inline, nothing could unblock it.
         let other = reads.clone();
-        let waiting = tokio::spawn(async move { other.elsewhere(move || wait.recv()).await });
-        while reads.threads.available_permits() == THREADS {
+        let waiting = tokio::spawn(async move { other.run_offloaded(move || wait.recv()).await });
+        while reads.threads.available_permits() == MAX_OFFLOADED_READS {
             tokio::task::yield_now().await;
         }
         drop(go);
         let ended = waiting.await.expect("no panic").expect("a place").expect("a thread");
         assert!(ended.is_err());
 
-        let all = u32::try_from(WAITING).expect("it is small");
-        let _all = reads.places.try_acquire_many(all).expect("all places are free");
-        assert!(reads.elsewhere(|| ()).await.is_err());
+        let all = u32::try_from(MAX_WAITERS).expect("it is small");
+        let _all = reads.waiters.try_acquire_many(all).expect("all places are free");
+        assert!(reads.run_offloaded(|| ()).await.is_err());
     }
 }

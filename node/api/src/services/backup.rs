@@ -17,16 +17,16 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::maintenance::{BLOB, origin};
-use crate::error::of_unread;
+use super::maintenance::{MAX_BLOB_BYTES, origin};
+use crate::error::from_state_error;
 use crate::{Api, ETCD_VERSION};
 
 /// The approximate amount of memory used for sorting rows.
-const MEMORY: usize = 16 << 20;
+const SORT_BUFFER_BYTES: usize = 16 << 20;
 
 /// Returns whether the client wants Synod's own format. Released versions of Synod do not request it explicitly, but
 /// are recognised by their user agent.
-pub(crate) fn wants_own(metadata: &MetadataMap) -> bool {
+pub(crate) fn wants_native_format(metadata: &MetadataMap) -> bool {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
     metadata.contains_key(FORMAT_HEADER) || agent.is_some_and(|agent| agent.starts_with("tonic/"))
 }
@@ -51,7 +51,7 @@ impl Api {
         sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
     ) -> Result<Option<(PreparedBackup, Revision)>, Status> {
         let status = Api::status(self);
-        if !has_room(&status) {
+        if !has_disk_space(&status) {
             return Err(Status::resource_exhausted(
                 "synod: this member has too little disk space to sort an etcd backup: try another member, or use \
                  `synod snapshot save`",
@@ -59,23 +59,23 @@ impl Api {
         }
         // Enforce the reserve while sorting, because the uncompressed state may be far larger than the check above
         // assumes.
-        let reserve = DiskReserve::new(self.inner.store.folder(), status.disk.reserve_bytes);
-        let mut exporter = Exporter::new(reserve.dir(), MEMORY).with_reserve(&reserve);
+        let reserve = DiskReserve::new(self.inner.store.directory(), status.disk.reserve_bytes);
+        let mut exporter = Exporter::new(reserve.dir(), SORT_BUFFER_BYTES).with_reserve(&reserve);
         let (mut verifier, mut failure) = (SnapshotVerifier::new(), None);
         let read = self.inner.store.snapshot(origin(&status), &mut |_, piece| {
             let taken = verifier.take(&piece, &mut |key, value| exporter.row(key, value));
             failure = taken.err();
             failure.is_none() && !sender.is_closed()
         });
-        read.map_err(|unread| of_unread(unread, &status))?;
+        read.map_err(|unread| from_state_error(unread, &status))?;
         if let Some(error) = failure {
-            return Err(unsorted(&error));
+            return Err(backup_error(&error));
         }
         let Some(summary) = verifier.summary() else {
             return Ok(None);
         };
         let progress = summary.header.progress;
-        let (layout, _) = exporter.finish(progress).map_err(|error| unsorted(&error))?;
+        let (layout, _) = exporter.finish(progress).map_err(|error| backup_error(&error))?;
         Ok(Some((layout, progress.revision)))
     }
 
@@ -85,14 +85,14 @@ impl Api {
         revision: Revision,
         sender: &mpsc::Sender<Result<SnapshotResponse, Status>>,
     ) -> Result<(), Status> {
-        let mut blobs = Blobs {
+        let mut blobs = BlobWriter {
             sender,
             header: self.header(revision),
-            left: layout.len(),
+            remaining: layout.len(),
             blob: BytesMut::new(),
         };
         match layout.write(&mut blobs).and_then(|()| blobs.flush()) {
-            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(unsorted(&error)),
+            Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(backup_error(&error)),
             _ => Ok(()),
         }
     }
@@ -100,32 +100,32 @@ impl Api {
 
 /// Returns whether the disk has space for a copy of the state in addition to the reserve. Only the compressed size is
 /// known, so twice that size is required.
-fn has_room(status: &NodeStatus) -> bool {
+fn has_disk_space(status: &NodeStatus) -> bool {
     let disk = status.disk;
     let room = disk.free_bytes.saturating_sub(disk.reserve_bytes);
     disk.enough && (disk.total_bytes == 0 || room / 2 >= status.store_live_bytes)
 }
 
 /// Converts an error that is caused by the disk or by a corrupt state. The scrub will also find such corruption.
-fn unsorted(error: &dyn std::fmt::Display) -> Status {
+fn backup_error(error: &dyn std::fmt::Display) -> Status {
     Status::unavailable(format!("synod: failed to create the backup: {error}"))
 }
 
 /// A writer that sends its bytes as `SnapshotResponse` messages of equal size.
-struct Blobs<'s> {
+struct BlobWriter<'s> {
     sender: &'s mpsc::Sender<Result<SnapshotResponse, Status>>,
     header: ResponseHeader,
     /// The number of bytes that have not been sent yet.
-    left: u64,
+    remaining: u64,
     blob: BytesMut,
 }
 
-impl Blobs<'_> {
+impl BlobWriter<'_> {
     fn send(&mut self, blob: Bytes) -> io::Result<()> {
-        self.left -= blob.len() as u64;
+        self.remaining -= blob.len() as u64;
         let response = SnapshotResponse {
             header: Some(self.header),
-            remaining_bytes: self.left,
+            remaining_bytes: self.remaining,
             blob,
             version: ETCD_VERSION.to_owned(),
         };
@@ -134,11 +134,11 @@ impl Blobs<'_> {
     }
 }
 
-impl Write for Blobs<'_> {
+impl Write for BlobWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.blob.extend_from_slice(bytes);
-        while self.blob.len() >= BLOB {
-            let blob = self.blob.split_to(BLOB).freeze();
+        while self.blob.len() >= MAX_BLOB_BYTES {
+            let blob = self.blob.split_to(MAX_BLOB_BYTES).freeze();
             self.send(blob)?;
         }
         Ok(bytes.len())

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::Api;
 
-const LOCKED: &str = "the keyspace has authentication enabled, and this node has no admin token. Set operators.token_file and pass --token-file, \
+const TOKEN_REQUIRED_MESSAGE: &str = "the keyspace has authentication enabled, and this node has no admin token. Set operators.token_file and pass --token-file, \
                       or save the keyspace through its client endpoint with --user\n";
 
 #[derive(Deserialize)]
@@ -36,7 +36,7 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
         // The first chunk fixes the snapshot's state, so the check below sees an auth state that is at least as new.
         let first = pieces.recv().await;
         if !has_token && api.check_logged_in().is_err() {
-            return Err((StatusCode::FORBIDDEN, LOCKED.to_owned()));
+            return Err((StatusCode::FORBIDDEN, TOKEN_REQUIRED_MESSAGE.to_owned()));
         }
         let blobs = iter(first).chain(ReceiverStream::new(pieces));
         Ok(Body::from_stream(blobs.map_ok(|response| response.blob)))
@@ -47,9 +47,9 @@ pub fn backup_page(api: Api, has_token: bool) -> MethodRouter {
 impl Api {
     async fn backup(&self, query: &BackupQuery) -> Result<Receiver<Result<SnapshotResponse, Status>>, Status> {
         if !query.serializable {
-            self.barrier(self.inner.default_deadline).await?;
+            self.read_barrier(self.inner.default_deadline).await?;
         }
-        self.state_is_whole()?;
+        self.check_state_readable()?;
         if let Some(take_over) = &self.status().take_over {
             let reason = format!("this keyspace is not open, so save the old etcd instead: {take_over}");
             return Err(Status::failed_precondition(reason));

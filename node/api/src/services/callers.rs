@@ -7,28 +7,28 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long a client counts as recent after its last call.
-const LATELY: Duration = Duration::from_secs(60);
+const RECENT_WINDOW: Duration = Duration::from_secs(60);
 
 /// The maximum number of tracked addresses.
-const MOST: usize = 1000;
+const MAX_CLIENTS: usize = 1000;
 
 /// The time of each client's last call. Clones share the same map.
 #[derive(Clone, Default)]
-pub struct Callers(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
+pub struct RecentClients(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
 
-impl Callers {
-    pub(crate) fn note(&self, client: IpAddr) {
+impl RecentClients {
+    pub(crate) fn record(&self, client: IpAddr) {
         let mut calls = self.calls();
-        if calls.len() < MOST || calls.contains_key(&client) {
+        if calls.len() < MAX_CLIENTS || calls.contains_key(&client) {
             calls.insert(client, Instant::now());
         }
     }
 
     /// Returns the addresses of the clients that called within the last minute.
     #[must_use]
-    pub fn lately(&self) -> Vec<IpAddr> {
+    pub fn addresses(&self) -> Vec<IpAddr> {
         let mut calls = self.calls();
-        calls.retain(|_, last| last.elapsed() < LATELY);
+        calls.retain(|_, last| last.elapsed() < RECENT_WINDOW);
         calls.keys().copied().collect()
     }
 

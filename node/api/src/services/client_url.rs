@@ -5,35 +5,35 @@ use status::NodeStatus;
 use tonic::Request;
 
 use crate::Api;
-use crate::context::Reached;
-use crate::context::host::{host_of, label};
+use crate::context::ConnectionInfo;
+use crate::context::host::{host_of, find_subdomain};
 
 /// The host of a request, stored as a request extension.
 #[derive(Clone)]
-pub(crate) struct Called(String);
+pub(crate) struct RequestHost(String);
 
-impl Called {
+impl RequestHost {
     /// Stores the request's host in its extensions, where the service can read it.
-    pub(crate) fn noted<B>(mut request: http::Request<B>) -> http::Request<B> {
+    pub(crate) fn attach<B>(mut request: http::Request<B>) -> http::Request<B> {
         let host = host_of(&request).to_owned();
-        request.extensions_mut().insert(Called(host));
+        request.extensions_mut().insert(RequestHost(host));
         request
     }
 }
 
 /// How clients address a keyspace other than `default`, according to this node's current settings.
 #[derive(Debug)]
-pub struct Further {
+pub struct KeyspaceUrls {
     /// The domain under which keyspaces have their host names.
     pub domain: Option<String>,
     /// The keyspace's URL in that domain.
     pub url: Option<String>,
 }
 
-impl Further {
+impl KeyspaceUrls {
     /// Returns the member's URL if an administrator has set one, or else an empty string. Earlier versions stored the
     /// URL at the time of creation in the first configuration, so that URL is ignored.
-    fn given<'m>(member: &'m quorum::Member, genesis: Option<&Proposal>) -> &'m str {
+    fn configured_url<'m>(member: &'m quorum::Member, genesis: Option<&Proposal>) -> &'m str {
         let mut initial_members = genesis.iter().flat_map(|genesis| &genesis.members);
         if initial_members.any(|initial| initial.client_url == member.client_url) {
             ""
@@ -45,27 +45,27 @@ impl Further {
 
 /// How a client reached this node, from which URLs for that client are derived.
 #[derive(Debug, Default)]
-pub(super) struct Way {
-    reached: Option<Reached>,
+pub(super) struct ClientRoute {
+    connection: Option<ConnectionInfo>,
     /// The request's host name, if it names the keyspace.
     name: Option<String>,
     /// The keyspace's URL for clients whose host does not name the keyspace.
-    usual: Option<String>,
+    default_url: Option<String>,
 }
 
-impl Way {
+impl ClientRoute {
     /// Returns the URL for a member without `client_url`. For this node, it is the address that the client dialled. For
     /// another node, it is that node's host with the same port. Two nodes on one machine cannot share a port, so such a
     /// node gets no URL. A client that named its keyspace gets that name for all members, because an IP address would
     /// select `default`.
     fn url(&self, me: Option<&quorum::Member>, other: &quorum::Member) -> Option<String> {
-        let Reached { at, encrypted, .. } = self.reached?;
+        let ConnectionInfo { local: at, encrypted, .. } = self.connection?;
         let scheme = if encrypted { "https" } else { "http" };
         if let Some(name) = &self.name {
             return Some(format!("{scheme}://{name}:{}", at.port()));
         }
-        if self.usual.is_some() {
-            return self.usual.clone();
+        if self.default_url.is_some() {
+            return self.default_url.clone();
         }
         let host = |member: &quorum::Member| member.address.rsplit_once(':').map(|(host, _)| host.to_owned());
         if me.is_some_and(|me| me.node == other.node) {
@@ -77,15 +77,15 @@ impl Way {
 }
 
 impl Api {
-    pub(super) fn way<T>(&self, request: &Request<T>) -> Way {
+    pub(super) fn client_route<T>(&self, request: &Request<T>) -> ClientRoute {
         let extensions = request.extensions();
-        let further = self.further.as_deref();
+        let further = self.keyspace_urls.as_deref();
         let domain = further.and_then(|further| further.domain.as_deref());
-        let called = extensions.get::<Called>().zip(domain);
-        Way {
-            reached: extensions.get().copied(),
-            name: called.and_then(|(Called(host), domain)| Some(format!("{}.{domain}", label(host, domain)?))),
-            usual: further.and_then(|further| further.url.clone()),
+        let called = extensions.get::<RequestHost>().zip(domain);
+        ClientRoute {
+            connection: extensions.get().copied(),
+            name: called.and_then(|(RequestHost(host), domain)| Some(format!("{}.{domain}", find_subdomain(host, domain)?))),
+            default_url: further.and_then(|further| further.url.clone()),
         }
     }
 
@@ -95,10 +95,10 @@ impl Api {
         known: &quorum::Member,
         configuration: &Configuration,
         status: &NodeStatus,
-        route: &Way,
+        route: &ClientRoute,
     ) -> Option<String> {
-        let given = match self.further {
-            Some(_) => Further::given(known, status.genesis.as_ref()),
+        let given = match self.keyspace_urls {
+            Some(_) => KeyspaceUrls::configured_url(known, status.genesis.as_ref()),
             None => &known.client_url,
         };
         match given {
@@ -128,29 +128,29 @@ mod tests {
         };
         let (me, other, neighbour) = (member(1, "a:7400"), member(2, "b:7400"), member(3, "a:7401"));
         let at = "10.1.0.1:2379".parse().expect("an address");
-        let reached = Some(Reached {
-            from: at,
-            at,
+        let reached = Some(ConnectionInfo {
+            remote: at,
+            local: at,
             encrypted: true,
         });
-        let route = Way {
-            reached,
-            ..Way::default()
+        let route = ClientRoute {
+            connection: reached,
+            ..ClientRoute::default()
         };
         let url = |member| route.url(Some(&me), member);
         assert_eq!(url(&me).as_deref(), Some("https://10.1.0.1:2379"));
         assert_eq!(url(&other).as_deref(), Some("https://b:2379"));
         assert_eq!(url(&neighbour), None);
-        let named = Way {
-            reached,
+        let named = ClientRoute {
+            connection: reached,
             name: Some("orders.synod.example".to_owned()),
-            usual: Some("http://orders.synod.example:1".to_owned()),
+            default_url: Some("http://orders.synod.example:1".to_owned()),
         };
         for member in [&me, &other, &neighbour] {
             let url = named.url(Some(&me), member);
             assert_eq!(url.as_deref(), Some("https://orders.synod.example:2379"));
         }
-        assert_eq!(Way::default().url(Some(&me), &me), None);
+        assert_eq!(ClientRoute::default().url(Some(&me), &me), None);
     }
 
     #[test]
@@ -158,8 +158,8 @@ mod tests {
         let text = "[[member]]\nnode = 1\nname = \"a\"\nregion = \"r\"\naddress = \"a:1\"\nclient_url = \"http://orders.old:2379\"";
         let genesis: Proposal = toml::from_str(text).expect("a proposal");
         let mut member = genesis.members[0].clone();
-        assert_eq!(Further::given(&member, Some(&genesis)), "");
+        assert_eq!(KeyspaceUrls::configured_url(&member, Some(&genesis)), "");
         member.client_url = "https://balancer".to_owned();
-        assert_eq!(Further::given(&member, Some(&genesis)), "https://balancer");
+        assert_eq!(KeyspaceUrls::configured_url(&member, Some(&genesis)), "https://balancer");
     }
 }

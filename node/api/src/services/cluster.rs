@@ -29,28 +29,28 @@ use storage::machine::Revision;
 use tonic::{Request, Response, Status};
 use tracing::warn;
 
-use super::client_url::Way;
+use super::client_url::ClientRoute;
 use crate::Api;
-use crate::error::of_failure;
+use crate::error::from_failure;
 
 #[tonic::async_trait]
 impl Cluster for Api {
     async fn member_list(&self, request: Request<MemberListRequest>) -> Result<Response<MemberListResponse>, Status> {
-        let route = self.way(&request);
+        let route = self.client_route(&request);
         let (deadline, request) = self.admit(request)?;
         if request.linearizable {
-            self.barrier(deadline).await?;
+            self.read_barrier(deadline).await?;
         }
-        let members = self.members(&self.newest()?, route);
+        let members = self.members(&self.latest_configuration()?, route);
         // etcd's membership responses carry no revision.
         let header = Some(self.header(Revision(0)));
         Ok(Response::new(MemberListResponse { header, members }))
     }
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Result<Response<MemberAddResponse>, Status> {
-        let route = self.way(&request);
+        let route = self.client_route(&request);
         let (deadline, request) = self.admit(request)?;
-        let peer = Peer::parse(&request.peer_ur_ls)?;
+        let peer = PeerUrl::parse(&request.peer_ur_ls)?;
         let (changed, node) = self
             .change(deadline, ChangeKind::Add, |proposal| {
                 let taken = |address: &str| proposal.members.iter().any(|member| member.address == address);
@@ -61,7 +61,7 @@ impl Cluster for Api {
                 let node = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
                 let life = Incarnation(proposal.epoch.0);
                 let role = if request.is_learner { Role::Learner } else { Role::Voter };
-                let member = peer.member(node, life, role, &proposal.members)?;
+                let member = peer.to_member(node, life, role, &proposal.members)?;
                 proposal.members.push(member);
                 Ok(node)
             })
@@ -79,11 +79,11 @@ impl Cluster for Api {
         &self,
         request: Request<MemberRemoveRequest>,
     ) -> Result<Response<MemberRemoveResponse>, Status> {
-        let route = self.way(&request);
+        let route = self.client_route(&request);
         let (deadline, request) = self.admit(request)?;
         let (changed, ()) = self
             .change(deadline, ChangeKind::Other, |proposal| {
-                find(proposal, request.id)?;
+                find_member(proposal, request.id)?;
                 proposal.members.retain(|member| member.node.0 != request.id);
                 Ok(())
             })
@@ -98,12 +98,12 @@ impl Cluster for Api {
         &self,
         request: Request<MemberUpdateRequest>,
     ) -> Result<Response<MemberUpdateResponse>, Status> {
-        let route = self.way(&request);
+        let route = self.client_route(&request);
         let (deadline, request) = self.admit(request)?;
-        let peer = Peer::parse(&request.peer_ur_ls)?;
+        let peer = PeerUrl::parse(&request.peer_ur_ls)?;
         let (changed, ()) = self
             .change(deadline, ChangeKind::Other, |proposal| {
-                let member = find(proposal, request.id)?;
+                let member = find_member(proposal, request.id)?;
                 member.address.clone_from(&peer.address);
                 for (value, new) in [
                     (&mut member.region, &peer.region),
@@ -127,11 +127,11 @@ impl Cluster for Api {
         &self,
         request: Request<MemberPromoteRequest>,
     ) -> Result<Response<MemberPromoteResponse>, Status> {
-        let route = self.way(&request);
+        let route = self.client_route(&request);
         let (deadline, request) = self.admit(request)?;
         let (changed, ()) = self
             .change(deadline, ChangeKind::Promote, |proposal| {
-                let member = find(proposal, request.id)?;
+                let member = find_member(proposal, request.id)?;
                 if member.role != Role::Learner {
                     return Err(Status::failed_precondition(
                         "etcdserver: can only promote a learner member",
@@ -149,7 +149,7 @@ impl Cluster for Api {
 }
 
 impl Api {
-    fn members(&self, configuration: &Configuration, route: Way) -> Vec<Member> {
+    fn members(&self, configuration: &Configuration, route: ClientRoute) -> Vec<Member> {
         let status = self.status();
         let shown = |known: &quorum::Member| Member {
             id: known.node.0,
@@ -170,12 +170,12 @@ impl Api {
     }
 
     /// Returns the latest configuration that this node knows.
-    fn newest(&self) -> Result<Configuration, Status> {
+    fn latest_configuration(&self) -> Result<Configuration, Status> {
         let status = self.status();
-        let newest = status
+        let latest_configuration = status
             .newest()
             .ok_or_else(|| Status::unavailable("etcdserver: no leader"))?;
-        Configuration::new(newest.configuration.clone()).map_err(|faults| Status::internal(faults.to_string()))
+        Configuration::new(latest_configuration.configuration.clone()).map_err(|faults| Status::internal(faults.to_string()))
     }
 
     /// Applies `change` to the latest configuration, and returns the new configuration.
@@ -186,10 +186,10 @@ impl Api {
         change: impl FnOnce(&mut Proposal) -> Result<T, Status>,
     ) -> Result<(Configuration, T), Status> {
         // The barrier ensures that the change is based on the latest acknowledged configuration.
-        self.barrier(deadline).await?;
-        self.is_still_allowed()?;
-        let newest = self.newest()?;
-        let mut proposal = newest.proposal().clone();
+        self.read_barrier(deadline).await?;
+        self.check_auth_unchanged()?;
+        let latest_configuration = self.latest_configuration()?;
+        let mut proposal = latest_configuration.proposal().clone();
         proposal.epoch = Epoch(proposal.epoch.0 + 1);
         let output = change(&mut proposal)?;
         let configuration = Configuration::new(proposal).map_err(|faults| {
@@ -198,7 +198,7 @@ impl Api {
                  apply FILE"
             ))
         })?;
-        if let Some(risk) = new_region_risk(&newest, &configuration) {
+        if let Some(risk) = new_region_risk(&latest_configuration, &configuration) {
             return Err(Status::failed_precondition(format!(
                 "synod: {risk}; if that is accepted, use `synod member` or `synod quorum apply` with --accept-risk one-region"
             )));
@@ -209,7 +209,7 @@ impl Api {
             .reconfigure(configuration.clone(), RiskWaivers::NONE, deadline);
         match asked.await {
             Ok(_) => Ok((configuration, output)),
-            Err(failure) => Err(refusal(failure, kind, &self.status())),
+            Err(failure) => Err(change_error(failure, kind, &self.status())),
         }
     }
 }
@@ -223,7 +223,7 @@ enum ChangeKind {
 }
 
 /// Converts a failed change to etcd's matching error or, if there is none, to the reason and the next step.
-fn refusal(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Status {
+fn change_error(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Status {
     let advised = failure.with_advice(status);
     warn!(reason = %advised, "membership change failed");
     let own = format!("synod: {advised}");
@@ -257,7 +257,7 @@ fn refusal(failure: RequestError, kind: ChangeKind, status: &NodeStatus) -> Stat
             ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } => Status::unavailable(own),
             _ => Status::failed_precondition(own),
         },
-        failure => of_failure(failure, status),
+        failure => from_failure(failure, status),
     }
 }
 
@@ -271,7 +271,7 @@ fn has_started(member: &quorum::Member, status: &NodeStatus) -> bool {
         || status.member(member.node.0).is_some_and(heard)
 }
 
-fn find(proposal: &mut Proposal, id: u64) -> Result<&mut quorum::Member, Status> {
+fn find_member(proposal: &mut Proposal, id: u64) -> Result<&mut quorum::Member, Status> {
     let mut members = proposal.members.iter_mut();
     members
         .find(|member| member.node.0 == id)
@@ -280,15 +280,15 @@ fn find(proposal: &mut Proposal, id: u64) -> Result<&mut quorum::Member, Status>
 
 /// The attributes of a node that are parsed from its peer URL.
 #[derive(Debug, PartialEq)]
-struct Peer {
+struct PeerUrl {
     address: String,
     region: Option<String>,
     zone: Option<String>,
     name: Option<String>,
 }
 
-impl Peer {
-    fn parse(urls: &[String]) -> Result<Peer, Status> {
+impl PeerUrl {
+    fn parse(urls: &[String]) -> Result<PeerUrl, Status> {
         let [url] = urls else {
             return Err(Status::invalid_argument(
                 "synod: a member has one peer URL: write only one, as in http://HOST:PORT?region=REGION",
@@ -302,7 +302,7 @@ impl Peer {
         };
         let rest = url.split_once("://").map_or(url.as_str(), |(_, rest)| rest);
         let (address, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let mut peer = Peer {
+        let mut peer = PeerUrl {
             address: trimmed(address).trim_end_matches('/').to_owned(),
             region: None,
             zone: None,
@@ -324,14 +324,14 @@ impl Peer {
     }
 
     /// Builds the new member. The `present` members determine the default region.
-    fn member(
+    fn to_member(
         &self,
         node: NodeId,
         incarnation: Incarnation,
         role: Role,
         present: &[quorum::Member],
     ) -> Result<quorum::Member, Status> {
-        let regions: BTreeSet<&str> = present.iter().map(|member| member.region.as_str()).collect();
+        let regions: BTreeSet<&str> = present.iter().map(|to_member| to_member.region.as_str()).collect();
         let region = match (&self.region, &Vec::from_iter(regions)[..]) {
             (Some(named), _) => named.clone(),
             (None, [only]) => (*only).to_owned(),
@@ -359,15 +359,15 @@ impl Peer {
 mod tests {
     use super::*;
 
-    fn parse(url: &str) -> Result<Peer, Status> {
-        Peer::parse(&[url.to_owned()])
+    fn parse(url: &str) -> Result<PeerUrl, Status> {
+        PeerUrl::parse(&[url.to_owned()])
     }
 
     #[test]
     fn a_new_member_counts_as_unstarted_until_it_connects() {
         let peer = parse("http://b:7400?region=eu&name=b").expect("good");
         let newcomer = peer
-            .member(NodeId(4), Incarnation(3), Role::Learner, &[])
+            .to_member(NodeId(4), Incarnation(3), Role::Learner, &[])
             .expect("a region");
         let mut status = NodeStatus {
             members: vec![MemberStatus {
@@ -385,7 +385,7 @@ mod tests {
     fn a_peer_url_carries_region_zone_and_name() {
         let peer = parse("http://10.2.0.3:7400?region=eu-west-1&name=eu-3").expect("good");
         let member = peer
-            .member(NodeId(6), Incarnation(3), Role::Learner, &[])
+            .to_member(NodeId(6), Incarnation(3), Role::Learner, &[])
             .expect("it has a region");
         assert_eq!(
             (member.address.as_str(), member.region.as_str()),
@@ -393,7 +393,7 @@ mod tests {
         );
         assert_eq!((member.zone.as_str(), member.name.as_str()), ("eu-west-1", "eu-3"));
         let plain = parse("http://10.2.0.3:7400").expect("as etcdctl sends it");
-        let beside = |present: &[quorum::Member]| plain.member(NodeId(7), Incarnation(4), Role::Voter, present);
+        let beside = |present: &[quorum::Member]| plain.to_member(NodeId(7), Incarnation(4), Role::Voter, present);
         let added = beside(&[member.clone(), member.clone()]).expect("one region");
         assert_eq!(added.region, "eu-west-1");
         let elsewhere = quorum::Member {
@@ -409,6 +409,6 @@ mod tests {
         for bad in ["http://h:1?colour=red", "http://h:1?region"] {
             assert!(parse(bad).is_err(), "{bad}");
         }
-        assert!(Peer::parse(&[]).is_err());
+        assert!(PeerUrl::parse(&[]).is_err());
     }
 }

@@ -11,7 +11,7 @@ use storage::machine::{
 };
 use tonic::Status;
 
-use crate::error::of_kv;
+use crate::error::from_kv_error;
 
 /// The maximum nesting depth of transactions. The limit on operations forbids deeper nesting anyway.
 const MAX_DEPTH: usize = 128;
@@ -61,7 +61,7 @@ pub(crate) fn txn(request: wire::TxnRequest) -> Result<Txn, Status> {
 }
 
 fn nested_txn(request: wire::TxnRequest, depth: usize) -> Result<Txn, Status> {
-    let depth = depth.checked_sub(1).ok_or_else(|| of_kv(KvError::TooManyOps))?;
+    let depth = depth.checked_sub(1).ok_or_else(|| from_kv_error(KvError::TooManyOps))?;
     Ok(Txn {
         compare: request.compare.into_iter().map(compare).collect::<Result<_, _>>()?,
         success: request
@@ -79,12 +79,12 @@ fn nested_txn(request: wire::TxnRequest, depth: usize) -> Result<Txn, Status> {
 
 fn op(request: wire::RequestOp, depth: usize) -> Result<Op, Status> {
     Ok(match request.request {
-        Some(Request::RequestRange(request)) => Op::Range(range(request).map_err(of_kv)?),
+        Some(Request::RequestRange(request)) => Op::Range(range(request).map_err(from_kv_error)?),
         Some(Request::RequestPut(request)) => Op::Put(put(request)),
         Some(Request::RequestDeleteRange(request)) => Op::DeleteRange(delete_range(request)),
         Some(Request::RequestTxn(request)) => Op::Txn(nested_txn(request, depth)?),
         // etcd returns this error for an empty operation.
-        None => return Err(of_kv(KvError::KeyNotFound)),
+        None => return Err(from_kv_error(KvError::KeyNotFound)),
     })
 }
 

@@ -15,11 +15,11 @@ use storage::machine::{Op, Put, Revision, Txn};
 use tonic::{Request, Response, Status};
 
 use super::convert::key_value;
-use super::lock_queue::{Leaving, came_to_be};
+use super::lock_queue::{DequeueGuard, created_at};
 use super::open_stream::needs_leader;
 use crate::Api;
 
-type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
+type LeaderStream = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Election for Api {
@@ -33,14 +33,14 @@ impl Election for Api {
             lease: place.lease,
         };
         // If the client is already a candidate, update its value.
-        if place.found.as_ref().is_some_and(|found| found.value != value) {
-            self.say(&leader, value, deadline).await?;
+        if place.existing.as_ref().is_some_and(|found| found.value != value) {
+            self.update_candidate(&leader, value, deadline).await?;
         }
-        let leaving = Leaving::new(self, &place, deadline);
-        let Some(revision) = self.comes_first(&place).await? else {
+        let leaving = DequeueGuard::new(self, &place, deadline);
+        let Some(revision) = self.wait_until_first(&place).await? else {
             return Err(Status::unknown("election: session is expired"));
         };
-        leaving.stay();
+        leaving.disarm();
         Ok(Response::new(CampaignResponse {
             header: Some(self.header(revision)),
             leader: Some(leader),
@@ -49,8 +49,8 @@ impl Election for Api {
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Result<Response<ProclaimResponse>, Status> {
         let (deadline, ProclaimRequest { leader, value }) = self.admit(request)?;
-        let leader = named(leader)?;
-        let revision = self.say(&leader, value, deadline).await?;
+        let leader = require_leader_key(leader)?;
+        let revision = self.update_candidate(&leader, value, deadline).await?;
         Ok(Response::new(ProclaimResponse {
             header: Some(self.header(revision)),
         }))
@@ -58,9 +58,9 @@ impl Election for Api {
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderResponse>, Status> {
         let (deadline, LeaderRequest { name }) = self.admit(request)?;
-        self.barrier(deadline).await?;
+        self.read_barrier(deadline).await?;
         let (leader, revision) = self.first_in_queue(&name).await?;
-        self.may_tell()?;
+        self.check_may_respond()?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(LeaderResponse {
             header: Some(self.header(revision)),
@@ -68,14 +68,14 @@ impl Election for Api {
         }))
     }
 
-    type ObserveStream = Leaders;
+    type ObserveStream = LeaderStream;
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<Leaders>, Status> {
-        let mut auth = self.standing_in_queue(&request, &request.get_ref().name);
+    async fn observe(&self, request: Request<LeaderRequest>) -> Result<Response<LeaderStream>, Status> {
+        let mut auth = self.stream_auth_for_observer(&request, &request.get_ref().name);
         let needs_leader = needs_leader(request.metadata());
         let (deadline, LeaderRequest { name }) = self.admit(request)?;
-        self.barrier(deadline).await?;
-        self.may_tell()?;
+        self.read_barrier(deadline).await?;
+        self.check_may_respond()?;
         // The key and modification revision of the last leader that was sent.
         let last_sent: Option<(Bytes, i64)> = None;
         let leaders = try_unfold((self.clone(), name, last_sent), |(api, name, last_sent)| async move {
@@ -83,7 +83,7 @@ impl Election for Api {
                 let (leader, revision) = api.first_in_queue(&name).await?;
                 let Some(leader) = leader.filter(|leader| last_sent != Some((leader.key.clone(), leader.mod_revision)))
                 else {
-                    api.queue_changed(&name, revision).await?;
+                    api.wait_for_queue_change(&name, revision).await?;
                     continue;
                 };
                 let last_sent = Some((leader.key.clone(), leader.mod_revision));
@@ -94,28 +94,28 @@ impl Election for Api {
                 return Ok(Some((response, (api, name, last_sent))));
             }
         });
-        let leaders = leaders.map(move |leader| auth.holds().and(leader));
+        let leaders = leaders.map(move |leader| auth.check().and(leader));
         Ok(Response::new(self.until_closed(leaders, needs_leader)))
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Result<Response<ResignResponse>, Status> {
         let (deadline, ResignRequest { leader }) = self.admit(request)?;
-        let LeaderKey { key, rev, .. } = named(leader)?;
-        let revision = self.leave(key, rev, deadline).await?;
+        let LeaderKey { key, rev, .. } = require_leader_key(leader)?;
+        let revision = self.dequeue(key, rev, deadline).await?;
         Ok(Response::new(ResignResponse {
             header: Some(self.header(revision)),
         }))
     }
 }
 
-fn named(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
+fn require_leader_key(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
     leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))
 }
 
 impl Api {
     /// Updates a candidate's value, if its key still exists.
-    async fn say(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
-        let turn = self.turn(RequestCost::Write(leader.key.len() + value.len()), deadline).await?;
+    async fn update_candidate(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
+        let turn = self.throttle(RequestCost::Write(leader.key.len() + value.len()), deadline).await?;
         let put = Put {
             key: leader.key.clone(),
             value,
@@ -126,11 +126,11 @@ impl Api {
             ..Put::default()
         };
         let txn = Txn {
-            compare: vec![came_to_be(&leader.key, leader.rev)],
+            compare: vec![created_at(&leader.key, leader.rev)],
             success: vec![Op::Put(put)],
             failure: vec![],
         };
-        let (revision, reply) = self.propose_plain(txn, turn.remaining).await?;
+        let (revision, reply) = self.propose_unmetered(txn, turn.remaining).await?;
         if reply.succeeded {
             Ok(revision)
         } else {

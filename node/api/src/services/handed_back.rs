@@ -9,36 +9,36 @@ use storage::machine::Revision;
 use tonic::Status;
 
 use crate::Api;
-use crate::error::ELSEWHERE;
+use crate::error::RETRY_NEXT_ENDPOINT;
 
 impl Api {
     /// Sends the client to its next endpoint if the applied state has been rolled back. After a read barrier, this
     /// covers every rollback that was acknowledged before the call.
-    pub(crate) fn check_not_handed_back(&self) -> Result<(), Status> {
+    pub(crate) fn check_not_rolled_back(&self) -> Result<(), Status> {
         let store = &self.inner.store;
-        let copied = self.further.as_ref().and_then(|_| store.copied());
+        let copied = self.keyspace_urls.as_ref().and_then(|_| store.copied());
         match copied {
-            Some(copied) if copied.is_rolled_back(&store.alarms()) => Err(Status::unavailable(ELSEWHERE)),
+            Some(copied) if copied.is_rolled_back(&store.alarms()) => Err(Status::unavailable(RETRY_NEXT_ENDPOINT)),
             _ => Ok(()),
         }
     }
 
     /// Returns whether this keyspace may have been migrated from etcd. A node that has not applied any write yet cannot
     /// rule that out.
-    pub(crate) fn may_be_handed_back(&self) -> bool {
+    pub(crate) fn may_be_rolled_back(&self) -> bool {
         let store = &self.inner.store;
         let is_migrated = || store.copied().is_some_and(|copied| copied.mirror.is_some());
-        self.further.is_some() && (store.revision() == Revision::FIRST || is_migrated())
+        self.keyspace_urls.is_some() && (store.revision() == Revision::FIRST || is_migrated())
     }
 
     /// Runs a read barrier before the backup of a migrated keyspace. Such a backup may be used for a rollback, so it
     /// must contain every acknowledged write. A partitioned node cannot know whether a rollback is in progress.
     pub(crate) async fn confirm_backup(&self, deadline: Duration) -> Result<(), Status> {
-        if !self.may_be_handed_back() {
+        if !self.may_be_rolled_back() {
             return Ok(());
         }
         // Do not return UNAVAILABLE, because etcdctl would then retry for minutes.
-        self.barrier(deadline).await.map_err(|refusal| {
+        self.read_barrier(deadline).await.map_err(|refusal| {
             Status::failed_precondition(format!(
                 "synod: no quorum confirms that this member has every acknowledged write ({}): try another member. If no member has a quorum, \
                  `synod snapshot save --keyspace NAME` saves this member's local state",

@@ -17,7 +17,7 @@ use crate::Api;
 use crate::descriptors::DESCRIPTOR_POOL;
 
 /// How often a health watch checks for a change.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 impl Health for Api {
@@ -25,7 +25,7 @@ impl Health for Api {
         if !is_known(&request.get_ref().service) {
             return Err(Status::not_found("unknown service"));
         }
-        Ok(Response::new(answer(self.health())))
+        Ok(Response::new(to_response(self.health())))
     }
 
     type WatchStream = BoxStream<'static, Result<HealthCheckResponse, Status>>;
@@ -40,7 +40,7 @@ impl Health for Api {
                 ServingStatus::ServiceUnknown
             }
         };
-        let responses = changes(probe).map(|status| Ok(answer(status)));
+        let responses = changes(probe).map(|status| Ok(to_response(status)));
         Ok(Response::new(self.until_closed(responses, false)))
     }
 }
@@ -60,13 +60,13 @@ fn is_known(service: &str) -> bool {
     service.is_empty() || DESCRIPTOR_POOL.get_service_by_name(service).is_some()
 }
 
-fn answer(status: ServingStatus) -> HealthCheckResponse {
+fn to_response(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
 /// Returns a stream of the current value of `probe`, followed by each change.
 fn changes(probe: impl Fn() -> ServingStatus + Send + 'static) -> impl Stream<Item = ServingStatus> + Send {
-    let mut rounds = interval(EVERY);
+    let mut rounds = interval(POLL_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     unfold((probe, rounds, None), |(probe, mut rounds, last)| async move {
         loop {

@@ -21,17 +21,17 @@ use storage::machine::Range;
 use crate::Api;
 
 /// How long a probe waits for a read. Clients of these endpoints rarely wait longer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The names of etcd's checks.
-const UNDAMAGED: &str = "data_corruption";
-const SERIALIZABLE: &str = "serializable_read";
-const LINEARIZABLE: &str = "linearizable_read";
-const VOTER: &str = "non_learner";
+const CORRUPTION_CHECK: &str = "data_corruption";
+const SERIALIZABLE_CHECK: &str = "serializable_read";
+const LINEARIZABLE_CHECK: &str = "linearizable_read";
+const NON_LEARNER_CHECK: &str = "non_learner";
 
 pub(crate) fn router(api: Api) -> Router {
     Router::new()
-        .route("/health", get(answer))
+        .route("/health", get(health))
         .route("/livez", get(livez))
         .route("/livez/{check}", get(livez))
         .route("/readyz", get(readyz))
@@ -41,11 +41,11 @@ pub(crate) fn router(api: Api) -> Router {
 
 /// Returns only the routes of etcd's individual checks. The admin port serves these too, but has its own `/readyz`,
 /// which needs no quorum.
-pub(crate) fn single_checks(api: Api) -> Router {
+pub(crate) fn individual_checks(api: Api) -> Router {
     let only = |name: &str| Some(Path(name.to_owned()));
-    let live = get(move |api, query| livez(api, only(SERIALIZABLE), query));
-    let mut router = Router::new().route(&format!("/livez/{SERIALIZABLE}"), live);
-    for name in [UNDAMAGED, SERIALIZABLE, LINEARIZABLE, VOTER] {
+    let live = get(move |api, query| livez(api, only(SERIALIZABLE_CHECK), query));
+    let mut router = Router::new().route(&format!("/livez/{SERIALIZABLE_CHECK}"), live);
+    for name in [CORRUPTION_CHECK, SERIALIZABLE_CHECK, LINEARIZABLE_CHECK, NON_LEARNER_CHECK] {
         let ready = get(move |api, query| readyz(api, only(name), query));
         router = router.route(&format!("/readyz/{name}"), ready);
     }
@@ -56,11 +56,11 @@ async fn livez(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) ->
     let asked = ProbeRequest::new(only, query);
     let status = api.status();
     let mut checks = live_checks(&status);
-    if asked.wants(SERIALIZABLE) {
+    if asked.wants(SERIALIZABLE_CHECK) {
         // A restart would not help a node that is replaying its journal or fetching a snapshot.
-        let has_state = status.recovered && api.state_is_whole().is_ok();
-        let read = if has_state { api.state_answers().await } else { Ok(()) };
-        checks.push((SERIALIZABLE, read));
+        let has_state = status.recovered && api.check_state_readable().is_ok();
+        let read = if has_state { api.check_local_read().await } else { Ok(()) };
+        checks.push((SERIALIZABLE_CHECK, read));
     }
     asked.respond(checks)
 }
@@ -73,50 +73,50 @@ async fn readyz(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) -
     checks.extend(api.awaited.as_ref().map(StartingKeyspaces::check));
     let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
     let undamaged = if corrupt { Err(ProbeError::Corrupt) } else { Ok(()) };
-    checks.push((UNDAMAGED, undamaged));
-    if asked.wants(SERIALIZABLE) {
-        checks.push((SERIALIZABLE, api.state_answers().await));
+    checks.push((CORRUPTION_CHECK, undamaged));
+    if asked.wants(SERIALIZABLE_CHECK) {
+        checks.push((SERIALIZABLE_CHECK, api.check_local_read().await));
     }
-    if asked.wants(LINEARIZABLE) {
-        checks.push((LINEARIZABLE, api.reads_succeed().await));
+    if asked.wants(LINEARIZABLE_CHECK) {
+        checks.push((LINEARIZABLE_CHECK, api.check_linearizable_read().await));
     }
     // Unlike in etcd, a learner serves all calls. It is therefore ready, and fails this check only when the check is
     // requested individually.
     if status.member(status.node).is_none_or(|member| member.voter) {
-        checks.push((VOTER, Ok(())));
+        checks.push((NON_LEARNER_CHECK, Ok(())));
     } else if asked.is_single() {
-        checks.push((VOTER, Err(ProbeError::Learner)));
+        checks.push((NON_LEARNER_CHECK, Err(ProbeError::Learner)));
     }
     asked.respond(checks)
 }
 
 impl Api {
     /// Checks that this node's local state can be read.
-    async fn state_answers(&self) -> Result<(), ProbeError> {
-        self.state_is_whole()?;
+    async fn check_local_read(&self) -> Result<(), ProbeError> {
+        self.check_state_readable()?;
         let any = Range {
             key: Bytes::from_static(&[0]),
             keys_only: true,
             ..Range::default()
         };
-        let read = self.answer(any, Some(Instant::now() + PATIENCE)).await;
+        let read = self.read_range(any, Some(Instant::now() + PROBE_TIMEOUT)).await;
         Ok(read.map(drop)?)
     }
 
     /// Checks that a linearizable read succeeds. Fails immediately if this node already knows that there is no leader
     /// or no quorum.
-    async fn reads_succeed(&self) -> Result<(), ProbeError> {
+    async fn check_linearizable_read(&self) -> Result<(), ProbeError> {
         let status = self.status();
         match status.leader {
             None => Err(ProbeError::NoLeader),
             Some(_) if !status.healthy => Err(ProbeError::NoQuorum),
-            Some(_) => Ok(self.barrier(PATIENCE).await?),
+            Some(_) => Ok(self.read_barrier(PROBE_TIMEOUT).await?),
         }
     }
 }
 
-async fn answer(State(api): State<Api>, Query(asked): Query<Vec<(String, String)>>) -> Response {
-    match fault(&api, &asked) {
+async fn health(State(api): State<Api>, Query(asked): Query<Vec<(String, String)>>) -> Response {
+    match unhealthy_reason(&api, &asked) {
         None => Json(json!({ "health": "true", "reason": "" })).into_response(),
         Some(reason) => {
             let page = Json(json!({ "health": "false", "reason": reason }));
@@ -125,7 +125,7 @@ async fn answer(State(api): State<Api>, Query(asked): Query<Vec<(String, String)
     }
 }
 
-fn fault(api: &Api, asked: &[(String, String)]) -> Option<String> {
+fn unhealthy_reason(api: &Api, asked: &[(String, String)]) -> Option<String> {
     let asks = |name: &str, value: &str| asked.iter().any(|(key, given)| key == name && given == value);
     let alarms = api.alarms_of(AlarmType::None);
     let mut alarms = alarms.iter().map(|alarm| alarm.alarm().as_str_name());

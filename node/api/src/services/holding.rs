@@ -21,24 +21,24 @@ use storage::machine::KvError;
 use tokio::time::timeout;
 use tonic::Status;
 
-use super::callers::Callers;
-use super::watch::LOOK;
+use super::callers::RecentClients;
+use super::watch::STREAM_CHECK_INTERVAL;
 use crate::Api;
 use crate::context::stopped;
-use crate::error::{ELSEWHERE, of_kv, without_state};
+use crate::error::{RETRY_NEXT_ENDPOINT, from_kv_error, state_unavailable};
 
-const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
+const LOGIN_PATH: &str = "/etcdserverpb.Auth/Authenticate";
 
-const MAINTENANCE: &str = "/etcdserverpb.Maintenance/";
+const MAINTENANCE_PREFIX: &str = "/etcdserverpb.Maintenance/";
 
 /// The only call that is served while a backup is being restored.
-const STATUS: &str = "/etcdserverpb.Maintenance/Status";
+const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
 
 /// The timeout for checking whether a restore has finished.
-const INQUIRY: Duration = Duration::from_secs(2);
+const RESTORE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The streams that are closed when there is no leader, if their client requires one.
-const STREAMS: [&str; 3] = [
+const LEADER_STREAM_PATHS: [&str; 3] = [
     "/etcdserverpb.Watch/Watch",
     "/etcdserverpb.Lease/LeaseKeepAlive",
     "/v3electionpb.Election/Observe",
@@ -46,40 +46,40 @@ const STREAMS: [&str; 3] = [
 
 /// A request extension that marks a request as having been delayed here.
 #[derive(Clone)]
-pub(crate) struct Held;
+pub(crate) struct DelayedMarker;
 
 impl Api {
     /// Returns the future that the call with this path must wait for, or `None` if the call can be served immediately.
-    pub(crate) fn hold(
+    pub(crate) fn admission_delay(
         &self,
         path: &str,
         needs_leader: bool,
     ) -> Option<impl Future<Output = Result<(), Status>> + Send + use<>> {
         let status = self.status();
-        let lacks_leader = (needs_leader || path == LOGIN) && !status.has_healthy_leader();
-        let needs_open = path != STATUS;
+        let lacks_leader = (needs_leader || path == LOGIN_PATH) && !status.has_healthy_leader();
+        let needs_open = path != STATUS_PATH;
         let redirects = (needs_open && status.take_over.is_some())
-            || (status.handed_back && path != LOGIN && !path.starts_with(MAINTENANCE));
+            || (status.handed_back && path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX));
         let is_closed = needs_open && status.restoring;
         if !lacks_leader && !redirects && !is_closed && self.is_restored() {
             return None;
         }
-        let (api, is_long_lived) = (self.clone(), path == LOGIN || STREAMS.contains(&path));
+        let (api, is_long_lived) = (self.clone(), path == LOGIN_PATH || LEADER_STREAM_PATHS.contains(&path));
         Some(async move {
             if redirects {
-                return Err(Status::unavailable(ELSEWHERE));
+                return Err(Status::unavailable(RETRY_NEXT_ENDPOINT));
             }
             let ready = async {
                 if lacks_leader {
-                    let since = if is_long_lived { api.last_led() } else { api.inner.begun };
-                    let is_led = api.finds_leader(since).await;
-                    if !is_led && is_long_lived && needs_leader && api.inner.led.borrow().is_none() {
+                    let since = if is_long_lived { api.leader_seen_at() } else { api.inner.created_at };
+                    let is_led = api.wait_for_leader(since).await;
+                    if !is_led && is_long_lived && needs_leader && api.inner.leader_seen_at.borrow().is_none() {
                         let reason =
                             "synod: this member has known no leader since its start: try again, or use another member";
                         return Err(Status::unavailable(reason));
                     }
                 }
-                api.restored().await?;
+                api.wait_until_restored().await?;
                 if needs_open { api.check_open().await } else { Ok(()) }
             };
             tokio::select! {
@@ -100,61 +100,61 @@ impl Api {
         let requests = &self.inner.requests;
         let learn = async {
             if requests.status().restoring {
-                let slot = requests.read_barrier(INQUIRY).await.map_or(u64::MAX, |slot| slot.0);
+                let slot = requests.read_barrier(RESTORE_CHECK_TIMEOUT).await.map_or(u64::MAX, |slot| slot.0);
                 requests
                     .wait_for_status(|status| !status.restoring || status.applied >= slot)
                     .await;
             }
         };
         // Without a quorum, the local state decides.
-        let _ = timeout(INQUIRY, learn).await;
+        let _ = timeout(RESTORE_CHECK_TIMEOUT, learn).await;
         let status = requests.status();
         match status.take_over {
-            Some(_) => Err(Status::unavailable(ELSEWHERE)),
-            None if status.restoring => Err(of_kv(KvError::Restoring)),
+            Some(_) => Err(Status::unavailable(RETRY_NEXT_ENDPOINT)),
+            None if status.restoring => Err(from_kv_error(KvError::Restoring)),
             None => Ok(()),
         }
     }
 
     /// Records a client's address if this keyspace is being migrated from a live etcd.
-    pub(crate) fn note_caller(&self, client: IpAddr) {
-        if self.further.is_some() && self.status().take_over.is_some() {
-            self.inner.callers.note(client);
+    pub(crate) fn record_client(&self, client: IpAddr) {
+        if self.keyspace_urls.is_some() && self.status().take_over.is_some() {
+            self.inner.recent_clients.record(client);
         }
     }
 
     /// Returns the clients that have called this keyspace during a live migration.
     #[must_use]
-    pub fn callers(&self) -> Callers {
-        self.inner.callers.clone()
+    pub fn recent_clients(&self) -> RecentClients {
+        self.inner.recent_clients.clone()
     }
 
     /// Records that there currently is a leader with a quorum.
-    pub(crate) fn note_leader(&self) {
-        self.inner.led.send_replace(Some(Instant::now()));
+    pub(crate) fn record_leader(&self) {
+        self.inner.leader_seen_at.send_replace(Some(Instant::now()));
     }
 
     /// Returns when there last was a leader with a quorum, up to [`STREAM_CHECK_INTERVAL`] too early. If there has been
     /// none, returns when this API was created.
-    pub(crate) fn last_led(&self) -> Instant {
-        self.inner.led.borrow().unwrap_or(self.inner.begun)
+    pub(crate) fn leader_seen_at(&self) -> Instant {
+        self.inner.leader_seen_at.borrow().unwrap_or(self.inner.created_at)
     }
 
     /// Waits for a leader and returns whether there is one. Gives up when open streams would, measured from `since`.
-    async fn finds_leader(&self, since: Instant) -> bool {
+    async fn wait_for_leader(&self, since: Instant) -> bool {
         let longest = self
             .watches
             .as_ref()
-            .map(|watches| watches.intervals().leaderless + LOOK);
+            .map(|watches| watches.intervals().leaderless + STREAM_CHECK_INTERVAL);
         let left = longest.map_or(Duration::ZERO, |longest| longest.saturating_sub(since.elapsed()));
         let led = self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader);
         timeout(left, led).await.is_ok()
     }
 
-    async fn restored(&self) -> Result<(), Status> {
-        let mut restored = self.inner.restored.clone();
-        let restored = timeout(self.inner.default_deadline, restored.wait_for(|restored| *restored));
-        let is_restored = restored.await.is_ok_and(|restored| restored.is_ok());
-        is_restored.then_some(()).ok_or_else(without_state)
+    async fn wait_until_restored(&self) -> Result<(), Status> {
+        let mut wait_until_restored = self.inner.restored.clone();
+        let wait_until_restored = timeout(self.inner.default_deadline, wait_until_restored.wait_for(|wait_until_restored| *wait_until_restored));
+        let is_restored = wait_until_restored.await.is_ok_and(|wait_until_restored| wait_until_restored.is_ok());
+        is_restored.then_some(()).ok_or_else(state_unavailable)
     }
 }

@@ -19,8 +19,8 @@ use tonic::{Request, Response, Status};
 
 use super::convert;
 use super::open_stream::needs_leader;
-use super::range_stream::Pieces;
-use crate::error::{of_failure, of_kv, of_read_failure, without_state};
+use super::range_stream::RangeChunkStream;
+use crate::error::{from_failure, from_kv_error, from_read_failure, state_unavailable};
 use crate::reads::reading::read_deadline;
 use crate::{Api, AppliedState, deadline};
 
@@ -34,7 +34,7 @@ fn is_serializable(txn: &TxnRequest) -> bool {
 }
 
 /// Returns the highest revision that a transaction's ranges request explicitly, or 0 if there is none.
-fn newest_asked(txn: &TxnRequest) -> i64 {
+fn max_requested_revision(txn: &TxnRequest) -> i64 {
     let asked = |op: &RequestOp| match &op.request {
         Some(Op::RequestRange(range)) => range.revision,
         _ => 0,
@@ -47,20 +47,20 @@ fn newest_asked(txn: &TxnRequest) -> i64 {
 impl Kv for Api {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let consistency = Consistency::of(request.get_ref().serializable);
-        self.measured(ClientOperation::Range, consistency, self.serve_range(request))
+        self.with_metrics(ClientOperation::Range, consistency, self.serve_range(request))
             .await
     }
 
-    type RangeStreamStream = Pieces;
+    type RangeStreamStream = RangeChunkStream;
 
-    async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<Pieces>, Status> {
+    async fn range_stream(&self, request: Request<RangeRequest>) -> Result<Response<RangeChunkStream>, Status> {
         let consistency = Consistency::of(request.get_ref().serializable);
-        self.measured(ClientOperation::Range, consistency, self.stream_range(request))
+        self.with_metrics(ClientOperation::Range, consistency, self.stream_range(request))
             .await
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        self.measured(ClientOperation::Put, Consistency::Linearizable, self.serve_put(request))
+        self.with_metrics(ClientOperation::Put, Consistency::Linearizable, self.serve_put(request))
             .await
     }
 
@@ -68,7 +68,7 @@ impl Kv for Api {
         &self,
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        self.measured(
+        self.with_metrics(
             ClientOperation::Delete,
             Consistency::Linearizable,
             self.serve_delete_range(request),
@@ -78,12 +78,12 @@ impl Kv for Api {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let consistency = Consistency::of(is_serializable(request.get_ref()));
-        self.measured(ClientOperation::Txn, consistency, self.serve_txn(request))
+        self.with_metrics(ClientOperation::Txn, consistency, self.serve_txn(request))
             .await
     }
 
     async fn compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
-        self.measured(
+        self.with_metrics(
             ClientOperation::Compact,
             Consistency::Linearizable,
             self.serve_compact(request),
@@ -97,15 +97,15 @@ impl Api {
         let until = read_deadline(request.metadata());
         let (deadline, request) = self.admit(request)?;
         let (serializable, asked) = (request.serializable, request.revision);
-        let range = convert::range(request).map_err(of_kv)?;
-        validate_range(&range).map_err(of_kv)?;
+        let range = convert::range(request).map_err(from_kv_error)?;
+        validate_range(&range).map_err(from_kv_error)?;
         let mut timer = self.timer("Range", range.key.len() + range.range_end.len());
-        let turn = self.turn(RequestCost::Read, deadline).await?;
+        let throttle = self.throttle(RequestCost::Read, deadline).await?;
         timer.enter(RequestStage::Consensus);
-        self.see(serializable, asked, turn.remaining).await?;
+        self.wait_for_read(serializable, asked, throttle.remaining).await?;
         timer.enter(RequestStage::Read);
-        let answer = self.answer(range, until).await?;
-        self.may_tell()?;
+        let answer = self.read_range(range, until).await?;
+        self.check_may_respond()?;
         Ok(answer)
     }
 
@@ -129,19 +129,19 @@ impl Api {
     async fn serve_txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let until = read_deadline(request.metadata());
         let (deadline, request) = self.admit(request)?;
-        let (serializable, asked) = (is_serializable(&request), newest_asked(&request));
+        let (serializable, asked) = (is_serializable(&request), max_requested_revision(&request));
         let bytes = prost::Message::encoded_len(&request);
         let txn = convert::txn(request)?;
         let (revision, reply) = if txn.is_read_only() {
-            validate_txn(&txn, self.inner.limits).map_err(of_kv)?;
+            validate_txn(&txn, self.inner.limits).map_err(from_kv_error)?;
             let mut timer = self.timer("Txn", bytes);
-            let turn = self.turn(RequestCost::Read, deadline).await?;
+            let throttle = self.throttle(RequestCost::Read, deadline).await?;
             timer.enter(RequestStage::Consensus);
-            self.see(serializable, asked, turn.remaining).await?;
+            self.wait_for_read(serializable, asked, throttle.remaining).await?;
             timer.enter(RequestStage::Read);
             let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.read_txn(&txn, wanted);
             let (reply, revision) = self.read(until, read).await?;
-            self.may_tell()?;
+            self.check_may_respond()?;
             (revision, reply)
         } else {
             self.propose(ClientOperation::Txn, txn, deadline).await?
@@ -153,18 +153,18 @@ impl Api {
     /// versions. As in etcd, only the client's deadline limits that wait.
     async fn serve_compact(&self, request: Request<CompactionRequest>) -> Result<Response<CompactionResponse>, Status> {
         let (deadline, CompactionRequest { revision: at, physical }) = self.admit(request)?;
-        self.hear_that_users_are_off(deadline).await?;
+        self.confirm_auth_disabled(deadline).await?;
         let compact = Compact { revision: at };
         let (revision, ()) = self.propose(ClientOperation::Compact, compact, deadline).await?;
         if physical {
             let swept = self
                 .inner
                 .store
-                .swept()
+                .purged_revision()
                 .wait_for(|swept| *swept >= at)
                 .await
                 .map(|_| ());
-            swept.map_err(|_closed| of_failure(RequestError::Stopping, &self.status()))?;
+            swept.map_err(|_closed| from_failure(RequestError::Stopping, &self.status()))?;
         }
         Ok(Response::new(CompactionResponse {
             header: Some(self.header(revision)),
@@ -175,7 +175,7 @@ impl Api {
     /// client requires a leader and there is no leader with a quorum.
     pub(crate) fn admit<T>(&self, request: Request<T>) -> Result<(Duration, T), Status> {
         let metadata: &MetadataMap = request.metadata();
-        let deadline = deadline::of(metadata, self.inner.default_deadline);
+        let deadline = deadline::request_timeout(metadata, self.inner.default_deadline);
         if self.status().may_stop.is_some() {
             // A removed etcd member returns the same error, which makes clients use other nodes.
             return Err(Status::unavailable("etcdserver: server stopped"));
@@ -187,48 +187,48 @@ impl Api {
     }
 
     /// Waits until the keyspace's share admits a request.
-    pub(crate) async fn turn(&self, cost: RequestCost, deadline: Duration) -> Result<AdmissionPermit<'_>, Status> {
+    pub(crate) async fn throttle(&self, cost: RequestCost, deadline: Duration) -> Result<AdmissionPermit<'_>, Status> {
         let admitted = self.share.admit(cost, deadline).await;
-        admitted.map_err(|failure| of_failure(failure, &self.status()))
+        admitted.map_err(|failure| from_failure(failure, &self.status()))
     }
 
     /// Waits until the local state is recent enough for a read. `asked` is the revision that the read requests
     /// explicitly, or 0.
-    pub(crate) async fn see(&self, serializable: bool, asked: i64, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn wait_for_read(&self, serializable: bool, asked: i64, deadline: Duration) -> Result<(), Status> {
         if !serializable {
-            return self.barrier(deadline).await;
+            return self.read_barrier(deadline).await;
         }
         if asked > self.inner.store.revision().0 {
             // The client may have seen this revision on a node that is ahead. If the revision is still missing
             // afterwards, the read reports that.
-            let _ = self.barrier(deadline).await;
+            let _ = self.read_barrier(deadline).await;
         }
-        self.state_is_whole()
+        self.check_state_readable()
     }
 
     /// Rejects serializable reads while there is no state. A linearizable read waits for the state instead.
-    pub(crate) fn state_is_whole(&self) -> Result<(), Status> {
+    pub(crate) fn check_state_readable(&self) -> Result<(), Status> {
         // A node with a new disk must not present its empty store as the cluster's state.
         let required = || {
             let status = self.status();
             Slot(status.admitted_in.max(status.known_chosen.min(1)))
         };
-        if self.is_restored() && self.inner.store.is_whole(required()) {
+        if self.is_restored() && self.inner.store.is_readable(required()) {
             Ok(())
         } else {
-            Err(without_state())
+            Err(state_unavailable())
         }
     }
 
     /// Waits until the local state is recent enough for a linearizable read.
-    pub(crate) async fn barrier(&self, deadline: Duration) -> Result<(), Status> {
-        let barrier = self.inner.requests.read_barrier(deadline).await;
-        barrier
+    pub(crate) async fn read_barrier(&self, deadline: Duration) -> Result<(), Status> {
+        let read_barrier = self.inner.requests.read_barrier(deadline).await;
+        read_barrier
             .map(|_slot| ())
-            .map_err(|failure| of_read_failure(failure, &self.status()))
+            .map_err(|failure| from_read_failure(failure, &self.status()))
     }
 
-    async fn measured<T>(
+    async fn with_metrics<T>(
         &self,
         operation: ClientOperation,
         consistency: Consistency,

@@ -20,12 +20,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::open_stream::needs_leader;
 use crate::Api;
-use crate::error::{is, of_kv, of_read_failure};
+use crate::error::{is_kv_error, from_kv_error, from_read_failure};
 
 /// The maximum number of pending keep-alives on one stream. Responses keep the order of the requests.
-const AT_ONCE: usize = 1024;
+const MAX_PENDING_KEEP_ALIVES: usize = 1024;
 
-type KeepAlives = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
+type KeepAliveStream = Pin<Box<dyn Stream<Item = Result<LeaseKeepAliveResponse, Status>> + Send>>;
 
 #[tonic::async_trait]
 impl Lease for Api {
@@ -47,23 +47,23 @@ impl Lease for Api {
         let (deadline, LeaseRevokeRequest { id }) = self.admit(request)?;
         // Do not propose to revoke a lease that does not exist, because nodes of a version without leases would stop at
         // that command.
-        self.barrier(deadline).await?;
+        self.read_barrier(deadline).await?;
         if !self.inner.leases.table.contains(id) {
-            return Err(of_kv(KvError::LeaseNotFound));
+            return Err(from_kv_error(KvError::LeaseNotFound));
         }
-        let (revision, ()) = self.propose_plain(LeaseRevoke { id }, deadline).await?;
+        let (revision, ()) = self.propose_unmetered(LeaseRevoke { id }, deadline).await?;
         Ok(Response::new(LeaseRevokeResponse {
             header: Some(self.header(revision)),
         }))
     }
 
-    type LeaseKeepAliveStream = KeepAlives;
+    type LeaseKeepAliveStream = KeepAliveStream;
 
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Result<Response<KeepAlives>, Status> {
-        let mut auth = self.standing_of_user(&request);
+    ) -> Result<Response<KeepAliveStream>, Status> {
+        let mut auth = self.stream_auth_for_user(&request);
         let needs_leader = needs_leader(request.metadata());
         let (_, requests) = self.admit(request)?;
         let api = self.clone();
@@ -71,18 +71,18 @@ impl Lease for Api {
         let responses = requests.map(move |request| {
             // The stream counts as open until it is dropped.
             let _open = &open;
-            let request = auth.holds().and(request);
-            let (api, user) = (api.clone(), auth.limited_user());
+            let request = auth.check().and(request);
+            let (api, user) = (api.clone(), auth.non_root_user());
             async move {
                 let LeaseKeepAliveRequest { id } = request?;
                 if let Some(user) = user {
-                    api.may_keep_alive(&user, id).await?;
+                    api.check_keep_alive(&user, id).await?;
                 }
                 api.keep_alive(id).await
             }
         });
         // The first failure ends the stream, as in etcd, and clients open another.
-        let responses = responses.buffered(AT_ONCE);
+        let responses = responses.buffered(MAX_PENDING_KEEP_ALIVES);
         Ok(Response::new(self.until_closed(responses, needs_leader)))
     }
 
@@ -92,7 +92,7 @@ impl Lease for Api {
     ) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
         let (deadline, LeaseTimeToLiveRequest { id, keys: with_keys }) = self.admit(request)?;
         let left = self.inner.leases.client.time_to_live(id, deadline).await;
-        let left = left.map_err(|failure| of_read_failure(failure, &self.status()))?;
+        let left = left.map_err(|failure| from_read_failure(failure, &self.status()))?;
         let header = Some(self.header(self.inner.store.revision()));
         let Some((granted_ttl, ttl)) = left else {
             return Ok(Response::new(LeaseTimeToLiveResponse {
@@ -103,12 +103,12 @@ impl Lease for Api {
             }));
         };
         let keys = if with_keys {
-            self.barrier(deadline).await?;
+            self.read_barrier(deadline).await?;
             self.keys_of_lease(id).await?
         } else {
             Vec::new()
         };
-        self.may_tell()?;
+        self.check_may_respond()?;
         Ok(Response::new(LeaseTimeToLiveResponse {
             header,
             id,
@@ -123,9 +123,9 @@ impl Lease for Api {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let (deadline, _) = self.admit(request)?;
-        self.barrier(deadline).await?;
+        self.read_barrier(deadline).await?;
         let leases = self.inner.leases.table.ids();
-        self.may_tell()?;
+        self.check_may_respond()?;
         Ok(Response::new(LeaseLeasesResponse {
             header: Some(self.header(self.inner.store.revision())),
             leases: leases.into_iter().map(|id| LeaseStatus { id }).collect(),
@@ -137,23 +137,23 @@ impl Api {
     /// Grants a lease, with a random id if `id` is 0; returns its id and its time to live in seconds.
     pub(crate) async fn grant(&self, id: i64, ttl: i64, deadline: Duration) -> Result<(Revision, i64, i64), Status> {
         if ttl > LeaseGrant::MAX_TTL {
-            return Err(of_kv(KvError::LeaseTtlTooLarge));
+            return Err(from_kv_error(KvError::LeaseTtlTooLarge));
         }
-        self.all_know("leases")?;
+        self.check_supported_by_all("leases")?;
         let ttl = ttl.max(self.inner.leases.min_ttl);
         loop {
-            let name = if id == 0 { draw() } else { id };
-            match self.propose_plain(LeaseGrant { id: name, ttl }, deadline).await {
+            let name = if id == 0 { random_lease_id() } else { id };
+            match self.propose_unmetered(LeaseGrant { id: name, ttl }, deadline).await {
                 Ok((revision, (id, ttl))) => return Ok((revision, id, ttl)),
                 // The random id is already in use, which is very unlikely. Try another one.
-                Err(status) if id == 0 && is(&status, KvError::LeaseExists) => {}
+                Err(status) if id == 0 && is_kv_error(&status, KvError::LeaseExists) => {}
                 Err(status) => return Err(status),
             }
         }
     }
 
     /// Rejects a feature's commands while any member runs a version that would stop at them.
-    pub(crate) fn all_know(&self, what: &str) -> Result<(), Status> {
+    pub(crate) fn check_supported_by_all(&self, what: &str) -> Result<(), Status> {
         find_outdated_member(&self.status()).map_or(Ok(()), |member| {
             Err(Status::failed_precondition(format!(
                 "synod: {what} are unavailable until every node runs a version that supports them: upgrade node {} ({})",
@@ -166,7 +166,7 @@ impl Api {
         // Build the header first, so that its revision is not newer than the renewal.
         let header = Some(self.header(self.inner.store.revision()));
         let kept = self.inner.leases.client.keep_alive(id).await;
-        let ttl = kept.map_err(|failure| of_read_failure(failure, &self.status()))?;
+        let ttl = kept.map_err(|failure| from_read_failure(failure, &self.status()))?;
         Ok(LeaseKeepAliveResponse {
             header,
             id,
@@ -176,7 +176,7 @@ impl Api {
 }
 
 /// Returns a random lease id, which is positive as in etcd.
-fn draw() -> i64 {
+fn random_lease_id() -> i64 {
     loop {
         let id = (RandomState::new().build_hasher().finish() >> 1).cast_signed();
         if id > 0 {

@@ -6,7 +6,7 @@ use proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use storage::machine::DeleteRange;
 use tonic::{Request, Response, Status};
 
-use super::lock_queue::Leaving;
+use super::lock_queue::DequeueGuard;
 use crate::Api;
 
 #[tonic::async_trait]
@@ -14,11 +14,11 @@ impl Lock for Api {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let (deadline, LockRequest { name, lease }) = self.admit(request)?;
         let place = self.enqueue(&name, lease, Bytes::new(), deadline).await?;
-        let leaving = Leaving::new(self, &place, deadline);
-        let Some(revision) = self.comes_first(&place).await? else {
+        let leaving = DequeueGuard::new(self, &place, deadline);
+        let Some(revision) = self.wait_until_first(&place).await? else {
             return Err(Status::unknown("mutex: session is expired"));
         };
-        leaving.stay();
+        leaving.disarm();
         Ok(Response::new(LockResponse {
             header: Some(self.header(revision)),
             key: place.key,
@@ -32,7 +32,7 @@ impl Lock for Api {
             ..DeleteRange::default()
         };
         self.share.count_write();
-        let (revision, _) = self.propose_plain(delete, deadline).await?;
+        let (revision, _) = self.propose_unmetered(delete, deadline).await?;
         Ok(Response::new(UnlockResponse {
             header: Some(self.header(revision)),
         }))

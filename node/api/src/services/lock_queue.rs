@@ -18,11 +18,11 @@ use tonic::Status;
 use crate::Api;
 
 /// The TTL in seconds of the lease that is granted for a client without one. This lease is not kept alive.
-const OWN_LEASE: i64 = 60;
+const DEFAULT_LEASE_TTL: i64 = 60;
 
 /// A client's key in the queue of a lock or an election.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct LockEntry {
     /// The prefix of all keys of the queue.
     prefix: Bytes,
     pub(crate) key: Bytes,
@@ -30,7 +30,7 @@ pub(crate) struct Place {
     pub(crate) revision: i64,
     pub(crate) lease: i64,
     /// The existing key-value pair, if the lease was already in this queue.
-    pub(crate) found: Option<KeyValue>,
+    pub(crate) existing: Option<KeyValue>,
 }
 
 /// Returns the prefix of all keys in the queue `name`.
@@ -42,7 +42,7 @@ pub(crate) fn prefix(name: &Bytes) -> Bytes {
 }
 
 /// Returns the range end for a prefix that ends with a slash.
-pub(crate) fn behind(prefix: &Bytes) -> Bytes {
+pub(crate) fn prefix_end(prefix: &Bytes) -> Bytes {
     let mut end = BytesMut::from(&prefix[..]);
     if let Some(last) = end.last_mut() {
         *last += 1;
@@ -66,7 +66,7 @@ fn get(key: Bytes) -> Range {
 }
 
 /// Returns a comparison that holds if the key was created at `revision`. Revision 0 means that the key does not exist.
-pub(crate) fn came_to_be(key: &Bytes, revision: i64) -> Compare {
+pub(crate) fn created_at(key: &Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal,
         target: CompareTarget::Create(revision),
@@ -83,12 +83,12 @@ impl Api {
         lease: i64,
         value: Bytes,
         deadline: Duration,
-    ) -> Result<Place, Status> {
+    ) -> Result<LockEntry, Status> {
         // Throttle before granting the lease, so that a rejected request leaves no lease behind.
-        let turn = self.turn(RequestCost::Write(name.len() + value.len()), deadline).await?;
+        let turn = self.throttle(RequestCost::Write(name.len() + value.len()), deadline).await?;
         let deadline = turn.remaining;
         let lease = match lease {
-            0 => self.grant(0, OWN_LEASE, deadline).await?.1,
+            0 => self.grant(0, DEFAULT_LEASE_TTL, deadline).await?.1,
             lease => lease,
         };
         let prefix = prefix(name);
@@ -100,30 +100,30 @@ impl Api {
             ..Put::default()
         };
         let txn = Txn {
-            compare: vec![came_to_be(&key, 0)],
+            compare: vec![created_at(&key, 0)],
             success: vec![Op::Put(put)],
             failure: vec![Op::Range(get(key.clone()))],
         };
-        let (Revision(now), reply) = self.propose_plain(txn, deadline).await?;
-        let found = match reply.responses.into_iter().next().map(|response| response.result) {
-            Some(OpResult::Range(found)) => found.kvs.into_iter().next(),
+        let (Revision(now), reply) = self.propose_unmetered(txn, deadline).await?;
+        let existing = match reply.responses.into_iter().next().map(|response| response.result) {
+            Some(OpResult::Range(existing)) => existing.kvs.into_iter().next(),
             _ => None,
         };
-        Ok(Place {
+        Ok(LockEntry {
             prefix,
             key,
-            revision: found.as_ref().map_or(now, |found| found.create_revision),
+            revision: existing.as_ref().map_or(now, |existing| existing.create_revision),
             lease,
-            found,
+            existing,
         })
     }
 
     /// Waits until no earlier entry is left in the queue. Returns the store's revision at that point, or `None` if the
     /// entry itself was deleted. No read barrier is needed: this node has applied the entry's creation, and so that of
     /// all earlier entries.
-    pub(crate) async fn comes_first(&self, place: &Place) -> Result<Option<Revision>, Status> {
+    pub(crate) async fn wait_until_first(&self, place: &LockEntry) -> Result<Option<Revision>, Status> {
         let before = Range {
-            range_end: behind(&place.prefix),
+            range_end: prefix_end(&place.prefix),
             limit: 1,
             sort_order: SortOrder::Descend,
             sort_target: SortTarget::Create,
@@ -132,11 +132,11 @@ impl Api {
             ..get(place.prefix.clone())
         };
         loop {
-            let (predecessor, revision) = self.look(before.clone()).await?;
+            let (predecessor, revision) = self.read_first(before.clone()).await?;
             let Some(predecessor) = predecessor else { break };
-            self.changed(&predecessor.key, &Bytes::new(), revision).await?;
+            self.wait_for_change(&predecessor.key, &Bytes::new(), revision).await?;
         }
-        let (own, revision) = self.look(get(place.key.clone())).await?;
+        let (own, revision) = self.read_first(get(place.key.clone())).await?;
         let exists = own.is_some_and(|own| own.create_revision == place.revision);
         Ok(exists.then_some(revision))
     }
@@ -144,8 +144,8 @@ impl Api {
     /// Returns the first entry of the queue `name`, according to the local state.
     pub(crate) async fn first_in_queue(&self, name: &Bytes) -> Result<(Option<KeyValue>, Revision), Status> {
         let prefix = prefix(name);
-        self.look(Range {
-            range_end: behind(&prefix),
+        self.read_first(Range {
+            range_end: prefix_end(&prefix),
             limit: 1,
             sort_order: SortOrder::Ascend,
             sort_target: SortTarget::Create,
@@ -155,28 +155,28 @@ impl Api {
     }
 
     /// Deletes a queue entry, if it still exists.
-    pub(crate) async fn leave(&self, key: Bytes, revision: i64, deadline: Duration) -> Result<Revision, Status> {
+    pub(crate) async fn dequeue(&self, key: Bytes, revision: i64, deadline: Duration) -> Result<Revision, Status> {
         let delete = DeleteRange {
             key: key.clone(),
             ..DeleteRange::default()
         };
         let txn = Txn {
-            compare: vec![came_to_be(&key, revision)],
+            compare: vec![created_at(&key, revision)],
             success: vec![Op::DeleteRange(delete)],
             failure: vec![],
         };
         self.share.count_write();
-        Ok(self.propose_plain(txn, deadline).await?.0)
+        Ok(self.propose_unmetered(txn, deadline).await?.0)
     }
 
     /// Waits until the queue `name` changes after `revision`.
-    pub(crate) async fn queue_changed(&self, name: &Bytes, revision: Revision) -> Result<(), Status> {
+    pub(crate) async fn wait_for_queue_change(&self, name: &Bytes, revision: Revision) -> Result<(), Status> {
         let prefix = prefix(name);
-        self.changed(&prefix, &behind(&prefix), revision).await
+        self.wait_for_change(&prefix, &prefix_end(&prefix), revision).await
     }
 
     /// Returns the first key-value pair of a range.
-    async fn look(&self, range: Range) -> Result<(Option<KeyValue>, Revision), Status> {
+    async fn read_first(&self, range: Range) -> Result<(Option<KeyValue>, Revision), Status> {
         self.read(None, move |store, wanted| {
             let mut found = Vec::new();
             let read = store.range(&range, &mut found, wanted)?;
@@ -187,30 +187,30 @@ impl Api {
 }
 
 /// Removes a queue entry when dropped, to clean up after a client that disconnected while waiting.
-pub(crate) struct Leaving {
+pub(crate) struct DequeueGuard {
     api: Api,
-    place: Option<Place>,
+    entry: Option<LockEntry>,
     deadline: Duration,
 }
 
-impl Leaving {
-    pub(crate) fn new(api: &Api, place: &Place, deadline: Duration) -> Leaving {
-        Leaving {
+impl DequeueGuard {
+    pub(crate) fn new(api: &Api, entry: &LockEntry, deadline: Duration) -> DequeueGuard {
+        DequeueGuard {
             api: api.clone(),
-            place: Some(place.clone()),
+            entry: Some(entry.clone()),
             deadline,
         }
     }
 
     /// Disarms the guard. The client gets its response and is now responsible for the entry.
-    pub(crate) fn stay(mut self) {
-        self.place = None;
+    pub(crate) fn disarm(mut self) {
+        self.entry = None;
     }
 }
 
-impl Drop for Leaving {
+impl Drop for DequeueGuard {
     fn drop(&mut self) {
-        let Some(Place { key, revision, .. }) = self.place.take() else {
+        let Some(LockEntry { key, revision, .. }) = self.entry.take() else {
             return;
         };
         let (api, deadline) = (self.api.clone(), self.deadline);
@@ -220,9 +220,9 @@ impl Drop for Leaving {
                 // If the deletion fails, the key is deleted when its lease expires.
                 let leave = |api: Api| {
                     let key = key.clone();
-                    async move { api.leave(key, revision, deadline).await }
+                    async move { api.dequeue(key, revision, deadline).await }
                 };
-                let _ = api.as_of_now(leave).await;
+                let _ = api.run_as_node(leave).await;
             });
         }
     }
@@ -237,6 +237,6 @@ mod tests {
         let prefix = prefix(&Bytes::from_static(b"jobs"));
         assert_eq!(entry_key(&prefix, 0x694d_81c2), "jobs/694d81c2");
         assert_eq!(entry_key(&prefix, -1), "jobs/-1");
-        assert_eq!(behind(&prefix), "jobs0");
+        assert_eq!(prefix_end(&prefix), "jobs0");
     }
 }

@@ -24,16 +24,16 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::backup::wants_own;
-use crate::error::{of_stayed, of_unread};
-use crate::reads::reading::{aside, read_deadline};
+use super::backup::wants_native_format;
+use crate::error::{from_transfer_error, from_state_error};
+use crate::reads::reading::{run_blocking, read_deadline};
 use crate::{Api, ETCD_VERSION};
 
 /// The maximum size of a snapshot message, which is below the default limits of clients.
-pub(crate) const BLOB: usize = 512 << 10;
+pub(crate) const MAX_BLOB_BYTES: usize = 512 << 10;
 
 /// The number of snapshot messages that are read ahead of the client.
-const QUEUE: usize = 4;
+const READ_AHEAD_MESSAGES: usize = 4;
 
 type SnapshotStream = Pin<Box<dyn Stream<Item = Result<SnapshotResponse, Status>> + Send>>;
 
@@ -88,9 +88,9 @@ impl Maintenance for Api {
             .map_err(|_| Status::invalid_argument("synod: the alarm must be NONE, NOSPACE or CORRUPT"))?;
         if Api::status(self).leader.is_some() {
             // If the barrier fails, the possibly stale alarms are returned anyway.
-            let _ = self.barrier(deadline).await;
+            let _ = self.read_barrier(deadline).await;
         }
-        let changed = match (action, meant(kind)) {
+        let changed = match (action, to_alarm(kind)) {
             (AlarmAction::Get, _) => self.alarms_of(kind),
             // The alarm type NONE changes nothing.
             (_, None) => Vec::new(),
@@ -114,10 +114,10 @@ impl Maintenance for Api {
 
     /// Releases the disk space of removed data now instead of gradually. The node serves requests meanwhile.
     async fn defragment(&self, _: Request<DefragmentRequest>) -> Result<Response<DefragmentResponse>, Status> {
-        self.has_room_to_rewrite()?;
+        self.check_space_for_defragment()?;
         let store = self.inner.store.clone();
-        let reclaimed = aside(move || store.reclaim()).await?;
-        reclaimed.map_err(|unread| of_unread(unread, &Api::status(self)))?;
+        let reclaimed = run_blocking(move || store.reclaim()).await?;
+        reclaimed.map_err(|unread| from_state_error(unread, &Api::status(self)))?;
         // etcd's response has no header.
         Ok(Response::new(DefragmentResponse { header: None }))
     }
@@ -126,7 +126,7 @@ impl Maintenance for Api {
     async fn hash(&self, request: Request<HashRequest>) -> Result<Response<HashResponse>, Status> {
         let until = read_deadline(request.metadata());
         let (deadline, HashRequest {}) = self.admit(request)?;
-        self.hear_of_users(deadline).await?;
+        self.confirm_authorized(deadline).await?;
         let hash = self.hash_at(0, until).await?;
         Ok(Response::new(HashResponse {
             header: Some(self.header(hash.now)),
@@ -139,7 +139,7 @@ impl Maintenance for Api {
     async fn hash_kv(&self, request: Request<HashKvRequest>) -> Result<Response<HashKvResponse>, Status> {
         let until = read_deadline(request.metadata());
         let (deadline, HashKvRequest { revision }) = self.admit(request)?;
-        self.hear_of_users(deadline).await?;
+        self.confirm_authorized(deadline).await?;
         let hash = self.hash_at(revision, until).await?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.header(hash.now)),
@@ -154,18 +154,18 @@ impl Maintenance for Api {
     /// Streams a point-in-time copy of this member's state, followed by a checksum. The format is etcd's (`backup`) or,
     /// if the request asks for it, Synod's own (`archive`).
     async fn snapshot(&self, request: Request<SnapshotRequest>) -> Result<Response<SnapshotStream>, Status> {
-        let mut auth = self.standing_of_root(&request);
-        let native = wants_own(request.metadata());
+        let mut auth = self.stream_auth_for_root(&request);
+        let native = wants_native_format(request.metadata());
         let (deadline, SnapshotRequest {}) = self.admit(request)?;
-        self.state_is_whole()?;
-        self.hear_of_users(deadline).await?;
+        self.check_state_readable()?;
+        self.confirm_authorized(deadline).await?;
         self.confirm_backup(deadline).await?;
         let mut receiver = self.stream_state(native)?;
         // The first chunk fixes the snapshot's state, so the check below sees permissions that are at least as new.
         let first = receiver.recv().await.transpose()?;
         self.check_logged_in()?;
         let pieces = iter(first.map(Ok)).chain(ReceiverStream::new(receiver));
-        let pieces = pieces.map(move |piece| auth.holds().and(piece));
+        let pieces = pieces.map(move |piece| auth.check().and(piece));
         Ok(Response::new(pieces.boxed()))
     }
 
@@ -174,14 +174,14 @@ impl Maintenance for Api {
     async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Result<Response<MoveLeaderResponse>, Status> {
         let (deadline, MoveLeaderRequest { target_id: target }) = self.admit(request)?;
         let to = (target != 0).then_some(NodeId(target));
-        self.hear_of_users(deadline).await?;
+        self.confirm_authorized(deadline).await?;
         match self.inner.requests.transfer_leadership(to, deadline).await {
             Ok(_) => Ok(Response::new(MoveLeaderResponse {
                 header: Some(self.header(self.inner.store.revision())),
             })),
             // etcd returns an empty response in this case, from which clients can tell that leadership did not move.
             Err(TransferError::Refused(TransferRejection::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
-            Err(error) => Err(of_stayed(error)),
+            Err(error) => Err(from_transfer_error(error)),
         }
     }
 }
@@ -196,7 +196,7 @@ pub(crate) fn origin(status: &NodeStatus) -> SnapshotOrigin {
 }
 
 /// Converts a protobuf alarm type to that of the state machine.
-fn meant(kind: AlarmType) -> Option<Alarm> {
+fn to_alarm(kind: AlarmType) -> Option<Alarm> {
     match kind {
         AlarmType::None => None,
         AlarmType::Nospace => Some(Alarm::NoSpace),
@@ -223,7 +223,7 @@ impl Api {
         if !status.disk.enough {
             alarms.insert((Alarm::NoSpace, status.node));
         }
-        let wanted = |alarm: &Alarm| meant(kind).is_none_or(|kind| kind == *alarm);
+        let wanted = |alarm: &Alarm| to_alarm(kind).is_none_or(|kind| kind == *alarm);
         let wanted = alarms.into_iter().filter(|(alarm, _)| wanted(alarm));
         wanted.map(|(alarm, member)| alarm_member(alarm, member)).collect()
     }
@@ -235,8 +235,8 @@ impl Api {
             // Do not propose a no-op, because nodes of a version without alarms would stop at that command.
             return Ok(false);
         }
-        self.all_know("alarms")?;
-        let (_, changed) = self.propose_plain(change, deadline).await?;
+        self.check_supported_by_all("alarms")?;
+        let (_, changed) = self.propose_unmetered(change, deadline).await?;
         Ok(changed)
     }
 
@@ -253,7 +253,7 @@ impl Api {
         };
         let permit = permits.clone().try_acquire_owned();
         let permit = permit.map_err(|_| Status::resource_exhausted("etcdserver: too many requests"))?;
-        let (sender, receiver) = mpsc::channel(QUEUE);
+        let (sender, receiver) = mpsc::channel(READ_AHEAD_MESSAGES);
         let api = self.clone();
         let work = move || {
             if native {
@@ -289,7 +289,7 @@ impl Api {
             at = revision;
             let mut bytes = encoder.piece(&piece);
             while wanted && !bytes.is_empty() {
-                wanted = send(revision, bytes.split_to(bytes.len().min(BLOB)), false);
+                wanted = send(revision, bytes.split_to(bytes.len().min(MAX_BLOB_BYTES)), false);
             }
             wanted
         });
@@ -297,13 +297,13 @@ impl Api {
             Ok(()) if wanted => _ = send(at, encoder.finish(), true),
             Ok(()) => {}
             // The client may be gone.
-            Err(unread) => _ = sender.blocking_send(Err(of_unread(unread, &status))),
+            Err(unread) => _ = sender.blocking_send(Err(from_state_error(unread, &status))),
         }
     }
 
     async fn hash_at(&self, revision: i64, until: Option<Instant>) -> Result<StoreHash, Status> {
-        self.state_is_whole()?;
-        self.read_much(until, move |store, wanted| store.hash(revision, wanted))
+        self.check_state_readable()?;
+        self.read_on_pool(until, move |store, wanted| store.hash(revision, wanted))
             .await
     }
 }

@@ -7,7 +7,7 @@ use storage::machine::watch::CloseReason;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
-use super::watch::of_closed;
+use super::watch::closed_status;
 use crate::Api;
 use crate::context::stopped;
 
@@ -19,7 +19,7 @@ pub(crate) fn needs_leader(metadata: &MetadataMap) -> bool {
 }
 
 /// Like [`needs_leader`], for the headers of a call that has not been decoded yet.
-pub(crate) fn says_it_needs_leader(headers: &HeaderMap) -> bool {
+pub(crate) fn headers_need_leader(headers: &HeaderMap) -> bool {
     headers.get(HAS_LEADER).is_some_and(|value| value == "true")
 }
 
@@ -37,15 +37,15 @@ impl Api {
             tokio::select! {
                 _ = removed.wait_for(|removed| *removed) => CloseReason::Stopping,
                 () = stopped(inner.leases.stopping.clone()) => CloseReason::Stopping,
-                () = inner.handed_back.notified() => CloseReason::Stopping,
+                () = inner.rolled_back.notified() => CloseReason::Stopping,
                 () = inner.leaderless.notified(), if needs_leader => CloseReason::NoLeader,
             }
         };
-        until(responses, closed).boxed()
+        take_until_closed(responses, closed).boxed()
     }
 }
 
-fn until<T: Send>(
+fn take_until_closed<T: Send>(
     responses: impl Stream<Item = Result<T, Status>> + Send,
     closed: impl Future<Output = CloseReason> + Send,
 ) -> impl Stream<Item = Result<T, Status>> + Send {
@@ -56,7 +56,7 @@ fn until<T: Send>(
             // Send the responses that are ready before closing.
             biased;
             response = responses.next() => Some((response?, Some((responses, closed)))),
-            why = &mut closed => Some((Err(of_closed(why)), None)),
+            why = &mut closed => Some((Err(closed_status(why)), None)),
         }
     })
 }
@@ -73,10 +73,10 @@ mod tests {
     #[tokio::test]
     async fn a_stream_ends_with_an_error_only_if_this_node_ends_it() {
         let responses = || iter([Ok(1), Ok(2)]);
-        let by_client: Vec<_> = until(responses(), ready(CloseReason::Stopping)).collect().await;
+        let by_client: Vec<_> = take_until_closed(responses(), ready(CloseReason::Stopping)).collect().await;
         assert!(matches!(by_client.as_slice(), [Ok(1), Ok(2)]), "{by_client:?}");
         let open = responses().chain(pending());
-        let by_node: Vec<_> = until(open, ready(CloseReason::Stopping)).collect().await;
+        let by_node: Vec<_> = take_until_closed(open, ready(CloseReason::Stopping)).collect().await;
         let [Ok(1), Ok(2), Err(reason)] = by_node.as_slice() else {
             panic!("{by_node:?}")
         };

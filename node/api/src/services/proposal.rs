@@ -14,7 +14,7 @@ use storage::machine::{
 use tonic::Status;
 
 use crate::Api;
-use crate::error::{of_failure, of_kv};
+use crate::error::{from_failure, from_kv_error};
 
 /// A command for the log.
 pub(crate) trait Proposal {
@@ -71,13 +71,13 @@ impl Api {
         deadline: Duration,
     ) -> Result<(Revision, P::Reply), Status> {
         let command = proposal.command();
-        validate(&command, self.inner.limits).map_err(of_kv)?;
-        self.has_room_for(&command, deadline).await?;
+        validate(&command, self.inner.limits).map_err(from_kv_error)?;
+        self.check_space_for(&command, deadline).await?;
         let payload = self.encode(&command);
         // Drop the command, so that a large request is in memory only once while it waits.
         drop(command);
         let mut timer = self.timer(P::METHOD, payload.len());
-        let turn = self.turn(RequestCost::Write(payload.len()), deadline).await?;
+        let turn = self.throttle(RequestCost::Write(payload.len()), deadline).await?;
         timer.enter(RequestStage::Consensus);
         let proposed = self.inner.requests.propose(payload, turn.remaining);
         let forwarded = self.status().leader != Some(self.inner.identity.member);
@@ -85,14 +85,14 @@ impl Api {
     }
 
     /// Validates and proposes a command that is not a KV operation, without throttling or KV metrics.
-    pub(crate) async fn propose_plain<P: Proposal>(
+    pub(crate) async fn propose_unmetered<P: Proposal>(
         &self,
         proposal: P,
         deadline: Duration,
     ) -> Result<(Revision, P::Reply), Status> {
         let command = proposal.command();
-        validate(&command, self.inner.limits).map_err(of_kv)?;
-        self.has_room_for(&command, deadline).await?;
+        validate(&command, self.inner.limits).map_err(from_kv_error)?;
+        self.check_space_for(&command, deadline).await?;
         let payload = self.encode(&command);
         let mut timer = self.timer(P::METHOD, payload.len());
         timer.enter(RequestStage::Consensus);
@@ -100,11 +100,11 @@ impl Api {
     }
 
     fn read_reply<P: Proposal>(&self, answer: Result<CommandResult, RequestError>) -> Result<(Revision, P::Reply), Status> {
-        let CommandResult { revision, result } = answer.map_err(|failure| of_failure(failure, &self.status()))?;
+        let CommandResult { revision, result } = answer.map_err(|failure| from_failure(failure, &self.status()))?;
         if matches!(result, Err(KvError::Corrupt)) {
-            self.check_not_handed_back()?;
+            self.check_not_rolled_back()?;
         }
-        let reply = P::read(result.map_err(of_kv)?);
+        let reply = P::read(result.map_err(from_kv_error)?);
         Ok((revision, reply.expect("each command has its own kind of reply")))
     }
 }

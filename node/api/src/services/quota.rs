@@ -16,34 +16,34 @@ use storage::machine::{Alarm, AlarmChange, Command, KvError};
 use tonic::Status;
 
 use crate::Api;
-use crate::error::of_kv;
+use crate::error::from_kv_error;
 
 impl Api {
     /// Rejects a command that adds data while disks are full or the store is at its quota. Exceeding the quota also
     /// raises the alarm.
-    pub(crate) async fn has_room_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
+    pub(crate) async fn check_space_for(&self, command: &Command, deadline: Duration) -> Result<(), Status> {
         let status = self.status();
         if command.adds_data() && (!status.disk.enough || needs_full_disks(&status, Phase::Two)) {
-            return Err(of_kv(KvError::NoSpace));
+            return Err(from_kv_error(KvError::NoSpace));
         }
         let quota = status.store_quota_bytes;
         if quota == 0 || !command.adds_data() || status.store_bytes.saturating_add(command.size() as u64) < quota {
             return Ok(());
         }
         self.raise_no_space(deadline).await;
-        Err(of_kv(KvError::NoSpace))
+        Err(from_kv_error(KvError::NoSpace))
     }
 
     /// Rejects a defragmentation that would use the disk reserve, since it may need a second copy of the store. A node
     /// that is already below its reserve may use the reserve.
-    pub(crate) fn has_room_to_rewrite(&self) -> Result<(), Status> {
+    pub(crate) fn check_space_for_defragment(&self) -> Result<(), Status> {
         let status = self.status();
         let reserve = if status.disk.enough {
             status.disk.reserve_bytes
         } else {
             0
         };
-        let checked = DiskReserve::new(self.inner.store.folder(), reserve).check(status.store_live_bytes);
+        let checked = DiskReserve::new(self.inner.store.directory(), reserve).check(status.store_live_bytes);
         checked.map_err(|error| {
             Status::resource_exhausted(format!(
                 "synod: {error}. Defragmenting rewrites the store; without it, the space of compacted versions comes back gradually"
@@ -54,7 +54,7 @@ impl Api {
     async fn raise_no_space(&self, deadline: Duration) {
         let (alarm, member) = (Alarm::NoSpace, self.inner.identity.member);
         let is_raised = self.inner.store.alarms().0.contains(&(alarm, member));
-        if is_raised || self.all_know("alarms").is_err() {
+        if is_raised || self.check_supported_by_all("alarms").is_err() {
             return;
         }
         let raise = true;

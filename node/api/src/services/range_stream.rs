@@ -21,34 +21,34 @@ use proto::mvccpb::KeyValue;
 use storage::machine::{KeyValueRef, Page, Range, Revision, SortOrder, SortTarget, StillWanted, validate_range};
 use tonic::{Request, Response, Status};
 
-use super::auth::Standing;
+use super::auth::StreamAuth;
 use super::convert;
-use crate::error::{of_failure, of_kv};
+use crate::error::{from_failure, from_kv_error};
 use crate::reads::answer::Framing;
 use crate::reads::reading::read_deadline;
 use crate::{Api, AppliedState};
 
 /// The approximate size of the keys and values in a chunk. A chunk has at least one key.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// The response stream of `RangeStream`.
-pub(crate) type Pieces = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
+pub(crate) type RangeChunkStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 impl Api {
-    pub(crate) async fn stream_range(&self, request: Request<RangeRequest>) -> Result<Response<Pieces>, Status> {
+    pub(crate) async fn stream_range(&self, request: Request<RangeRequest>) -> Result<Response<RangeChunkStream>, Status> {
         let until = read_deadline(request.metadata());
         let asked = request.get_ref();
-        let standing = self.standing_of_reader(&request, &asked.key, &asked.range_end);
+        let standing = self.stream_auth_for_range(&request, &asked.key, &asked.range_end);
         let (deadline, request) = self.admit(request)?;
         let (serializable, revision) = (request.serializable, request.revision);
-        let mut range = convert::range(request).map_err(of_kv)?;
-        validate_range(&range).map_err(of_kv)?;
-        check(&range)?;
-        let turn = self.turn(RequestCost::Read, deadline).await?;
-        self.see(serializable, revision, turn.remaining).await?;
+        let mut range = convert::range(request).map_err(from_kv_error)?;
+        validate_range(&range).map_err(from_kv_error)?;
+        check_supported(&range)?;
+        let turn = self.throttle(RequestCost::Read, deadline).await?;
+        self.wait_for_read(serializable, revision, turn.remaining).await?;
         if range.sort_target != SortTarget::Key {
-            let answer = self.answer_as(Framing::Streamed, range, until).await?;
-            self.may_tell()?;
+            let answer = self.read_range_as(Framing::Streamed, range, until).await?;
+            self.check_may_respond()?;
             // The message is already encoded, and will replace this empty stream.
             return Ok(answer.map(|_| empty().boxed()));
         }
@@ -62,16 +62,16 @@ impl Api {
             ..range.clone()
         };
         let count =
-            move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.range(&counted, &mut Piece::default(), wanted);
+            move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.range(&counted, &mut RangeChunk::default(), wanted);
         let (whole, now) = self.read(until, count).await?;
-        self.may_tell()?;
-        let rest = Rest {
+        self.check_may_respond()?;
+        let rest = RangeCursor {
             api: self.clone(),
-            standing,
+            auth: standing,
             until,
             count: whole.count,
             more: !range.count_only && (1..whole.count).contains(&range.limit),
-            begun: if is_now { Revision(range.revision) } else { now },
+            start_revision: if is_now { Revision(range.revision) } else { now },
             range,
         };
         let pieces = try_unfold(Some(rest), |rest| async move {
@@ -85,7 +85,7 @@ impl Api {
 }
 
 /// Rejects the same requests as etcd does. Clients then fall back to `Range`.
-fn check(range: &Range) -> Result<(), Status> {
+fn check_supported(range: &Range) -> Result<(), Status> {
     let is_by_key = range.sort_target == SortTarget::Key && range.sort_order == SortOrder::Ascend;
     if range.sort_order != SortOrder::None && !is_by_key {
         return Err(Status::unimplemented("RangeStream does not support custom sort orders"));
@@ -103,33 +103,33 @@ fn check(range: &Range) -> Result<(), Status> {
 }
 
 /// The part of the range that has not been sent yet.
-struct Rest {
+struct RangeCursor {
     api: Api,
-    standing: Standing,
+    auth: StreamAuth,
     until: Option<Instant>,
     range: Range,
     /// The store's revision when the stream began.
-    begun: Revision,
+    start_revision: Revision,
     /// Number of keys in the whole range.
     count: i64,
     /// Whether the client's limit excludes some keys.
     more: bool,
 }
 
-impl Rest {
+impl RangeCursor {
     /// Reads the next chunk. Also returns the cursor for the remainder, if any.
-    async fn next(mut self) -> Result<(RangeStreamResponse, Option<Rest>), Status> {
+    async fn next(mut self) -> Result<(RangeStreamResponse, Option<RangeCursor>), Status> {
         if *self.api.inner.leases.stopping.borrow() {
-            return Err(of_failure(RequestError::Stopping, &self.api.status()));
+            return Err(from_failure(RequestError::Stopping, &self.api.status()));
         }
         let range = self.range.clone();
         let read = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
-            let mut piece = Piece::default();
+            let mut piece = RangeChunk::default();
             let read = store.range(&range, &mut piece, wanted)?;
             Ok((read.is_some() || piece.is_full).then_some(piece))
         };
-        let piece = self.api.read_much(self.until, read).await?;
-        self.standing.holds()?;
+        let piece = self.api.read_on_pool(self.until, read).await?;
+        self.auth.check()?;
         let taken = i64::try_from(piece.kvs.len()).unwrap_or(i64::MAX);
         let last = piece.kvs.last().filter(|_| piece.is_full);
         let left = last.map(|last| {
@@ -155,7 +155,7 @@ impl Rest {
             }
             None => {
                 // The last chunk carries the header and the count.
-                answer.header = Some(self.api.header(self.begun));
+                answer.header = Some(self.api.header(self.start_revision));
                 (answer.count, answer.more) = (self.count, self.more);
                 None
             }
@@ -169,16 +169,16 @@ impl Rest {
 
 /// Collects key-value pairs up to the size of a chunk.
 #[derive(Default)]
-struct Piece {
+struct RangeChunk {
     kvs: Vec<KeyValue>,
     bytes: usize,
     is_full: bool,
 }
 
-impl Page for Piece {
+impl Page for RangeChunk {
     fn take(&mut self, found: &KeyValueRef<'_>) -> bool {
         let bytes = found.key.len() + found.value.len();
-        self.is_full = !self.kvs.is_empty() && self.bytes + bytes > PIECE;
+        self.is_full = !self.kvs.is_empty() && self.bytes + bytes > CHUNK_BYTES;
         if !self.is_full {
             self.bytes += bytes;
             self.kvs.push(KeyValue {
@@ -199,6 +199,6 @@ impl Page for Piece {
     }
 
     fn clear(&mut self) {
-        *self = Piece::default();
+        *self = RangeChunk::default();
     }
 }

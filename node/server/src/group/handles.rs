@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::AppliedState;
-use api::watch::{Intervals, Watches};
+use api::watch::{WatchIntervals, WatchHandle};
 use base::clock::Clock;
 use engine::guard::StateErrorHandler;
 use engine::leases::{self, LeaseTable, LeaseClient, LeaseHandle};
@@ -34,7 +34,7 @@ pub struct Handles {
     /// The client leases.
     pub leases: LeaseHandle,
     /// The watches.
-    pub watches: Watches,
+    pub watches: WatchHandle,
     /// Gives access to the current state.
     pub present: Arc<CurrentState>,
     /// Handles errors of the state.
@@ -92,7 +92,7 @@ impl Handles {
             slow_requests: Arc::new(SlowRequestLog::new(settings)),
             state: Arc::new(state),
             leases,
-            watches: Watches::new(Intervals::new(&settings.timing)),
+            watches: WatchHandle::new(WatchIntervals::new(&settings.timing)),
             present,
             guard,
             consensus: Arc::new(ConsensusMetrics::new(registry)),

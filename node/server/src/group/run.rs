@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::watch::{Dispatcher, Intervals};
+use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
 use engine::driver::{Applier, LossCounts, LogPeers, Driver, DriverExit, MessageSender, StatusPublisher, ApplierError, VoteChecks};
 use engine::leases;
@@ -44,7 +44,7 @@ pub(super) struct Run {
     status: watch::Sender<Arc<NodeStatus>>,
     janitor: Janitor,
     sweeping: Sweeping,
-    dispatcher: Dispatcher,
+    dispatcher: WatchDispatcher,
     /// The last handle to the state.
     reader: Reader<RocksTables>,
 }
@@ -78,7 +78,7 @@ impl Run {
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.table.reset(machine.leases());
         let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
-        let restoring = restoring::run(handles.clone(), &recovered, Intervals::new(&settings.timing).leaderless);
+        let restoring = restoring::run(handles.clone(), &recovered, WatchIntervals::new(&settings.timing).leaderless);
         let mut replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
             recovered,
@@ -198,7 +198,7 @@ impl Run {
         self.waiters.close();
         block_in_place(|| {
             drop((self.janitor, self.sweeping));
-            let watches = self.dispatcher.leave();
+            let watches = self.dispatcher.detach();
             part();
             close(self.reader)?;
             Ok(watches)
@@ -242,11 +242,11 @@ fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
 }
 
 /// Starts the thread that sends events to watches.
-fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<Dispatcher, FatalError> {
+fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<WatchDispatcher, FatalError> {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.report("cannot read events for watches", error);
-    let started = log.handles.watches.serve(hub, log.metrics.watches.clone(), failed);
+    let started = log.handles.watches.start_dispatcher(hub, log.metrics.watches.clone(), failed);
     started.map_err(during("cannot start the watch dispatcher"))
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::time::Duration;
 
-use api::{AppliedState, Unread};
+use api::{AppliedState, StateReadError};
 use archive::seal;
 use bytes::Bytes;
 use engine::guard::StateErrorHandler;
@@ -41,16 +41,16 @@ impl LocalState {
         &self,
         wanted: StillWanted<'_>,
         mut read: impl FnMut(&Reader<RocksTables>) -> Result<T, ReadError>,
-    ) -> Result<Option<T>, Unread> {
+    ) -> Result<Option<T>, StateReadError> {
         loop {
             let reader = match self.present.reader(wanted) {
                 Ok(reader) => reader,
                 Err(NoStateError::Cancelled) => return Ok(None),
-                Err(NoStateError::Stopped) => return Err(Unread::Ending),
+                Err(NoStateError::Stopped) => return Err(StateReadError::Stopping),
             };
             return match read(&reader) {
                 Ok(found) => Ok(Some(found)),
-                Err(ReadError::Refused(error)) => Err(Unread::Refused(error)),
+                Err(ReadError::Refused(error)) => Err(StateReadError::InvalidRevision(error)),
                 Err(ReadError::Failed(TablesError::Unwanted)) => Ok(None),
                 Err(ReadError::Failed(TablesError::Closing)) => continue,
                 Err(ReadError::Failed(error)) => Err(self.unread(&error)),
@@ -58,11 +58,11 @@ impl LocalState {
         }
     }
 
-    fn unread(&self, error: &TablesError) -> Unread {
+    fn unread(&self, error: &TablesError) -> StateReadError {
         if *error != TablesError::Closing {
             self.guard.report("cannot read the state for a client", error);
         }
-        Unread::Ending
+        StateReadError::Stopping
     }
 
     /// Reads the pieces of a snapshot for a client. If the state must be closed, it is released at once, even if the client is slow.
@@ -102,7 +102,7 @@ impl AppliedState for LocalState {
         self.restored.clone()
     }
 
-    fn is_whole(&self, required: Slot) -> bool {
+    fn is_readable(&self, required: Slot) -> bool {
         self.present.is_caught_up(required)
     }
 
@@ -111,11 +111,11 @@ impl AppliedState for LocalState {
         range: &Range,
         page: &mut dyn Page,
         wanted: StillWanted<'_>,
-    ) -> Result<Option<(RangeSummary, Revision)>, Unread> {
+    ) -> Result<Option<(RangeSummary, Revision)>, StateReadError> {
         self.read(wanted, |reader| reader.page_while(range, page, wanted))
     }
 
-    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
+    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, StateReadError> {
         self.read(wanted, |reader| reader.txn_while(txn, wanted))
     }
 
@@ -131,21 +131,21 @@ impl AppliedState for LocalState {
         self.present.import_progress()
     }
 
-    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread> {
+    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, StateReadError> {
         let keys = self.read(&|| true, |reader| Ok(reader.lease_keys(lease)?));
         keys.map(Option::unwrap_or_default)
     }
 
-    fn swept(&self) -> watch::Receiver<i64> {
+    fn purged_revision(&self) -> watch::Receiver<i64> {
         self.swept.subscribe()
     }
 
-    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, Unread> {
+    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, StateReadError> {
         self.read(wanted, |reader| reader.hash_while(revision, wanted))
     }
 
-    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
-        let reader = self.present.reader(&|| true).map_err(|_| Unread::Ending)?;
+    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), StateReadError> {
+        let reader = self.present.reader(&|| true).map_err(|_| StateReadError::Stopping)?;
         let (client, pieces) = sync_channel(1);
         let read = std::thread::scope(|scope| {
             let work = scope.spawn(move || self.pieces(&reader, origin, &client));
@@ -159,7 +159,7 @@ impl AppliedState for LocalState {
         match read {
             Ok(read) => read.map_err(|error| self.unread(&error)),
             // A panic has already aborted the process.
-            Err(_panic) => Err(Unread::Ending),
+            Err(_panic) => Err(StateReadError::Stopping),
         }
     }
 
@@ -167,7 +167,7 @@ impl AppliedState for LocalState {
         &self.dir
     }
 
-    fn reclaim(&self) -> Result<(), Unread> {
+    fn reclaim(&self) -> Result<(), StateReadError> {
         self.read(&|| true, |reader| Ok(reader.reclaim()?)).map(|_| ())
     }
 }

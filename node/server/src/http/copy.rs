@@ -115,7 +115,7 @@ async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> 
     Ok(Json(Terms {
         max_request_bytes: pages.largest_request,
         copied: pages.present.import_progress().as_deref().cloned(),
-        callers: pages.callers.lately(),
+        callers: pages.callers.addresses(),
         capacity: LogCapacity::of(&pages.requests.status()),
     }))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
-use api::Served;
+use api::KeyspaceServices;
 use axum::Router;
 use base::failure::FatalError;
 use engine::probes::StartingKeyspaces;
@@ -18,7 +18,7 @@ pub struct Open {
     /// Submits requests to the keyspace's core.
     pub requests: RequestHandle,
     /// The services for clients.
-    pub clients: Arc<Served>,
+    pub clients: Arc<KeyspaceServices>,
     /// The routes for the admin port.
     pub pages: Router,
     /// The state behind those routes.

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::ETCD_VERSION;
-use api::listen::{self, Guest, Port, Refusal, Speaks};
+use api::listen::{self, AcceptedConnection, Port, RequestRejection, HttpVersion};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -99,7 +99,7 @@ pub struct Pages {
     /// The log's state on this node.
     pub present: Arc<engine::present::CurrentState>,
     /// The clients that call while the keyspace is being migrated.
-    pub callers: api::Callers,
+    pub callers: api::RecentClients,
     /// The maximum size of a client request.
     pub largest_request: usize,
     /// Throttles the pages of a restore or migration.
@@ -114,18 +114,18 @@ pub struct Pages {
 pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: Port, stop: watch::Receiver<bool>) {
     let directory = keyspaces.directory.clone();
     let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
-    let router = visit::router(own.merge(more), directory, port.names.clone());
+    let router = visit::router(own.merge(more), directory, port.resolver.clone());
     let (clients, stopping) = (pages.listen.clients, stop.clone());
-    let serve = move |guest: Guest| {
+    let serve = move |guest: AcceptedConnection| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
         async move {
-            match guest.speaks {
-                Speaks::Http1 => listen::http::serve(guest, move |request| router.clone().call(request), stop).await,
-                Speaks::Http2 => {
+            match guest.version {
+                HttpVersion::Http1 => listen::http::serve(guest, move |request| router.clone().call(request), stop).await,
+                HttpVersion::Http2 => {
                     let reason = format!(
                         "this is the admin port (listen.http); clients are served at {clients} (listen.clients)"
                     );
-                    listen::http::refuse(guest, Refusal::wrong_port(&reason)).await;
+                    listen::http::reject(guest, RequestRejection::wrong_port(&reason)).await;
                 }
             }
         }
@@ -367,7 +367,7 @@ mod tests {
             commits: CommitTracker::default(),
             backup: get(async || "keys"),
             present: Arc::default(),
-            callers: api::Callers::default(),
+            callers: api::RecentClients::default(),
             largest_request: 1 << 20,
             share: KeyspaceThrottle::new(&Registry::new()),
             console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
@@ -375,7 +375,7 @@ mod tests {
                 directory: Directory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),
-                names: Arc::new(api::OnlyDefault),
+                names: Arc::new(api::DefaultKeyspaceResolver),
             }),
         })
     }

@@ -1,14 +1,14 @@
 //! Decides which host names refer to a node.
 
-use api::listen::{Host, before};
+use api::listen::{Host, strip_domain};
 
 /// Returns whether `word` is a host name of `member`: the host of its peer address or client URL, or its name followed
 /// by `domain`.
 #[must_use]
 pub fn is_called(member: &quorum::Member, word: &str, domain: Option<&str>) -> bool {
-    let label = domain.and_then(|domain| before(word, domain));
+    let label = domain.and_then(|domain| strip_domain(word, domain));
     let is_name = |label: &str| member.name.eq_ignore_ascii_case(label) || member.name.eq_ignore_ascii_case(word);
-    let is_in = |text: &str| Host::read(text.as_bytes()).words().any(|own| own == word);
+    let is_in = |text: &str| Host::parse(text.as_bytes()).words().any(|own| own == word);
     label.is_some_and(is_name) || is_in(&member.address) || is_in(&member.client_url)
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::Names;
+use api::KeyspaceResolver;
 use engine::metrics::keyspaces::{MAX_KEYSPACES, add};
 use engine::present::CurrentState;
 use prometheus::proto::MetricFamily;
@@ -26,7 +26,7 @@ pub struct Others {
     /// This node.
     pub node: NodeId,
     /// Resolves host names to keyspaces and nodes.
-    pub names: Arc<dyn Names>,
+    pub names: Arc<dyn KeyspaceResolver>,
 }
 
 /// The state of one keyspace on this node.

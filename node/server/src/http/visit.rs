@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use api::Names;
-use api::listen::{Host, Refusal, before, hosts};
+use api::KeyspaceResolver;
+use api::listen::{Host, RequestRejection, strip_domain, hosts};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::Uri;
@@ -30,11 +30,11 @@ struct Guide {
     /// The routes of the node and of `default`.
     own: Router,
     directory: Directory,
-    names: Arc<dyn Names>,
+    names: Arc<dyn KeyspaceResolver>,
 }
 
 /// Returns a router that serves the node's `own` routes and those of its keyspaces.
-pub(super) fn router(own: Router, directory: Directory, names: Arc<dyn Names>) -> Router {
+pub(super) fn router(own: Router, directory: Directory, names: Arc<dyn KeyspaceResolver>) -> Router {
     let guide = Guide { own, directory, names };
     Router::new().fallback(visit).with_state(Arc::new(guide))
 }
@@ -48,9 +48,9 @@ async fn visit(State(guide): State<Arc<Guide>>, mut request: Request) -> Respons
         None => guide.by_host(&request),
     };
     match pages {
-        Ok(_) if request.uri().path().starts_with("/v3") => Refusal::gone(NO_CALLS).answer(request).await,
+        Ok(_) if request.uri().path().starts_with("/v3") => RequestRejection::not_found(NO_CALLS).respond(request).await,
         Ok(mut pages) => pages.call(request).await.unwrap_or_else(|never| match never {}),
-        Err(refusal) => refusal.answer(request).await,
+        Err(refusal) => refusal.respond(request).await,
     }
 }
 
@@ -63,25 +63,25 @@ fn by_path(uri: &Uri) -> Option<(String, Uri)> {
 }
 
 impl Guide {
-    fn pages_of(&self, name: &str) -> Result<Router, Refusal> {
+    fn pages_of(&self, name: &str) -> Result<Router, RequestRejection> {
         if name == DEFAULT {
             return Ok(self.own.clone());
         }
         let open = self.directory.find(name).and_then(Result::ok);
-        open.map(|open| open.pages).ok_or_else(|| self.names.refusal(name))
+        open.map(|open| open.pages).ok_or_else(|| self.names.rejection(name))
     }
 
     /// Selects the routes for a path that names no keyspace. Any host name that does not belong to a keyspace selects
     /// the node's own routes.
-    fn by_host(&self, request: &Request) -> Result<Router, Refusal> {
+    fn by_host(&self, request: &Request) -> Result<Router, RequestRejection> {
         let keyspace = |host: Host| {
-            let mut names = host.words().filter_map(|word| before(word, self.names.domain()?));
-            names.find(|name| self.names.has(name)).map(str::to_owned)
+            let mut names = host.words().filter_map(|word| strip_domain(word, self.names.domain()?));
+            names.find(|name| self.names.contains(name)).map(str::to_owned)
         };
         let path = request.uri().path();
-        match hosts(request).map(Host::read).find_map(keyspace) {
+        match hosts(request).map(Host::parse).find_map(keyspace) {
             Some(name) if path.split('/').nth(1).is_some_and(|page| PROBES.contains(&page)) => self.pages_of(&name),
-            Some(name) if COMMANDS.contains(&path) => Err(Refusal::misdirected(&format!(
+            Some(name) if COMMANDS.contains(&path) => Err(RequestRejection::misdirected(&format!(
                 "the host name is that of the keyspace {name}, and {path} is about default: \
                  add --keyspace {name} (/keyspaces/{name}{path}), or use the name of a node"
             ))),

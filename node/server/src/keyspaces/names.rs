@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use api::listen::Refusal;
-use api::{Names, Served};
+use api::listen::RequestRejection;
+use api::{KeyspaceResolver, KeyspaceServices};
 use engine::present::CurrentState;
 use engine::requests::RequestHandle;
 use settings::Settings;
@@ -43,12 +43,12 @@ impl Lookup {
     }
 }
 
-impl Names for Lookup {
+impl KeyspaceResolver for Lookup {
     fn domain(&self) -> Option<&str> {
         self.domain.as_deref()
     }
 
-    fn at_port(&self, port: u16) -> Option<&str> {
+    fn keyspace_at_port(&self, port: u16) -> Option<&str> {
         let found = self.ports.iter().find(|(_, own)| *own == port);
         found.map(|(name, _)| name.as_str())
     }
@@ -57,14 +57,14 @@ impl Names for Lookup {
         self.domain.is_some() || self.ports.iter().any(|(own, _)| own == name)
     }
 
-    fn has(&self, name: &str) -> bool {
+    fn contains(&self, name: &str) -> bool {
         let known = || self.present.keyspaces();
         self.directory.find(name).is_some() || known().is_some_and(|known| known.catalogue.contains_key(name))
     }
 
-    fn lacks(&self, name: &str) -> bool {
+    fn is_known_absent(&self, name: &str) -> bool {
         // The catalogue is stale on a node that is behind or was removed.
-        self.requests.status().is_current() && !self.present.is_unavailable() && !self.has(name)
+        self.requests.status().is_current() && !self.present.is_unavailable() && !self.contains(name)
     }
 
     /// Initial members that have left count too, because Go clients send the name of their first endpoint to every
@@ -76,7 +76,7 @@ impl Names for Lookup {
         members.any(|member| is_called(member, word, self.domain()))
     }
 
-    fn served(&self, name: &str) -> Option<Arc<Served>> {
+    fn services(&self, name: &str) -> Option<Arc<KeyspaceServices>> {
         let open = self.directory.find(name)?.ok()?;
         (!self.is_removed()).then_some(open.clients)
     }
@@ -85,21 +85,21 @@ impl Names for Lookup {
         self.directory.awaited().has(name) && matches!(self.directory.find(name), Some(Err(Unserved::Opening)))
     }
 
-    fn refusal(&self, name: &str) -> Refusal {
+    fn rejection(&self, name: &str) -> RequestRejection {
         match self.directory.find(name) {
-            Some(Err(Unserved::Deleted)) => Refusal::gone(&format!(
+            Some(Err(Unserved::Deleted)) => RequestRejection::not_found(&format!(
                 "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} restores it"
             )),
-            Some(Err(reason)) => Refusal::unserved(&format!(
+            Some(Err(reason)) => RequestRejection::unavailable(&format!(
                 "this node does not serve the keyspace {name}, try another node: {reason}"
             )),
-            None if self.lacks(name) => Refusal::gone(&format!(
+            None if self.is_known_absent(name) => RequestRejection::not_found(&format!(
                 "there is no keyspace \"{name}\" in this cluster; synod keyspace list shows all"
             )),
-            _ if self.is_removed() => Refusal::unserved(&format!(
+            _ if self.is_removed() => RequestRejection::unavailable(&format!(
                 "this node does not serve the keyspace {name}, try another node: it was removed from the cluster"
             )),
-            None | Some(Ok(_)) => Refusal::unserved(&format!("this node does not serve the keyspace {name} yet")),
+            None | Some(Ok(_)) => RequestRejection::unavailable(&format!("this node does not serve the keyspace {name} yet")),
         }
     }
 }

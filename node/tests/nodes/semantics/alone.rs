@@ -5,8 +5,8 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use api::watch::{Dispatcher, Intervals, Watches};
-use api::{Api, AppliedState, Identity, Unread};
+use api::watch::{WatchDispatcher, WatchIntervals, WatchHandle};
+use api::{Api, AppliedState, MemberIdentity, StateReadError};
 use base::clock::Clock;
 use bytes::Bytes;
 use engine::leases::{self, LeaseTable, LeaseHandle};
@@ -35,7 +35,7 @@ pub(crate) struct Node {
     elsewhere: Elsewhere,
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
-    _dispatcher: Dispatcher,
+    _dispatcher: WatchDispatcher,
 }
 
 impl Node {
@@ -77,7 +77,7 @@ impl Node {
         };
         let clock = Clock::start();
         let (requests, inbox) = requests::open(clock, 1024, status);
-        let identity = Identity { cluster: 7, member: 1 };
+        let identity = MemberIdentity { cluster: 7, member: 1 };
         let registry = prometheus::Registry::new();
         let metrics = ApiMetrics::new(&registry);
         let patience = Duration::from_secs(7);
@@ -86,15 +86,15 @@ impl Node {
         let (stop, stopped) = watch::channel(false);
         let counted = LeaseMetrics::new(&registry);
         let keeper = Arc::new(LeaseTable::new(clock, 0, machine.leases(), counted.clone()));
-        let intervals = Intervals {
+        let intervals = WatchIntervals {
             progress: Duration::from_secs(600),
             leaderless: patience,
         };
         let fail = |error: &TablesError| panic!("memory does not fail: {error}");
         let hub = machine.hub(WatchLimits::default());
-        let watches = Watches::new(intervals);
+        let watches = WatchHandle::new(intervals);
         let dispatcher = watches
-            .serve(hub, WatchMetrics::new(&registry), fail)
+            .start_dispatcher(hub, WatchMetrics::new(&registry), fail)
             .expect("the thread starts");
         let log = Log {
             machine,
@@ -270,7 +270,7 @@ impl Gate {
     }
 
     /// Simulates a long scan, and returns whether it completed.
-    fn pass(&self, range: &Range, wanted: StillWanted<'_>) -> Result<bool, Unread> {
+    fn pass(&self, range: &Range, wanted: StillWanted<'_>) -> Result<bool, StateReadError> {
         if range.range_end.is_empty() || !range.key.starts_with(HELD.as_bytes()) {
             return Ok(true);
         }
@@ -279,7 +279,7 @@ impl Gate {
         }
         if tokio::runtime::Handle::try_current().is_ok() {
             // Blocking a runtime thread would hang the test, so fail the read instead.
-            return Err(Unread::Ending);
+            return Err(StateReadError::Stopping);
         }
         let mut held = self.inner.lock().expect("no panic under this lock");
         held.reads += 1;
@@ -295,10 +295,10 @@ struct State {
     gate: Arc<Gate>,
 }
 
-fn found<T>(read: Result<T, ReadError>) -> Result<Option<T>, Unread> {
+fn found<T>(read: Result<T, ReadError>) -> Result<Option<T>, StateReadError> {
     match read {
         Ok(found) => Ok(Some(found)),
-        Err(ReadError::Refused(error)) => Err(Unread::Refused(error)),
+        Err(ReadError::Refused(error)) => Err(StateReadError::InvalidRevision(error)),
         Err(ReadError::Failed(TablesError::Unwanted)) => Ok(None),
         Err(ReadError::Failed(error)) => panic!("memory does not fail: {error}"),
     }
@@ -313,7 +313,7 @@ impl AppliedState for State {
         watch::channel(true).1
     }
 
-    fn is_whole(&self, _: Slot) -> bool {
+    fn is_readable(&self, _: Slot) -> bool {
         true
     }
 
@@ -322,14 +322,14 @@ impl AppliedState for State {
         range: &Range,
         page: &mut dyn Page,
         wanted: StillWanted<'_>,
-    ) -> Result<Option<(RangeSummary, Revision)>, Unread> {
+    ) -> Result<Option<(RangeSummary, Revision)>, StateReadError> {
         if !self.gate.pass(range, wanted)? {
             return Ok(None);
         }
         found(self.reader.page_while(range, page, wanted))
     }
 
-    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, Unread> {
+    fn read_txn(&self, txn: &Txn, wanted: StillWanted<'_>) -> Result<Option<(TxnReply, Revision)>, StateReadError> {
         found(self.reader.txn_while(txn, wanted))
     }
 
@@ -341,20 +341,20 @@ impl AppliedState for State {
         self.reader.alarms()
     }
 
-    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, Unread> {
+    fn lease_keys(&self, lease: i64) -> Result<Vec<Bytes>, StateReadError> {
         found(self.reader.lease_keys(lease).map_err(ReadError::Failed)).map(Option::unwrap_or_default)
     }
 
     /// Nothing is purged here, so report that purging is complete.
-    fn swept(&self) -> watch::Receiver<i64> {
+    fn purged_revision(&self) -> watch::Receiver<i64> {
         watch::channel(i64::MAX).1
     }
 
-    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, Unread> {
+    fn hash(&self, revision: i64, wanted: StillWanted<'_>) -> Result<Option<StoreHash>, StateReadError> {
         found(self.reader.hash_while(revision, wanted))
     }
 
-    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), Unread> {
+    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), StateReadError> {
         let fail = |error| -> ! { panic!("the state cannot be read: {error}") };
         let frozen = self.reader.freeze();
         let mut source =
@@ -374,7 +374,7 @@ impl AppliedState for State {
         Path::new(env!("CARGO_TARGET_TMPDIR"))
     }
 
-    fn reclaim(&self) -> Result<(), Unread> {
+    fn reclaim(&self) -> Result<(), StateReadError> {
         Ok(())
     }
 }

@@ -9,15 +9,15 @@
 
 use http::uri::Authority;
 
-use crate::context::host::{GAP, Host};
+use crate::context::host::{SEPARATOR, Host};
 
 /// Returns a valid replacement of the same length for an invalid `:authority`, or `None` if `value` is valid.
-pub(crate) fn mended(value: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn sanitize(value: &[u8]) -> Option<Vec<u8>> {
     if value.is_empty() || Authority::try_from(value).is_ok() {
         return None;
     }
-    let mut sanitized = Host::read(value).into_bytes();
-    sanitized.resize(value.len(), GAP);
+    let mut sanitized = Host::parse(value).into_bytes();
+    sanitized.resize(value.len(), SEPARATOR);
     Some(sanitized)
 }
 
@@ -26,14 +26,14 @@ mod tests {
     use h2::Reason;
     use proptest::prelude::*;
 
-    use super::super::frame::{HEADERS, LONGEST, PADDED, PRIORITY};
+    use super::super::frame::{HEADERS, MAX_PAYLOAD_LEN, PADDED, PRIORITY};
     use super::super::hpack;
-    use super::super::requests::Requests;
-    use super::super::responses::Responses;
+    use super::super::requests::RequestReader;
+    use super::super::responses::ResponseWriter;
 
     /// Returns the bytes that hyper receives when the client's bytes arrive in `pieces`.
     fn forwarded(pieces: &[&[u8]]) -> Result<Vec<u8>, Reason> {
-        let (mut requests, mut responses, mut input) = (Requests::new(), Responses::new(), Vec::new());
+        let (mut requests, mut responses, mut input) = (RequestReader::new(), ResponseWriter::new(), Vec::new());
         for piece in pieces {
             input.extend_from_slice(piece);
             let consumed = requests.receive(&input, &mut responses)?;
@@ -49,7 +49,7 @@ mod tests {
 
     fn literal(text: &[u8]) -> Vec<u8> {
         let mut encoded = Vec::new();
-        hpack::write(text, &mut encoded);
+        hpack::write_string(text, &mut encoded);
         encoded
     }
 
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn an_oversized_frame_is_a_connection_error() {
-        let long = stream(&[frame(HEADERS, 4, &request(&vec![b'/'; LONGEST + 1]))]);
+        let long = stream(&[frame(HEADERS, 4, &request(&vec![b'/'; MAX_PAYLOAD_LEN + 1]))]);
         assert_eq!(forwarded(&[&long]), Err(Reason::FRAME_SIZE_ERROR));
     }
 

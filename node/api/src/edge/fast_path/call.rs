@@ -9,30 +9,30 @@ use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use tonic::{Request, Response, Status};
 
-use super::headers::Call;
-use crate::reads::answer::packed;
-use crate::reads::budget::Unsent;
+use super::headers::CallHeaders;
+use crate::reads::answer::take_encoded;
+use crate::reads::budget::UnsentResponse;
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
-const PREFIX: usize = 5;
+const PREFIX_LEN: usize = 5;
 
 /// The KV methods that the fast path serves.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Method {
+pub(super) enum KvMethod {
     Range,
     Put,
     DeleteRange,
     Txn,
 }
 
-impl Method {
+impl KvMethod {
     /// Returns the method for a request path, if the fast path serves it.
-    pub(super) fn at(path: &[u8]) -> Option<Method> {
+    pub(super) fn from_path(path: &[u8]) -> Option<KvMethod> {
         Some(match path {
-            b"/etcdserverpb.KV/Range" => Method::Range,
-            b"/etcdserverpb.KV/Put" => Method::Put,
-            b"/etcdserverpb.KV/DeleteRange" => Method::DeleteRange,
-            b"/etcdserverpb.KV/Txn" => Method::Txn,
+            b"/etcdserverpb.KV/Range" => KvMethod::Range,
+            b"/etcdserverpb.KV/Put" => KvMethod::Put,
+            b"/etcdserverpb.KV/DeleteRange" => KvMethod::DeleteRange,
+            b"/etcdserverpb.KV/Txn" => KvMethod::Txn,
             _ => return None,
         })
     }
@@ -48,8 +48,8 @@ pub(crate) enum Message {
 }
 
 /// Returns whether a request body is exactly one complete, uncompressed message.
-pub(super) fn is_whole(body: &[u8]) -> bool {
-    let prefix = body.split_first_chunk::<PREFIX>();
+pub(super) fn is_single_message(body: &[u8]) -> bool {
+    let prefix = body.split_first_chunk::<PREFIX_LEN>();
     prefix.is_some_and(|([compressed, length @ ..], message)| {
         *compressed == 0 && u32::from_be_bytes(*length) as usize == message.len()
     })
@@ -57,77 +57,77 @@ pub(super) fn is_whole(body: &[u8]) -> bool {
 
 impl Message {
     /// Decodes a request body. Returns `None` unless it is one complete, uncompressed and valid message.
-    pub(super) fn read(method: Method, body: &[u8]) -> Option<Message> {
-        if !is_whole(body) {
+    pub(super) fn decode(method: KvMethod, body: &[u8]) -> Option<Message> {
+        if !is_single_message(body) {
             return None;
         }
         // Decoded keys and values are slices of their input. Without this copy they would keep the connection's whole
         // read buffer alive.
-        let message = Bytes::copy_from_slice(&body[PREFIX..]);
+        let message = Bytes::copy_from_slice(&body[PREFIX_LEN..]);
         Some(match method {
-            Method::Range => Message::Range(RangeRequest::decode(message).ok()?),
-            Method::Put => Message::Put(PutRequest::decode(message).ok()?),
-            Method::DeleteRange => Message::DeleteRange(DeleteRangeRequest::decode(message).ok()?),
-            Method::Txn => Message::Txn(TxnRequest::decode(message).ok()?),
+            KvMethod::Range => Message::Range(RangeRequest::decode(message).ok()?),
+            KvMethod::Put => Message::Put(PutRequest::decode(message).ok()?),
+            KvMethod::DeleteRange => Message::DeleteRange(DeleteRangeRequest::decode(message).ok()?),
+            KvMethod::Txn => Message::Txn(TxnRequest::decode(message).ok()?),
         })
     }
 }
 
 /// The encoded result of a KV call.
-pub(crate) enum Reply {
+pub(crate) enum KvReply {
     /// A message with its prefix.
     Message(Bytes),
     /// A message that is split into chunks.
-    Pieces(Arc<Unsent>),
+    Chunked(Arc<UnsentResponse>),
     /// An error status without a message.
     Error(Status),
 }
 
-pub(crate) type Replying = Pin<Box<dyn Future<Output = Reply> + Send>>;
+pub(crate) type KvReplyFuture = Pin<Box<dyn Future<Output = KvReply> + Send>>;
 
 /// A service that handles the KV calls of the fast path.
-pub(crate) trait Calls {
+pub(crate) trait KvService {
     /// Starts a call.
-    fn begin(&self, call: &Call, message: Message) -> Replying;
+    fn start_call(&self, call: &CallHeaders, message: Message) -> KvReplyFuture;
 }
 
 /// Passes a request to the KV handler and encodes the result.
-pub(crate) async fn answer(handler: Arc<impl Kv>, request: Request<Message>) -> Reply {
+pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> KvReply {
     let (metadata, extensions, message) = request.into_parts();
     let answered = match message {
         Message::Range(message) => {
             let request = Request::from_parts(metadata, extensions, message);
             let answered = handler.range(request).await;
             answered.and_then(|mut response| {
-                packed(&mut response).map_or_else(|| whole(response), |unsent| Ok(Reply::Pieces(unsent)))
+                take_encoded(&mut response).map_or_else(|| encode_response(response), |unsent| Ok(KvReply::Chunked(unsent)))
             })
         }
         Message::Put(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.put(request).await.and_then(whole)
+            handler.put(request).await.and_then(encode_response)
         }
         Message::DeleteRange(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.delete_range(request).await.and_then(whole)
+            handler.delete_range(request).await.and_then(encode_response)
         }
         Message::Txn(message) => {
             let request = Request::from_parts(metadata, extensions, message);
-            handler.txn(request).await.and_then(whole)
+            handler.txn(request).await.and_then(encode_response)
         }
     };
-    answered.unwrap_or_else(Reply::Error)
+    answered.unwrap_or_else(KvReply::Error)
 }
 
-fn whole(response: Response<impl prost::Message>) -> Result<Reply, Status> {
+fn encode_response(response: Response<impl prost::Message>) -> Result<KvReply, Status> {
     let message = response.into_inner();
     let length = message.encoded_len();
     let prefix_length = u32::try_from(length)
         .map_err(|_| Status::out_of_range("synod: the response exceeds the maximum message size: request less data"))?;
-    let mut bytes = BytesMut::with_capacity(PREFIX + length);
+    let mut bytes = BytesMut::with_capacity(PREFIX_LEN + length);
     bytes.put_u8(0);
     bytes.put_u32(prefix_length);
     message
         .encode(&mut bytes)
         .map_err(|error| Status::internal(error.to_string()))?;
-    Ok(Reply::Message(bytes.freeze()))
+    Ok(KvReply::Message(bytes.freeze()))
 }

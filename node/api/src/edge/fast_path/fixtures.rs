@@ -21,21 +21,21 @@ use tonic::codegen::Service as _;
 use tonic::{Request, Response, Status};
 
 use super::super::connection::MAX_RESET_STREAMS;
-use super::super::http2::Responding;
-use super::call::{self, Calls, Message, Replying};
-use super::{Call, Serves, frame};
-use crate::reads::answer::{self, Keys};
+use super::super::http2::ResponseFuture;
+use super::call::{self, KvService, Message, KvReplyFuture};
+use super::{CallHeaders, FastPathService, frame};
+use crate::reads::answer::{self, RangeEncoder};
 use crate::reads::budget::ResponseBudget;
 
 /// Limits on the work that one request can cause.
-const MAX_TURNS: i32 = 8;
+const MAX_YIELDS: i32 = 8;
 const MAX_VALUE_BYTES: usize = 200_000;
 
 /// A KV service that echoes its input and returns values of the requested size.
-pub(super) struct Echo {
+pub(super) struct EchoKv {
     budget: Arc<ResponseBudget>,
     /// Puts block while this is false.
-    pub(super) gate: watch::Sender<bool>,
+    pub(super) puts_enabled: watch::Sender<bool>,
 }
 
 /// Yields as often as the metadata entry `turns` says, then returns the entry `note`, or the error in `code`.
@@ -46,7 +46,7 @@ async fn note<M>(request: &Request<M>) -> Result<Bytes, Status> {
             .get(name)
             .and_then(|value| value.to_str().ok()?.parse::<i32>().ok())
     };
-    for _ in 0..number("turns").unwrap_or(0).min(MAX_TURNS) {
+    for _ in 0..number("turns").unwrap_or(0).min(MAX_YIELDS) {
         yield_now().await;
     }
     match number("code") {
@@ -59,11 +59,11 @@ async fn note<M>(request: &Request<M>) -> Result<Bytes, Status> {
 }
 
 #[tonic::async_trait]
-impl Kv for Echo {
+impl Kv for EchoKv {
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<RangeResponse>, Status> {
         let note = note(&request).await?;
         let RangeRequest { key, limit, .. } = request.into_inner();
-        let mut keys = Keys::new(usize::MAX);
+        let mut keys = RangeEncoder::new(usize::MAX);
         let value = vec![b'v'; usize::try_from(limit).unwrap_or(0).min(MAX_VALUE_BYTES)];
         for key in [&key, &note] {
             keys.take(&KeyValueRef {
@@ -75,21 +75,21 @@ impl Kv for Echo {
                 lease: 0,
             });
         }
-        keys.send(
+        keys.finish(
             &ResponseHeader::default(),
             RangeSummary { more: false, count: 2 },
             &self.budget,
         )
     }
 
-    type RangeStreamStream = crate::services::range_stream::Pieces;
+    type RangeStreamStream = crate::services::range_stream::RangeChunkStream;
 
     async fn range_stream(&self, _: Request<RangeRequest>) -> Result<Response<Self::RangeStreamStream>, Status> {
         Err(Status::unimplemented("not here"))
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        _ = self.gate.subscribe().wait_for(|is_open| *is_open).await;
+        _ = self.puts_enabled.subscribe().wait_for(|is_open| *is_open).await;
         let note = note(&request).await?;
         let PutRequest { key, value, lease, .. } = request.into_inner();
         let value = [&value[..], &note].concat().into();
@@ -130,47 +130,47 @@ impl Kv for Echo {
 
 /// Serves [`EchoKv`] through both the fast path and hyper, and counts the calls on each path.
 #[derive(Clone)]
-pub(super) struct Shop {
-    pub(super) echo: Arc<Echo>,
+pub(super) struct CountingService {
+    pub(super) echo: Arc<EchoKv>,
     pub(super) fast: Arc<AtomicUsize>,
     pub(super) slow: Arc<AtomicUsize>,
 }
 
-impl Shop {
-    pub(super) fn new() -> Shop {
+impl CountingService {
+    pub(super) fn new() -> CountingService {
         let gauge = IntGauge::new("bytes", "bytes in flight").expect("a name");
         let budget = ResponseBudget::new(gauge);
         let gate = watch::Sender::new(true);
-        Shop {
-            echo: Arc::new(Echo { budget, gate }),
+        CountingService {
+            echo: Arc::new(EchoKv { budget, puts_enabled: gate }),
             fast: Arc::default(),
             slow: Arc::default(),
         }
     }
 }
 
-impl Service<http::Request<Incoming>> for Shop {
+impl Service<http::Request<Incoming>> for CountingService {
     type Response = http::Response<Body>;
     type Error = Infallible;
-    type Future = Responding;
+    type Future = ResponseFuture;
 
-    fn call(&self, request: http::Request<Incoming>) -> Responding {
+    fn call(&self, request: http::Request<Incoming>) -> ResponseFuture {
         self.slow.fetch_add(1, Ordering::Relaxed);
         let answer = KvServer::from_arc(self.echo.clone()).call(request);
-        Responding::plain(Box::pin(async move { answer.await.map(answer::unpack) }))
+        ResponseFuture::plain(Box::pin(async move { answer.await.map(answer::use_encoded_body) }))
     }
 }
 
-impl Calls for Shop {
-    fn begin(&self, call: &Call, message: Message) -> Replying {
+impl KvService for CountingService {
+    fn start_call(&self, call: &CallHeaders, message: Message) -> KvReplyFuture {
         self.fast.fetch_add(1, Ordering::Relaxed);
         let metadata = tonic::metadata::MetadataMap::from_headers(call.metadata.clone());
         let request = Request::from_parts(metadata, http::Extensions::new(), message);
-        Box::pin(call::answer(self.echo.clone(), request))
+        Box::pin(call::handle(self.echo.clone(), request))
     }
 }
 
-impl Serves for Shop {}
+impl FastPathService for CountingService {}
 
 /// The connection preface, followed by an empty SETTINGS frame.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
@@ -241,7 +241,7 @@ pub(super) fn violations() -> Vec<(&'static str, BytesMut)> {
         ),
         (
             "a frame that is too long",
-            frames(&|to| frame::write(frame::DATA, 0, 1, &vec![0; frame::LONGEST + 1], to)),
+            frames(&|to| frame::write(frame::DATA, 0, 1, &vec![0; frame::MAX_PAYLOAD_LEN + 1], to)),
         ),
         (
             "a reused stream id",

@@ -4,9 +4,9 @@ use bytes::{BufMut, BytesMut};
 use h2::Reason;
 
 /// The length of a frame header.
-pub(super) const HEAD: usize = 9;
+pub(super) const HEADER_LEN: usize = 9;
 /// The maximum payload size in both directions. This is HTTP/2's default, which the node does not raise.
-pub(super) const LONGEST: usize = 16 << 10;
+pub(super) const MAX_PAYLOAD_LEN: usize = 16 << 10;
 
 pub(super) const DATA: u8 = 0;
 pub(super) const HEADERS: u8 = 1;
@@ -26,7 +26,7 @@ pub(super) const PRIORITY: u8 = 0x20;
 
 /// The header of an HTTP/2 frame.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     /// The payload length in bytes.
     pub(super) length: usize,
     pub(super) kind: u8,
@@ -34,10 +34,10 @@ pub(super) struct Head {
     pub(super) stream: u32,
 }
 
-impl Head {
-    pub(super) fn read(bytes: &[u8]) -> Option<Head> {
-        let [first, second, third, kind, flags, stream @ ..] = *bytes.first_chunk::<HEAD>()?;
-        Some(Head {
+impl FrameHeader {
+    pub(super) fn parse(to_bytes: &[u8]) -> Option<FrameHeader> {
+        let [first, second, third, kind, flags, stream @ ..] = *to_bytes.first_chunk::<HEADER_LEN>()?;
+        Some(FrameHeader {
             length: u32::from_be_bytes([0, first, second, third]) as usize,
             kind,
             flags,
@@ -45,25 +45,25 @@ impl Head {
         })
     }
 
-    pub(super) fn bytes(self) -> [u8; HEAD] {
+    pub(super) fn to_bytes(self) -> [u8; HEADER_LEN] {
         let [_, first, second, third] = (self.length as u32).to_be_bytes();
         let [a, b, c, d] = self.stream.to_be_bytes();
         [first, second, third, self.kind, self.flags, a, b, c, d]
     }
 
-    pub(super) fn has(self, flag: u8) -> bool {
+    pub(super) fn has_flag(self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 }
 
 /// Returns the header and the total length of the first frame in `bytes`, or `None` if it is incomplete. A HEADERS
 /// frame includes its CONTINUATION frames, because no other frame may come between them.
-pub(super) fn unit(bytes: &[u8]) -> Option<(Head, usize)> {
-    let first = Head::read(bytes)?;
-    let (mut last, mut length) = (first, HEAD + first.length);
-    while matches!(last.kind, HEADERS | CONTINUATION) && !last.has(END_HEADERS) {
-        last = Head::read(bytes.get(length..)?)?;
-        length += HEAD + last.length;
+pub(super) fn next_complete(bytes: &[u8]) -> Option<(FrameHeader, usize)> {
+    let first = FrameHeader::parse(bytes)?;
+    let (mut last, mut length) = (first, HEADER_LEN + first.length);
+    while matches!(last.kind, HEADERS | CONTINUATION) && !last.has_flag(END_HEADERS) {
+        last = FrameHeader::parse(bytes.get(length..)?)?;
+        length += HEADER_LEN + last.length;
     }
     (length <= bytes.len()).then_some((first, length))
 }
@@ -71,13 +71,13 @@ pub(super) fn unit(bytes: &[u8]) -> Option<(Head, usize)> {
 /// Writes one frame. The payload must not exceed [`MAX_PAYLOAD_LEN`].
 pub(super) fn write(kind: u8, flags: u8, stream: u32, payload: &[u8], to: &mut BytesMut) {
     let length = payload.len();
-    let head = Head {
+    let head = FrameHeader {
         length,
         kind,
         flags,
         stream,
     };
-    to.put_slice(&head.bytes());
+    to.put_slice(&head.to_bytes());
     to.put_slice(payload);
 }
 
@@ -85,8 +85,8 @@ pub(super) fn write(kind: u8, flags: u8, stream: u32, payload: &[u8], to: &mut B
 pub(super) fn write_headers(flags: u8, stream: u32, mut block: &[u8], to: &mut BytesMut) {
     let mut kind = HEADERS;
     let mut flags = flags & !END_HEADERS;
-    while block.len() > LONGEST {
-        let (piece, rest) = block.split_at(LONGEST);
+    while block.len() > MAX_PAYLOAD_LEN {
+        let (piece, rest) = block.split_at(MAX_PAYLOAD_LEN);
         write(kind, flags, stream, piece, to);
         (kind, flags, block) = (CONTINUATION, 0, rest);
     }
@@ -112,23 +112,23 @@ mod tests {
 
     #[test]
     fn a_long_header_block_is_split_into_frames_that_are_read_together() {
-        for length in [0, 1, LONGEST - 1, LONGEST, LONGEST + 1, 3 * LONGEST + 5] {
+        for length in [0, 1, MAX_PAYLOAD_LEN - 1, MAX_PAYLOAD_LEN, MAX_PAYLOAD_LEN + 1, 3 * MAX_PAYLOAD_LEN + 5] {
             let block: Vec<u8> = (0..length).map(|at| at as u8).collect();
             let mut bytes = BytesMut::new();
             write_headers(END_STREAM, 7, &block, &mut bytes);
             let whole = bytes.len();
             write_reset(7, Reason::CANCEL, &mut bytes);
-            for cut in [HEAD - 1, whole - 1] {
-                assert_eq!(unit(&bytes[..cut]), None, "{length}");
+            for cut in [HEADER_LEN - 1, whole - 1] {
+                assert_eq!(next_complete(&bytes[..cut]), None, "{length}");
             }
-            let (head, total) = unit(&bytes).expect("it is whole");
-            assert!(head.has(END_STREAM) && head.stream == 7 && total == whole, "{length}");
+            let (head, total) = next_complete(&bytes).expect("it is whole");
+            assert!(head.has_flag(END_STREAM) && head.stream == 7 && total == whole, "{length}");
             let (mut at, mut payloads) = (0, Vec::new());
             while at < whole {
-                let head = Head::read(&bytes[at..]).expect("a frame");
-                assert!(head.length <= LONGEST);
-                payloads.extend_from_slice(&bytes[at + HEAD..][..head.length]);
-                at += HEAD + head.length;
+                let head = FrameHeader::parse(&bytes[at..]).expect("a frame");
+                assert!(head.length <= MAX_PAYLOAD_LEN);
+                payloads.extend_from_slice(&bytes[at + HEADER_LEN..][..head.length]);
+                at += HEADER_LEN + head.length;
             }
             assert_eq!(payloads, block);
         }

@@ -14,10 +14,10 @@ use h2::Reason;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Builder, Runtime};
 
-use super::FastPath;
-use super::fixtures::{PREFACE, Shop, block, request, violations};
-use super::frame::{self, Head};
-use super::headers::Table;
+use super::FastPathConnection;
+use super::fixtures::{PREFACE, CountingService, block, request, violations};
+use super::frame::{self, FrameHeader};
+use super::headers::HpackDecoder;
 use super::hpack;
 
 /// The preface without the settings that follow it.
@@ -48,14 +48,14 @@ pub fn run(input: &[u8]) {
 
 /// hyper receives each header block re-encoded as literals, which must decode to the same fields.
 fn check_header_blocks(mut input: &[u8]) {
-    let mut table = Table::new();
+    let mut table = HpackDecoder::new();
     while let Some((length, rest)) = input.split_first() {
         let block;
         (block, input) = rest.split_at(rest.len().min(usize::from(*length)));
-        let Ok(fields) = table.read(block) else { return };
-        let literal = fields.spell();
-        let again = Table::new().read(&literal).expect("a literal block decodes");
-        assert_eq!(again.spell(), literal);
+        let Ok(fields) = table.decode(block) else { return };
+        let literal = fields.encode_literal();
+        let again = HpackDecoder::new().decode(&literal).expect("a literal block decodes");
+        assert_eq!(again.encode_literal(), literal);
         assert_eq!(again.call.is_some(), fields.call.is_some());
     }
 }
@@ -68,15 +68,15 @@ fn check_responses(sent: &[u8], received: &[u8]) {
     let data = frames(received).filter(|(head, _)| head.kind == frame::DATA);
     let data: usize = data.map(|(head, _)| head.length).sum();
     assert!(data <= window, "{data} bytes of data in a window of {window}");
-    let whole: usize = frames(received).map(|(head, _)| frame::HEAD + head.length).sum();
+    let whole: usize = frames(received).map(|(head, _)| frame::HEADER_LEN + head.length).sum();
     assert_eq!(whole, received.len(), "the last frame is incomplete");
 }
 
-fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (Head, &[u8])> {
+fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (FrameHeader, &[u8])> {
     std::iter::from_fn(move || {
-        let head = Head::read(bytes)?;
+        let head = FrameHeader::parse(bytes)?;
         let payload;
-        (payload, bytes) = bytes[frame::HEAD..].split_at_checked(head.length)?;
+        (payload, bytes) = bytes[frame::HEADER_LEN..].split_at_checked(head.length)?;
         Some((head, payload))
     })
 }
@@ -84,13 +84,13 @@ fn frames(mut bytes: &[u8]) -> impl Iterator<Item = (Head, &[u8])> {
 /// Serves one connection, and returns what the server wrote. The next chunk arrives when the server is idle.
 fn serve(sent: &[u8], chunk: usize) -> Vec<u8> {
     let _runtime = RUNTIME.enter();
-    let mut socket = Socket::new(sent, chunk);
+    let mut socket = MemorySocket::new(sent, chunk);
     let woken = Arc::new(WakeFlag::default());
     let waker = Waker::from(woken.clone());
     let is_readable = socket.is_readable.clone();
     {
         let stop = std::future::pending();
-        let mut server = pin!(FastPath::new(&mut socket, BytesMut::new(), Shop::new(), stop));
+        let mut server = pin!(FastPathConnection::new(&mut socket, BytesMut::new(), CountingService::new(), stop));
         // One more round delivers the end of the stream.
         'connection: for _ in 0..=sent.len().div_ceil(chunk) {
             is_readable.store(true, Ordering::Relaxed);
@@ -118,7 +118,7 @@ impl Wake for WakeFlag {
 }
 
 /// An in-memory connection that transfers at most `chunk` bytes at a time.
-struct Socket<'a> {
+struct MemorySocket<'a> {
     unread: &'a [u8],
     written: Vec<u8>,
     chunk: usize,
@@ -126,9 +126,9 @@ struct Socket<'a> {
     is_readable: Arc<AtomicBool>,
 }
 
-impl Socket<'_> {
-    fn new(unread: &[u8], chunk: usize) -> Socket<'_> {
-        Socket {
+impl MemorySocket<'_> {
+    fn new(unread: &[u8], chunk: usize) -> MemorySocket<'_> {
+        MemorySocket {
             unread,
             written: Vec::new(),
             chunk,
@@ -137,7 +137,7 @@ impl Socket<'_> {
     }
 }
 
-impl AsyncRead for Socket<'_> {
+impl AsyncRead for MemorySocket<'_> {
     fn poll_read(mut self: Pin<&mut Self>, _: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if !self.is_readable.load(Ordering::Relaxed) {
             return Poll::Pending;
@@ -151,7 +151,7 @@ impl AsyncRead for Socket<'_> {
     }
 }
 
-impl AsyncWrite for Socket<'_> {
+impl AsyncWrite for MemorySocket<'_> {
     fn poll_write(mut self: Pin<&mut Self>, _: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let length = self.chunk.min(bytes.len());
         self.written.extend_from_slice(&bytes[..length]);
@@ -171,7 +171,7 @@ impl AsyncWrite for Socket<'_> {
 #[must_use]
 pub fn seeds() -> Vec<Vec<u8>> {
     let mut connections: Vec<BytesMut> = violations().into_iter().map(|(_, bytes)| bytes).collect();
-    connections.retain(|bytes| bytes.len() < frame::LONGEST);
+    connections.retain(|bytes| bytes.len() < frame::MAX_PAYLOAD_LEN);
     connections.push(ordinary_calls());
     connections.extend([block("Range"), slow_range_block()].map(|block| large_response(&block)));
     let with_chunks = |bytes: &BytesMut| [4, 255].map(|size| [&[size], &bytes[MAGIC.len()..]].concat());
@@ -183,7 +183,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         &slow_range_block(),
     ];
     let mut list = vec![0];
-    blocks.iter().for_each(|block| hpack::write(block, &mut list));
+    blocks.iter().for_each(|block| hpack::write_string(block, &mut list));
     seeds.push(list);
     seeds
 }

@@ -4,7 +4,7 @@ use bytes::BufMut;
 
 /// HPACK's Huffman code: the characters with codes of 5 bits, 6 bits, and so on up to 30 bits, each group in code
 /// order. The code is canonical, so this table defines it completely.
-const CHARACTERS: [&[u8]; 26] = [
+const HUFFMAN_SYMBOLS: [&[u8]; 26] = [
     b"012aceiost",
     b" %-./3456789=A_bdfghlmnpru",
     b":BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz",
@@ -33,10 +33,10 @@ const CHARACTERS: [&[u8]; 26] = [
     b"\x0a\x0d\x16",
 ];
 /// The length of the shortest Huffman code in bits.
-const SHORTEST: usize = 5;
+const MIN_CODE_BITS: usize = 5;
 
 /// Writes a string literal without Huffman coding.
-pub(super) fn write(text: &[u8], to: &mut impl BufMut) {
+pub(super) fn write_string(text: &[u8], to: &mut impl BufMut) {
     let mut length = text.len();
     if length < 0x7f {
         to.put_u8(length as u8);
@@ -59,15 +59,15 @@ pub(super) struct Cursor<'a> {
 }
 
 /// A string literal in a header block, which may be Huffman-coded.
-pub(super) struct Spelt<'a> {
+pub(super) struct StringLiteral<'a> {
     huffman: bool,
     bytes: &'a [u8],
 }
 
-impl Spelt<'_> {
-    pub(super) fn said(&self) -> Option<Vec<u8>> {
+impl StringLiteral<'_> {
+    pub(super) fn decode(&self) -> Option<Vec<u8>> {
         if self.huffman {
-            decoded(self.bytes)
+            decode_huffman(self.bytes)
         } else {
             Some(self.bytes.to_vec())
         }
@@ -80,13 +80,13 @@ impl<'a> Cursor<'a> {
     }
 
     /// Returns the next byte without consuming it.
-    pub(super) fn first(&self) -> Option<u8> {
+    pub(super) fn peek(&self) -> Option<u8> {
         self.block.get(self.at).copied()
     }
 
     /// Reads an integer with a prefix of `bits` bits. Returns `None` if it is truncated or too large for any header
     /// block.
-    pub(super) fn integer(&mut self, bits: u32) -> Option<usize> {
+    pub(super) fn read_integer(&mut self, bits: u32) -> Option<usize> {
         let most = (1 << bits) - 1;
         let mut number = usize::from(*self.block.get(self.at)?) & most;
         self.at += 1;
@@ -104,18 +104,18 @@ impl<'a> Cursor<'a> {
         None
     }
 
-    pub(super) fn text(&mut self) -> Option<Spelt<'a>> {
+    pub(super) fn read_string(&mut self) -> Option<StringLiteral<'a>> {
         let huffman = *self.block.get(self.at)? >= 0x80;
-        let length = self.integer(7)?;
+        let length = self.read_integer(7)?;
         let bytes = self.block.get(self.at..self.at.checked_add(length)?)?;
         self.at += length;
-        Some(Spelt { huffman, bytes })
+        Some(StringLiteral { huffman, bytes })
     }
 }
 
 /// Decodes a Huffman-coded string. Returns `None` if the coding is invalid.
-fn decoded(bytes: &[u8]) -> Option<Vec<u8>> {
-    let mut text = Vec::with_capacity(bytes.len() * 8 / SHORTEST);
+fn decode_huffman(bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut text = Vec::with_capacity(bytes.len() * 8 / MIN_CODE_BITS);
     // The bits read since the last character, their number, and the first code of that length.
     let (mut code, mut length, mut first) = (0, 0, 0);
     for byte in bytes {
@@ -123,10 +123,10 @@ fn decoded(bytes: &[u8]) -> Option<Vec<u8>> {
             code = code << 1 | usize::from(byte >> bit & 1);
             first <<= 1;
             length += 1;
-            if length < SHORTEST {
+            if length < MIN_CODE_BITS {
                 continue;
             }
-            let characters = CHARACTERS.get(length - SHORTEST)?;
+            let characters = HUFFMAN_SYMBOLS.get(length - MIN_CODE_BITS)?;
             match characters.get(code - first) {
                 Some(character) => {
                     text.push(*character);
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     fn read(encoded: &[u8]) -> Option<Vec<u8>> {
-        Cursor::new(encoded).text()?.said()
+        Cursor::new(encoded).read_string()?.decode()
     }
 
     /// The examples of RFC 7541, appendices C.3.1 and C.4.1.
@@ -170,7 +170,7 @@ mod tests {
     fn strings_of_any_length_round_trip() {
         for length in [0, 1, 126, 127, 128, 254, 255, 300, 16_000] {
             let (text, mut encoded) = (vec![b'a'; length], Vec::new());
-            write(&text, &mut encoded);
+            write_string(&text, &mut encoded);
             assert_eq!(read(&encoded), Some(text), "{length}");
         }
     }

@@ -49,127 +49,127 @@ use h2::Reason;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::connection::{Connection, Responds};
-use call::{Calls, Reply, Replying};
-pub(crate) use headers::Call;
-use pipe::{Near, pipe};
-use requests::{Arrived, Requests};
-use responses::Responses;
+use super::connection::{HyperConnection, HyperService};
+use call::{KvService, KvReply, KvReplyFuture};
+pub(crate) use headers::CallHeaders;
+use pipe::{FastPathEnd, pipe};
+use requests::{ReadyRequest, RequestReader};
+use responses::ResponseWriter;
 
 /// The initial read size, and the maximum to which it grows for busy clients.
-const READ: usize = 4 << 10;
-const MUCH: usize = 64 << 10;
+const MIN_READ_BYTES: usize = 4 << 10;
+const MAX_READ_BYTES: usize = 64 << 10;
 /// Reading from the client pauses while hyper has this many unread bytes.
-const UNREAD: usize = 256 << 10;
+const MAX_HYPER_BACKLOG_BYTES: usize = 256 << 10;
 /// How long a client may stop reading after hyper's connection has closed. Until then, hyper's pings detect a dead
 /// client.
-const PATIENCE: Duration = Duration::from_secs(50);
+const STALL_TIMEOUT: Duration = Duration::from_secs(50);
 
-pub(crate) type Failure = Box<dyn Error + Send + Sync>;
+pub(crate) type ConnectionError = Box<dyn Error + Send + Sync>;
 
 /// A service that handles both the fast path's calls and hyper's requests.
-pub(crate) trait Serves: Calls + Responds + Clone + Unpin + Send + 'static {}
+pub(crate) trait FastPathService: KvService + HyperService + Clone + Unpin + Send + 'static {}
 
 /// A client's HTTP/2 connection, served by the fast path with hyper behind it.
-pub(crate) struct FastPath<S, C> {
+pub(crate) struct FastPathConnection<S, C> {
     socket: S,
-    calls: C,
+    service: C,
     /// Bytes received from the client and not yet processed.
     input: BytesMut,
-    appetite: usize,
-    requests: Requests,
-    responses: Responses,
-    tasks: FuturesUnordered<Task>,
-    library: Near,
+    read_size: usize,
+    requests: RequestReader,
+    responses: ResponseWriter,
+    tasks: FuturesUnordered<ConnectionTask>,
+    hyper_pipe: FastPathEnd,
     /// The number of requests that hyper is handling.
-    elsewhere: Arc<AtomicUsize>,
+    hyper_requests: Arc<AtomicUsize>,
     /// Bytes that hyper has written and that are not yet forwarded to the client.
-    written: BytesMut,
+    hyper_output: BytesMut,
     /// Whether the fast path's responses go before hyper's frames in the next write.
-    is_calls_turn: bool,
+    fast_path_first: bool,
     /// The result of hyper's connection, once it has closed.
-    ended: Option<Result<(), Failure>>,
+    hyper_result: Option<Result<(), ConnectionError>>,
     /// Whether the client has closed its side of the connection.
-    is_over: bool,
+    client_closed: bool,
     /// The stall timer. It starts when hyper's connection closes, and is reset whenever the client reads or sends.
-    patience: Option<Pin<Box<Sleep>>>,
-    has_moved: bool,
+    stall_timer: Option<Pin<Box<Sleep>>>,
+    made_progress: bool,
 }
 
 /// A future that the connection polls: a fast-path call, or hyper's connection.
-enum Task {
-    Call { stream: u32, reply: Abortable<Replying> },
-    Library(Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>),
+enum ConnectionTask {
+    Call { stream: u32, reply: Abortable<KvReplyFuture> },
+    Hyper(Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>),
 }
 
-enum Done {
-    Call(u32, Reply),
+enum TaskOutcome {
+    Call(u32, KvReply),
     Cancelled,
-    Library(hyper::Result<()>),
+    Hyper(hyper::Result<()>),
 }
 
-impl Future for Task {
-    type Output = Done;
+impl Future for ConnectionTask {
+    type Output = TaskOutcome;
 
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Done> {
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<TaskOutcome> {
         match self.get_mut() {
-            Task::Call { stream, reply } => {
+            ConnectionTask::Call { stream, reply } => {
                 let reply = ready!(Pin::new(reply).poll(cx));
-                Poll::Ready(reply.map_or(Done::Cancelled, |reply| Done::Call(*stream, reply)))
+                Poll::Ready(reply.map_or(TaskOutcome::Cancelled, |reply| TaskOutcome::Call(*stream, reply)))
             }
-            Task::Library(library) => library.as_mut().poll(cx).map(Done::Library),
+            ConnectionTask::Hyper(library) => library.as_mut().poll(cx).map(TaskOutcome::Hyper),
         }
     }
 }
 
-impl<S, C> FastPath<S, C>
+impl<S, C> FastPathConnection<S, C>
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    C: Serves,
+    C: FastPathService,
 {
     /// Serves a client until it disconnects, or until `stop` resolves and all in-flight requests have completed. `read`
     /// holds the bytes that were already read from `socket`.
     pub(crate) fn new(
         socket: S,
         read: BytesMut,
-        calls: C,
+        service: C,
         stop: impl Future<Output = ()> + Send + 'static,
-    ) -> FastPath<S, C> {
-        let (library, far) = pipe();
-        let elsewhere = Arc::new(AtomicUsize::new(0));
-        let connection = Connection::new(far, calls.clone(), elsewhere.clone());
+    ) -> FastPathConnection<S, C> {
+        let (hyper_pipe, far) = pipe();
+        let hyper_requests = Arc::new(AtomicUsize::new(0));
+        let connection = HyperConnection::new(far, service.clone(), hyper_requests.clone());
         let tasks = FuturesUnordered::new();
-        tasks.push(Task::Library(Box::pin(connection.serve(stop))));
-        FastPath {
+        tasks.push(ConnectionTask::Hyper(Box::pin(connection.serve(stop))));
+        FastPathConnection {
             socket,
-            calls,
+            service,
             input: read,
-            appetite: READ,
-            requests: Requests::new(),
-            responses: Responses::new(),
+            read_size: MIN_READ_BYTES,
+            requests: RequestReader::new(),
+            responses: ResponseWriter::new(),
             tasks,
-            library,
-            elsewhere,
-            written: BytesMut::new(),
-            is_calls_turn: true,
-            ended: None,
-            is_over: false,
-            patience: None,
-            has_moved: false,
+            hyper_pipe,
+            hyper_requests,
+            hyper_output: BytesMut::new(),
+            fast_path_first: true,
+            hyper_result: None,
+            client_closed: false,
+            stall_timer: None,
+            made_progress: false,
         }
     }
 
     /// Polls the tasks and queues the responses of completed calls.
-    fn finish(&mut self, cx: &mut Context<'_>) {
+    fn poll_tasks(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(done)) = self.tasks.poll_next_unpin(cx) {
             match done {
-                Done::Call(stream, reply) => self.responses.answer(stream, reply),
-                Done::Cancelled => {}
-                Done::Library(ended) => {
-                    if ended.is_err() {
+                TaskOutcome::Call(stream, reply) => self.responses.respond(stream, reply),
+                TaskOutcome::Cancelled => {}
+                TaskOutcome::Hyper(hyper_result) => {
+                    if hyper_result.is_err() {
                         self.responses.clear();
                     }
-                    self.ended = Some(ended.map_err(Failure::from));
+                    self.hyper_result = Some(hyper_result.map_err(ConnectionError::from));
                 }
             }
         }
@@ -180,24 +180,24 @@ where
         self.tasks.clear();
         self.responses.clear();
         self.input = BytesMut::new();
-        self.written = BytesMut::new();
-        self.is_over = true;
-        self.ended = Some(Err(h2::Error::from(reason).into()));
-        frame::write_go_away(self.requests.last(), reason, &mut self.responses.out);
+        self.hyper_output = BytesMut::new();
+        self.client_closed = true;
+        self.hyper_result = Some(Err(h2::Error::from(reason).into()));
+        frame::write_go_away(self.requests.last_stream(), reason, &mut self.responses.out);
     }
 
     /// Writes pending frames until none are left or the socket is full.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            if frame::unit(&self.written).is_none() {
-                self.library.take(&mut self.written);
+            if frame::next_complete(&self.hyper_output).is_none() {
+                self.hyper_pipe.receive(&mut self.hyper_output);
             }
             // Whichever goes first may use the whole window, so the fast path and hyper alternate.
-            self.is_calls_turn = !self.is_calls_turn;
-            if self.is_calls_turn {
+            self.fast_path_first = !self.fast_path_first;
+            if self.fast_path_first {
                 self.responses.fill();
             }
-            if let Err(reason) = self.responses.relay(&mut self.written) {
+            if let Err(reason) = self.responses.relay(&mut self.hyper_output) {
                 self.fail(reason);
             }
             self.responses.fill();
@@ -209,56 +209,56 @@ where
                 return Pin::new(&mut self.socket).poll_flush(cx);
             }
             while !self.responses.out.is_empty() {
-                let written = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.responses.out))?;
-                if written == 0 {
+                let hyper_output = ready!(Pin::new(&mut self.socket).poll_write(cx, &self.responses.out))?;
+                if hyper_output == 0 {
                     return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
                 }
-                self.responses.out.advance(written);
-                self.has_moved = true;
+                self.responses.out.advance(hyper_output);
+                self.made_progress = true;
             }
         }
     }
 
     /// Forwards pending frames to hyper. Returns the number of bytes that hyper has not read yet.
     fn forward(&mut self) -> usize {
-        if self.ended.is_some() {
+        if self.hyper_result.is_some() {
             self.requests.forward.clear();
         }
-        self.library.send(&mut self.requests.forward)
+        self.hyper_pipe.send(&mut self.requests.forward)
     }
 
     /// Reads and processes input from the client. Returns whether any progress was made.
     fn read(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
-        while !self.is_over && !self.responses.is_stuck() && self.forward() < UNREAD {
-            if self.take() {
+        while !self.client_closed && !self.responses.has_backpressure() && self.forward() < MAX_HYPER_BACKLOG_BYTES {
+            if self.process_input() {
                 return Ok(true);
             }
-            self.input.reserve(self.appetite);
+            self.input.reserve(self.read_size);
             let room = self.input.capacity() - self.input.len();
             let Poll::Ready(read) = pin!(self.socket.read_buf(&mut self.input)).poll(cx) else {
                 break;
             };
             let read = read?;
-            self.has_moved = true;
+            self.made_progress = true;
             if read == 0 {
                 // As in hyper, a client that has closed its side receives no more responses.
-                self.is_over = true;
+                self.client_closed = true;
                 self.responses.clear();
-                self.library.end();
+                self.hyper_pipe.close();
                 return Ok(true);
             }
             if read == room {
-                self.appetite = (2 * self.appetite).min(MUCH);
-            } else if read < self.appetite / 4 {
-                self.appetite = (self.appetite / 2).max(READ);
+                self.read_size = (2 * self.read_size).min(MAX_READ_BYTES);
+            } else if read < self.read_size / 4 {
+                self.read_size = (self.read_size / 2).max(MIN_READ_BYTES);
             }
         }
         Ok(false)
     }
 
     /// Processes all complete frames and starts the calls among them. Returns whether any progress was made.
-    fn take(&mut self) -> bool {
-        self.requests.elsewhere = self.elsewhere.load(Ordering::Relaxed);
+    fn process_input(&mut self) -> bool {
+        self.requests.hyper_requests = self.hyper_requests.load(Ordering::Relaxed);
         let taken = match self.requests.receive(&self.input, &mut self.responses) {
             Ok(taken) => taken,
             Err(reason) => {
@@ -268,8 +268,8 @@ where
         };
         self.input.advance(taken);
         self.forward();
-        let mut arrived = std::mem::take(&mut self.requests.arrived);
-        for Arrived {
+        let mut arrived = std::mem::take(&mut self.requests.ready);
+        for ReadyRequest {
             stream,
             fields,
             message,
@@ -277,31 +277,31 @@ where
         {
             let (task, registration) = AbortHandle::new_pair();
             if let Some(call) = &fields.call
-                && self.responses.begin(stream, task)
+                && self.responses.attach_task(stream, task)
             {
-                self.requests.begin();
-                let reply = Abortable::new(self.calls.begin(call, message), registration);
-                self.tasks.push(Task::Call { stream, reply });
+                self.requests.record_start();
+                let reply = Abortable::new(self.service.start_call(call, message), registration);
+                self.tasks.push(ConnectionTask::Call { stream, reply });
             }
         }
-        self.requests.arrived = arrived;
+        self.requests.ready = arrived;
         taken > 0
     }
 
-    fn go_on(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Failure>> {
+    fn poll_connection(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ConnectionError>> {
         loop {
-            self.finish(cx);
-            let written = self.write(cx)?;
-            let is_done = match &self.ended {
+            self.poll_tasks(cx);
+            let hyper_output = self.write(cx)?;
+            let is_done = match &self.hyper_result {
                 None => false,
                 Some(Ok(())) => self.responses.is_idle(),
                 Some(Err(_)) => true,
             };
             if is_done {
-                ready!(written);
+                ready!(hyper_output);
                 // The client may already have disconnected.
                 let _ = ready!(Pin::new(&mut self.socket).poll_shutdown(cx));
-                return Poll::Ready(self.ended.take().unwrap_or(Ok(())));
+                return Poll::Ready(self.hyper_result.take().unwrap_or(Ok(())));
             }
             if !self.read(cx)? {
                 return Poll::Pending;
@@ -311,35 +311,35 @@ where
 
     /// Returns whether the client has stopped reading for too long. Once hyper's connection has closed, nothing else
     /// detects this.
-    fn is_lost(&mut self, cx: &mut Context<'_>) -> bool {
-        let patience = self.patience.get_or_insert_with(|| Box::pin(sleep(PATIENCE)));
-        if std::mem::take(&mut self.has_moved) {
-            patience.as_mut().reset(Instant::now() + PATIENCE);
+    fn is_stalled(&mut self, cx: &mut Context<'_>) -> bool {
+        let stall_timer = self.stall_timer.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
+        if std::mem::take(&mut self.made_progress) {
+            stall_timer.as_mut().reset(Instant::now() + STALL_TIMEOUT);
         }
-        while patience.as_mut().poll(cx).is_ready() {
-            if self.responses.is_unsent() {
+        while stall_timer.as_mut().poll(cx).is_ready() {
+            if self.responses.has_unsent() {
                 return true;
             }
-            patience.as_mut().reset(Instant::now() + PATIENCE);
+            stall_timer.as_mut().reset(Instant::now() + STALL_TIMEOUT);
         }
         false
     }
 }
 
-impl<S, C> Future for FastPath<S, C>
+impl<S, C> Future for FastPathConnection<S, C>
 where
     S: AsyncRead + AsyncWrite + Unpin,
-    C: Serves,
+    C: FastPathService,
 {
-    type Output = Result<(), Failure>;
+    type Output = Result<(), ConnectionError>;
 
     /// Writes completed responses, then reads and starts new requests.
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        if let Poll::Ready(ended) = this.go_on(cx) {
-            return Poll::Ready(ended);
+        if let Poll::Ready(hyper_result) = this.poll_connection(cx) {
+            return Poll::Ready(hyper_result);
         }
-        if this.ended.is_some() && this.is_lost(cx) {
+        if this.hyper_result.is_some() && this.is_stalled(cx) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::TimedOut).into()));
         }
         // Free the buffers of an idle connection.

@@ -9,32 +9,32 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// hyper's writes block while this many bytes are waiting for the fast path to take them.
-const AHEAD: usize = 64 << 10;
+const MAX_BUFFERED_BYTES: usize = 64 << 10;
 
 #[derive(Default)]
-struct Buffers {
+struct PipeBuffers {
     /// Bytes for hyper to read.
-    sent: BytesMut,
+    to_hyper: BytesMut,
     /// Whether the client has closed its side, so that hyper reads EOF after `to_hyper`.
-    ended: bool,
+    eof: bool,
     reader: Option<Waker>,
     /// Bytes that hyper has written.
-    written: BytesMut,
+    from_hyper: BytesMut,
     writer: Option<Waker>,
 }
 
 /// hyper's end of the pipe.
-pub(super) struct Far(Arc<Mutex<Buffers>>);
+pub(super) struct HyperEnd(Arc<Mutex<PipeBuffers>>);
 
 /// The fast path's end of the pipe.
-pub(super) struct Near(Arc<Mutex<Buffers>>);
+pub(super) struct FastPathEnd(Arc<Mutex<PipeBuffers>>);
 
-pub(super) fn pipe() -> (Near, Far) {
-    let shared = Arc::new(Mutex::new(Buffers::default()));
-    (Near(shared.clone()), Far(shared))
+pub(super) fn pipe() -> (FastPathEnd, HyperEnd) {
+    let shared = Arc::new(Mutex::new(PipeBuffers::default()));
+    (FastPathEnd(shared.clone()), HyperEnd(shared))
 }
 
-fn lock(shared: &Mutex<Buffers>) -> MutexGuard<'_, Buffers> {
+fn lock(shared: &Mutex<PipeBuffers>) -> MutexGuard<'_, PipeBuffers> {
     // A panic while this lock is held also closes the connection, so poisoning can be ignored.
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -46,7 +46,7 @@ fn wake(waker: &mut Option<Waker>) {
 }
 
 /// Moves all bytes of `from` to the end of `to`. Avoids a copy if `to` is empty.
-fn join(to: &mut BytesMut, from: &mut BytesMut) {
+fn append(to: &mut BytesMut, from: &mut BytesMut) {
     if to.is_empty() {
         *to = std::mem::take(from);
     } else {
@@ -55,55 +55,55 @@ fn join(to: &mut BytesMut, from: &mut BytesMut) {
     }
 }
 
-impl Near {
+impl FastPathEnd {
     /// Moves `bytes` into the pipe. Returns the number of bytes that hyper has not read yet.
     pub(super) fn send(&self, bytes: &mut BytesMut) -> usize {
         let mut shared = lock(&self.0);
         if !bytes.is_empty() {
-            join(&mut shared.sent, bytes);
+            append(&mut shared.to_hyper, bytes);
             wake(&mut shared.reader);
         }
-        shared.sent.len()
+        shared.to_hyper.len()
     }
 
     /// Signals EOF to hyper.
-    pub(super) fn end(&self) {
+    pub(super) fn close(&self) {
         let mut shared = lock(&self.0);
-        shared.ended = true;
+        shared.eof = true;
         wake(&mut shared.reader);
     }
 
     /// Moves the bytes that hyper has written to `to`.
-    pub(super) fn take(&self, to: &mut BytesMut) {
+    pub(super) fn receive(&self, to: &mut BytesMut) {
         let mut shared = lock(&self.0);
-        if !shared.written.is_empty() {
-            join(to, &mut shared.written);
+        if !shared.from_hyper.is_empty() {
+            append(to, &mut shared.from_hyper);
             wake(&mut shared.writer);
         }
     }
 }
 
-impl AsyncRead for Far {
+impl AsyncRead for HyperEnd {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut shared = lock(&self.0);
-        if shared.sent.is_empty() {
-            if shared.ended {
+        if shared.to_hyper.is_empty() {
+            if shared.eof {
                 return Poll::Ready(Ok(()));
             }
             shared.reader = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let length = shared.sent.len().min(buffer.remaining());
-        buffer.put_slice(&shared.sent[..length]);
-        shared.sent.advance(length);
-        if shared.sent.is_empty() {
-            shared.sent = BytesMut::new();
+        let length = shared.to_hyper.len().min(buffer.remaining());
+        buffer.put_slice(&shared.to_hyper[..length]);
+        shared.to_hyper.advance(length);
+        if shared.to_hyper.is_empty() {
+            shared.to_hyper = BytesMut::new();
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl AsyncWrite for Far {
+impl AsyncWrite for HyperEnd {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
@@ -114,15 +114,15 @@ impl AsyncWrite for Far {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut shared = lock(&self.0);
-        if shared.written.len() >= AHEAD {
+        if shared.from_hyper.len() >= MAX_BUFFERED_BYTES {
             shared.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let before = shared.written.len();
+        let before = shared.from_hyper.len();
         for piece in pieces {
-            shared.written.extend_from_slice(piece);
+            shared.from_hyper.extend_from_slice(piece);
         }
-        Poll::Ready(Ok(shared.written.len() - before))
+        Poll::Ready(Ok(shared.from_hyper.len() - before))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -17,17 +17,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream
 use tokio::sync::oneshot;
 use tokio::task::yield_now;
 
-use super::super::connection::Connection;
-use super::super::refusal::Refusal;
-use super::FastPath;
-use super::fixtures::{PREFACE, Shop, block, request, violations};
-use super::frame::{self, Head};
-use super::headers::Table;
+use super::super::connection::HyperConnection;
+use super::super::refusal::RequestRejection;
+use super::FastPathConnection;
+use super::fixtures::{PREFACE, CountingService, block, request, violations};
+use super::frame::{self, FrameHeader};
+use super::headers::HpackDecoder;
 
 /// A connection that limits the number of bytes per read and write.
-struct Cut(DuplexStream, usize);
+struct ChunkedSocket(DuplexStream, usize);
 
-impl AsyncRead for Cut {
+impl AsyncRead for ChunkedSocket {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let mut piece = vec![0; self.1.min(buffer.remaining())];
         let mut piece = ReadBuf::new(&mut piece);
@@ -37,7 +37,7 @@ impl AsyncRead for Cut {
     }
 }
 
-impl AsyncWrite for Cut {
+impl AsyncWrite for ChunkedSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let length = self.1.min(bytes.len());
         Pin::new(&mut self.0).poll_write(cx, &bytes[..length])
@@ -53,21 +53,21 @@ impl AsyncWrite for Cut {
 }
 
 /// The buffer size of a test connection. It is large, so that two ends that write without reading do not deadlock.
-const ROOM: usize = 16 << 20;
+const BUFFER_BYTES: usize = 16 << 20;
 
 /// Serves a client until `stop` is dropped.
-async fn serve(shop: Shop, socket: Cut, is_fast: bool, stop: oneshot::Receiver<()>) -> bool {
+async fn serve(shop: CountingService, socket: ChunkedSocket, is_fast: bool, stop: oneshot::Receiver<()>) -> bool {
     let stop = async { _ = stop.await };
     if is_fast {
-        FastPath::new(socket, BytesMut::new(), shop, stop).await.is_ok()
+        FastPathConnection::new(socket, BytesMut::new(), shop, stop).await.is_ok()
     } else {
-        Connection::new(socket, shop, Arc::default()).serve(stop).await.is_ok()
+        HyperConnection::new(socket, shop, Arc::default()).serve(stop).await.is_ok()
     }
 }
 
 /// The description of one test request.
 #[derive(Clone, Debug)]
-struct Ask {
+struct TestRequest {
     kind: u8,
     /// The payload size of the request and of the response.
     size: usize,
@@ -75,14 +75,14 @@ struct Ask {
     note: Vec<u8>,
     code: Option<u8>,
     /// Whether the request has a header that the fast path does not support.
-    is_odd: bool,
+    is_unsupported: bool,
     /// Whether the client ends the stream with a separate, empty frame.
     ends_late: bool,
     /// Whether the client cancels the request.
     is_cancelled: bool,
 }
 
-fn message(ask: &Ask) -> Vec<u8> {
+fn message(ask: &TestRequest) -> Vec<u8> {
     let key = Bytes::from_static(b"key");
     let value = Bytes::from(vec![b'w'; ask.size]);
     let limit = ask.size as i64;
@@ -115,9 +115,9 @@ fn message(ask: &Ask) -> Vec<u8> {
 const METHODS: [&str; 5] = ["Range", "Put", "DeleteRange", "Txn", "Compact"];
 
 /// The headers, body and trailers that the client receives, or `None` if it cancelled the request.
-type Heard = Option<(HeaderMap, Vec<u8>, Option<HeaderMap>)>;
+type ReceivedResponse = Option<(HeaderMap, Vec<u8>, Option<HeaderMap>)>;
 
-async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
+async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: TestRequest) -> ReceivedResponse {
     let mut client = client.clone().ready().await.expect("the connection is open");
     let mut request = http::Request::post(format!(
         "http://node:1/etcdserverpb.KV/{}",
@@ -135,7 +135,7 @@ async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
     if let Some(code) = ask.code {
         request = request.header("code", code.to_string());
     }
-    if ask.is_odd {
+    if ask.is_unsupported {
         request = request.header("expect", "nothing");
     }
     let request = request.body(()).expect("a request");
@@ -162,10 +162,10 @@ async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: Ask) -> Heard {
 }
 
 /// Sends all requests concurrently with the given stream window, and returns the responses.
-async fn hear(asks: &[Ask], is_fast: bool, cut: usize, window: u32, shop: &Shop) -> Vec<Heard> {
-    let (near, far) = duplex(ROOM);
+async fn send_all(asks: &[TestRequest], is_fast: bool, cut: usize, window: u32, shop: &CountingService) -> Vec<ReceivedResponse> {
+    let (near, far) = duplex(BUFFER_BYTES);
     let (stop, stopped) = oneshot::channel();
-    let server = tokio::spawn(serve(shop.clone(), Cut(far, cut), is_fast, stopped));
+    let server = tokio::spawn(serve(shop.clone(), ChunkedSocket(far, cut), is_fast, stopped));
     let (client, connection) = h2::client::Builder::new()
         .initial_window_size(window)
         .handshake(near)
@@ -180,7 +180,7 @@ async fn hear(asks: &[Ask], is_fast: bool, cut: usize, window: u32, shop: &Shop)
     heard
 }
 
-fn any_ask() -> impl Strategy<Value = Ask> {
+fn any_request() -> impl Strategy<Value = TestRequest> {
     let size = prop_oneof![4 => 0..100_usize, 2 => 0..20_000_usize, 1 => 0..200_000_usize];
     let note = prop_oneof![
         3 => Just(Vec::new()),
@@ -189,15 +189,15 @@ fn any_ask() -> impl Strategy<Value = Ask> {
     let code = prop_oneof![9 => Just(None), 1 => (1..16_u8).prop_map(Some)];
     let rarely = || prop::bool::weighted(0.2);
     (0..5_u8, size, 0..4_u8, note, code, [rarely(), rarely(), rarely()]).prop_map(
-        |(kind, size, turns, note, code, [is_odd, ends_late, is_cancelled])| {
+        |(kind, size, turns, note, code, [is_unsupported, ends_late, is_cancelled])| {
             let note = note.trim_ascii().to_vec();
-            Ask {
+            TestRequest {
                 kind,
                 size,
                 turns,
                 note,
                 code,
-                is_odd,
+                is_unsupported,
                 ends_late,
                 is_cancelled,
             }
@@ -216,14 +216,14 @@ proptest! {
     /// Covers any mix of requests, any read size and any window size.
     #[test]
     fn both_paths_give_the_same_responses(
-        asks in prop::collection::vec(any_ask(), 1..30),
+        asks in prop::collection::vec(any_request(), 1..30),
         cut in prop_oneof![1..40_usize, 40..100_000_usize],
         window in prop_oneof![1..200_u32, 200..1_000_000_u32],
     ) {
         // Limit the payload size, because large responses in tiny chunks are slow.
         let most = 100 * cut.min(window as usize);
-        let asks: Vec<_> = asks.into_iter().map(|ask| Ask { size: ask.size.min(most), ..ask }).collect();
-        let [slow, fast] = [false, true].map(|is_fast| run(hear(&asks, is_fast, cut, window, &Shop::new())));
+        let asks: Vec<_> = asks.into_iter().map(|ask| TestRequest { size: ask.size.min(most), ..ask }).collect();
+        let [slow, fast] = [false, true].map(|is_fast| run(send_all(&asks, is_fast, cut, window, &CountingService::new())));
         prop_assert_eq!(slow, fast);
     }
 
@@ -233,10 +233,10 @@ proptest! {
         is_cut in any::<bool>(),
     ) {
         run(async {
-            let (near, far) = duplex(ROOM);
-            let far = Cut(far, if is_cut { 1 } else { ROOM });
+            let (near, far) = duplex(BUFFER_BYTES);
+            let far = ChunkedSocket(far, if is_cut { 1 } else { BUFFER_BYTES });
             let (_stop, stopped) = oneshot::channel();
-            let server = tokio::spawn(serve(Shop::new(), far, true, stopped));
+            let server = tokio::spawn(serve(CountingService::new(), far, true, stopped));
             let mut bytes = BytesMut::from(PREFACE);
             for (kind, flags, stream, payload) in &frames {
                 frame::write(*kind, *flags, u32::from(*stream), payload, &mut bytes);
@@ -255,30 +255,30 @@ proptest! {
 }
 
 /// A client that sends raw frames.
-struct Raw(DuplexStream);
+struct RawClient(DuplexStream);
 
-impl Raw {
+impl RawClient {
     /// Starts a server, connects to it and sends `bytes`.
-    async fn meet(shop: &Shop, is_fast: bool, bytes: &[u8]) -> (Raw, oneshot::Sender<()>) {
-        let (near, far) = duplex(ROOM);
+    async fn connect(shop: &CountingService, is_fast: bool, bytes: &[u8]) -> (RawClient, oneshot::Sender<()>) {
+        let (near, far) = duplex(BUFFER_BYTES);
         let (stop, stopped) = oneshot::channel();
-        tokio::spawn(serve(shop.clone(), Cut(far, ROOM), is_fast, stopped));
-        let mut raw = Raw(near);
+        tokio::spawn(serve(shop.clone(), ChunkedSocket(far, BUFFER_BYTES), is_fast, stopped));
+        let mut raw = RawClient(near);
         raw.0.write_all(bytes).await.expect("the write succeeds");
         (raw, stop)
     }
 
-    async fn next(&mut self) -> Option<(Head, Vec<u8>)> {
-        let mut head = [0; frame::HEAD];
+    async fn next(&mut self) -> Option<(FrameHeader, Vec<u8>)> {
+        let mut head = [0; frame::HEADER_LEN];
         self.0.read_exact(&mut head).await.ok()?;
-        let head = Head::read(&head)?;
+        let head = FrameHeader::parse(&head)?;
         let mut payload = vec![0; head.length];
         self.0.read_exact(&mut payload).await.ok()?;
         Some((head, payload))
     }
 
     /// Returns the next frame of type `kind`.
-    async fn wait(&mut self, kind: u8) -> Option<(Head, Vec<u8>)> {
+    async fn next_of_kind(&mut self, kind: u8) -> Option<(FrameHeader, Vec<u8>)> {
         loop {
             let (head, payload) = self.next().await?;
             if head.kind == kind {
@@ -288,38 +288,38 @@ impl Raw {
     }
 
     /// Returns the error code of the server's GOAWAY.
-    async fn reason(&mut self) -> Option<u32> {
-        let (_, payload) = self.wait(frame::GOAWAY).await?;
+    async fn goaway_code(&mut self) -> Option<u32> {
+        let (_, payload) = self.next_of_kind(frame::GOAWAY).await?;
         Some(u32::from_be_bytes(*payload[4..].first_chunk()?))
     }
 }
 
 #[tokio::test]
 async fn ordinary_calls_bypass_hyper_and_other_calls_do_not() {
-    let shop = Shop::new();
-    let ordinary = |kind| Ask {
+    let shop = CountingService::new();
+    let ordinary = |kind| TestRequest {
         kind,
         size: 10,
         turns: 1,
         note: b"x".to_vec(),
         code: None,
-        is_odd: false,
+        is_unsupported: false,
         ends_late: kind % 2 == 0,
         is_cancelled: false,
     };
     let asks: Vec<_> = (0..4).map(ordinary).collect();
-    hear(&asks, true, 1 << 16, 1 << 16, &shop).await;
+    send_all(&asks, true, 1 << 16, 1 << 16, &shop).await;
     let count = |count: &AtomicUsize| count.load(Ordering::Relaxed);
     assert_eq!((count(&shop.fast), count(&shop.slow)), (4, 0));
-    let odd = Ask {
-        is_odd: true,
+    let odd = TestRequest {
+        is_unsupported: true,
         ..ordinary(0)
     };
-    let long = Ask {
+    let long = TestRequest {
         size: 20_000,
         ..ordinary(1)
     };
-    hear(&[odd, long, ordinary(4)], true, 1 << 16, 1 << 16, &shop).await;
+    send_all(&[odd, long, ordinary(4)], true, 1 << 16, 1 << 16, &shop).await;
     assert_eq!((count(&shop.fast), count(&shop.slow)), (4, 3));
 }
 
@@ -327,9 +327,9 @@ async fn ordinary_calls_bypass_hyper_and_other_calls_do_not() {
 async fn protocol_violations_cause_goaway_on_both_paths() {
     for (what, bytes) in violations() {
         for is_fast in [false, true] {
-            let shop = Shop::new();
-            let (mut raw, _stop) = Raw::meet(&shop, is_fast, &bytes).await;
-            let reason = raw.reason().await;
+            let shop = CountingService::new();
+            let (mut raw, _stop) = RawClient::connect(&shop, is_fast, &bytes).await;
+            let reason = raw.goaway_code().await;
             assert!(
                 reason.is_some_and(|reason| reason != 0),
                 "{what}, {is_fast}: {reason:?}"
@@ -345,14 +345,14 @@ async fn responses_respect_the_stream_window() {
     // Set the initial stream window to 0.
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\0\0", &mut bytes);
     bytes.extend_from_slice(&request(1, "Range"));
-    let (mut raw, _stop) = Raw::meet(&Shop::new(), true, &bytes).await;
-    assert_eq!(raw.wait(frame::HEADERS).await.map(|(head, _)| head.stream), Some(1));
+    let (mut raw, _stop) = RawClient::connect(&CountingService::new(), true, &bytes).await;
+    assert_eq!(raw.next_of_kind(frame::HEADERS).await.map(|(head, _)| head.stream), Some(1));
     let mut whole = Vec::new();
     for bytes in [1, 2, 100] {
         let mut more = BytesMut::new();
         frame::write_window_update(1, bytes, &mut more);
         raw.0.write_all(&more).await.expect("the write succeeds");
-        let (head, payload) = raw.wait(frame::DATA).await.expect("some of it");
+        let (head, payload) = raw.next_of_kind(frame::DATA).await.expect("some of it");
         assert!(head.stream == 1 && (payload.len() == bytes as usize || bytes == 100));
         whole.extend_from_slice(&payload);
     }
@@ -360,45 +360,45 @@ async fn responses_respect_the_stream_window() {
         whole.len(),
         5 + u32::from_be_bytes(*whole[1..].first_chunk().expect("a length")) as usize
     );
-    let (head, _) = raw.wait(frame::HEADERS).await.expect("the end of it");
-    assert!(head.has(frame::END_STREAM));
+    let (head, _) = raw.next_of_kind(frame::HEADERS).await.expect("the end of it");
+    assert!(head.has_flag(frame::END_STREAM));
 
     // A larger initial window applies only after the server has acknowledged the settings.
     raw.0.write_all(&request(3, "Range")).await.expect("the write succeeds");
-    assert_eq!(raw.wait(frame::HEADERS).await.map(|(head, _)| head.stream), Some(3));
+    assert_eq!(raw.next_of_kind(frame::HEADERS).await.map(|(head, _)| head.stream), Some(3));
     let mut more = BytesMut::new();
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\x10\0", &mut more);
     raw.0.write_all(&more).await.expect("the write succeeds");
     let (head, _) = raw.next().await.expect("an acknowledgement");
-    assert!(head.kind == frame::SETTINGS && head.has(frame::ACK));
+    assert!(head.kind == frame::SETTINGS && head.has_flag(frame::ACK));
     let (head, payload) = raw.next().await.expect("the message");
     assert!(head.kind == frame::DATA && payload.len() == whole.len());
 }
 
 #[tokio::test]
 async fn a_stopping_server_finishes_started_requests_and_announces_the_last_stream() {
-    let shop = Shop::new();
-    shop.echo.gate.send_replace(false);
+    let shop = CountingService::new();
+    shop.echo.puts_enabled.send_replace(false);
     let mut bytes = BytesMut::from(PREFACE);
     for stream in [1, 3, 5] {
         bytes.extend_from_slice(&request(stream, "Put"));
     }
-    let (mut raw, stop) = Raw::meet(&shop, true, &bytes).await;
+    let (mut raw, stop) = RawClient::connect(&shop, true, &bytes).await;
     drop(stop);
     let last = |payload: &[u8]| payload.first_chunk().map(|last| u32::from_be_bytes(*last));
-    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("the first GOAWAY");
+    let (_, payload) = raw.next_of_kind(frame::GOAWAY).await.expect("the first GOAWAY");
     assert_eq!(last(&payload), Some(u32::MAX >> 1));
-    let (_, ping) = raw.wait(frame::PING).await.expect("a PING after the first GOAWAY");
+    let (_, ping) = raw.next_of_kind(frame::PING).await.expect("a PING after the first GOAWAY");
     let mut more = request(7, "Put");
     frame::write(frame::PING, frame::ACK, 0, &ping, &mut more);
     more.extend_from_slice(&request(9, "Put"));
     raw.0.write_all(&more).await.expect("the write succeeds");
-    let (_, payload) = raw.wait(frame::GOAWAY).await.expect("the final GOAWAY");
+    let (_, payload) = raw.next_of_kind(frame::GOAWAY).await.expect("the final GOAWAY");
     assert_eq!(last(&payload), Some(7));
-    shop.echo.gate.send_replace(true);
+    shop.echo.puts_enabled.send_replace(true);
     let mut ended = Vec::new();
     while let Some((head, _)) = raw.next().await {
-        if head.kind == frame::HEADERS && head.has(frame::END_STREAM) {
+        if head.kind == frame::HEADERS && head.has_flag(frame::END_STREAM) {
             ended.push(head.stream);
         }
     }
@@ -410,19 +410,19 @@ async fn a_stopping_server_finishes_started_requests_and_announces_the_last_stre
 async fn a_rejected_client_with_an_invalid_authority_gets_a_status_and_goaway() {
     // `Compact` is not served by the fast path. Writes carry the reason in a separate header.
     for (method, is_write) in [("Range", false), ("Put", true), ("Compact", true)] {
-        let (near, far) = duplex(ROOM);
-        tokio::spawn(Refusal::unserved("not yet").reject_http2(far, BytesMut::new()));
+        let (near, far) = duplex(BUFFER_BYTES);
+        tokio::spawn(RequestRejection::unavailable("not yet").reject_http2(far, BytesMut::new()));
         let mut bytes = BytesMut::from(PREFACE);
         frame::write_headers(0, 1, &[b"\x41\x0bhttp://a:1/", &block(method)[..]].concat(), &mut bytes);
         frame::write(frame::DATA, frame::END_STREAM, 1, &[0; 5], &mut bytes);
-        let mut raw = Raw(near);
+        let mut raw = RawClient(near);
         raw.0.write_all(&bytes).await.expect("the write succeeds");
         let (mut headers, mut got_goaway) = (None, false);
         while headers.is_none() || !got_goaway {
             let (head, payload) = raw.next().await.expect("a response and GOAWAY");
             got_goaway |= head.kind == frame::GOAWAY;
             if head.kind == frame::HEADERS {
-                headers = Some(Table::new().read(&payload).expect("a header block").spell());
+                headers = Some(HpackDecoder::new().decode(&payload).expect("a header block").encode_literal());
             }
         }
         let headers = String::from_utf8_lossy(&headers.unwrap_or_default()).into_owned();

@@ -29,43 +29,43 @@ use serde::Serialize;
 use settings::AllowedOrigins;
 use tonic::{Code, Status};
 
-use super::dispatch::Dispatch;
-use super::http2::as_etcd;
-use crate::context::Reached;
+use super::dispatch::ServiceRouter;
+use super::http2::rewrite_size_error;
+use crate::context::ConnectionInfo;
 use crate::descriptors::DESCRIPTOR_POOL;
-use stream::Answers;
+use stream::MessageReader;
 
 /// The factor by which a JSON request may exceed the gRPC limit. Base64 adds a third, and the rest allows for field
 /// names and white space.
-const LONGER: usize = 2;
+const JSON_SIZE_FACTOR: usize = 2;
 /// The version prefixes of the gateway's paths. The last two are for clients of etcd 3.3 and 3.4.
 const VERSIONS: [&str; 3] = ["v3", "v3beta", "v3alpha"];
 /// Prefix of gRPC metadata in HTTP headers.
-const METADATA: &str = "grpc-metadata-";
+const METADATA_PREFIX: &str = "grpc-metadata-";
 
 /// Returns the gateway for the client port. It accepts non-browser clients, same-origin pages and pages from `origins`.
-pub(crate) fn for_clients(calls: Dispatch, origins: Arc<AllowedOrigins>) -> Router {
-    router(calls).layer(middleware::from_fn_with_state(origins, origin::admit))
+pub(crate) fn client_router(calls: ServiceRouter, origins: Arc<AllowedOrigins>) -> Router {
+    router(calls).layer(middleware::from_fn_with_state(origins, origin::check_origin))
 }
 
 /// Returns the gateway's routes.
-pub(crate) fn router(calls: Dispatch) -> Router {
+pub(crate) fn router(calls: ServiceRouter) -> Router {
     let mut router = Router::new();
     for version in VERSIONS {
-        router = router.route(&format!("/{version}/{{*path}}"), post(answer).get(socket::answer));
+        router = router.route(&format!("/{version}/{{*path}}"), post(handle).get(socket::handle));
     }
     router.with_state(calls)
 }
 
 /// Returns whether `path` looks like a gateway path, even if no such route exists.
-pub(crate) fn has(path: &str) -> bool {
+pub(crate) fn is_gateway_path(path: &str) -> bool {
     path.split('/').any(|part| VERSIONS.contains(&part))
 }
 
-async fn answer(
-    State(calls): State<Dispatch>,
+async fn handle(
+    State(calls): State<ServiceRouter>,
     Path(path): Path<String>,
-    reached: Option<Extension<Reached>>,
+    reached: Option<Extension<ConnectionInfo>>,
     uri: http::Uri,
     mut headers: HeaderMap,
     body: Body,
@@ -77,24 +77,24 @@ async fn answer(
     {
         headers.entry(header::HOST).or_insert(host);
     }
-    let Some(call) = paths::call(&path) else {
+    let Some(call) = paths::grpc_method(&path) else {
         return (StatusCode::NOT_FOUND, "Not Found\n").into_response();
     };
     match translate(&calls, call, (&headers, reached), body).await {
         Ok(response) => response,
-        Err(status) => refusal(&status),
+        Err(status) => error_response(&status),
     }
 }
 
 async fn translate(
-    calls: &Dispatch,
+    calls: &ServiceRouter,
     call: &str,
-    (headers, reached): (&HeaderMap, Option<Extension<Reached>>),
+    (headers, reached): (&HeaderMap, Option<Extension<ConnectionInfo>>),
     body: Body,
 ) -> Result<Response, Status> {
     let method = method(call).ok_or_else(|| Status::unimplemented(format!("synod: {call} is not served yet")))?;
-    let intake = calls.intake();
-    let json = intake.read(body, LONGER * intake.longest()).await?;
+    let intake = calls.request_budget();
+    let json = intake.read(body, JSON_SIZE_FACTOR * intake.max_message_bytes()).await?;
     let frames = frames(&json.bytes, &method)?;
     // Release the request budget. The decoded request is no larger than a gRPC request.
     drop(json);
@@ -111,11 +111,11 @@ async fn translate(
     }
     // The call is infallible, because errors are returned as a gRPC status.
     let Ok(mut response) = calls.call(request).await;
-    as_etcd(response.headers_mut());
+    rewrite_size_error(response.headers_mut());
     if let Some(status) = Status::from_header_map(response.headers()).filter(|status| status.code() != Code::Ok) {
         return Err(status);
     }
-    let mut answers = Answers::new(response.into_body());
+    let mut answers = MessageReader::new(response.into_body());
     let output = method.output();
     if method.is_server_streaming() {
         let lines = answers.lines(move |message| to_json(&output, message));
@@ -142,7 +142,7 @@ fn frames(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
     let mut documents = serde_json::Deserializer::from_slice(json).into_iter::<serde_json::Value>();
     loop {
         let message = match documents.next() {
-            Some(Ok(value)) => read(&input, value)?,
+            Some(Ok(value)) => from_json(&input, value)?,
             Some(Err(error)) => return Err(Status::invalid_argument(error.to_string())),
             // An empty body is treated as an empty message.
             None if frames.is_empty() => DynamicMessage::new(input.clone()),
@@ -160,7 +160,7 @@ fn frames(json: &[u8], method: &MethodDescriptor) -> Result<Bytes, Status> {
     }
 }
 
-fn read(kind: &MessageDescriptor, json: serde_json::Value) -> Result<DynamicMessage, Status> {
+fn from_json(kind: &MessageDescriptor, json: serde_json::Value) -> Result<DynamicMessage, Status> {
     // As in etcd, unknown fields are ignored.
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     DynamicMessage::deserialize_with_options(kind.clone(), json, &options)
@@ -194,7 +194,7 @@ fn request(call: &str, headers: &HeaderMap, body: Body) -> Result<Request<Body>,
     for (name, value) in headers {
         let name = match name.as_str() {
             "authorization" | "grpc-timeout" | "host" => name.clone(),
-            other => match other.strip_prefix(METADATA).map(HeaderName::try_from) {
+            other => match other.strip_prefix(METADATA_PREFIX).map(HeaderName::try_from) {
                 Some(Ok(name)) if name != header::CONTENT_TYPE && name != header::TE => name,
                 _ => continue,
             },
@@ -216,7 +216,7 @@ struct ErrorBody<'a> {
     code: i32,
 }
 
-pub(crate) fn refusal(status: &Status) -> Response {
+pub(crate) fn error_response(status: &Status) -> Response {
     let body = ErrorBody {
         error: status.message(),
         message: status.message(),

@@ -15,15 +15,15 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use settings::AllowedOrigins;
 use tonic::Status;
 
-use super::refusal;
-use crate::context::Reached;
+use super::error_response;
+use crate::context::ConnectionInfo;
 use crate::context::host::is_address;
-use crate::edge::entrance::Entrance;
+use crate::edge::entrance::KeyspaceSelector;
 
-const FOREIGN: &str = "synod: cross-origin requests are not allowed. Add the origin to listen.cors, or proxy the request through the page's own server without the Origin header";
+const CROSS_ORIGIN_MESSAGE: &str = "synod: cross-origin requests are not allowed. Add the origin to listen.cors, or proxy the request through the page's own server without the Origin header";
 
 /// Returns the value of `Access-Control-Allow-Origin` if the request's origin is allowed.
-fn permit(origins: &AllowedOrigins, headers: &HeaderMap) -> Option<HeaderValue> {
+fn allowed_origin(origins: &AllowedOrigins, headers: &HeaderMap) -> Option<HeaderValue> {
     let origin = headers.get(header::ORIGIN)?;
     match origins {
         AllowedOrigins::Any => Some(HeaderValue::from_static("*")),
@@ -35,8 +35,8 @@ fn permit(origins: &AllowedOrigins, headers: &HeaderMap) -> Option<HeaderValue> 
 }
 
 /// Middleware that adds CORS headers to responses and handles preflight requests.
-pub(crate) async fn share(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
-    let Some(permitted) = permit(&origins, request.headers()) else {
+pub(crate) async fn add_cors_headers(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
+    let Some(permitted) = allowed_origin(&origins, request.headers()) else {
         return next.run(request).await;
     };
     let mut response = if request.method() == Method::OPTIONS {
@@ -61,15 +61,15 @@ pub(crate) async fn share(State(origins): State<Arc<AllowedOrigins>>, request: R
 
 /// Middleware that rejects cross-origin calls from origins that are not allowed. Non-browser clients send either no
 /// origin or the address that they call.
-pub(super) async fn admit(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
-    if permit(&origins, request.headers()).is_some() || !is_foreign(&request) {
+pub(super) async fn check_origin(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
+    if allowed_origin(&origins, request.headers()).is_some() || !is_cross_origin(&request) {
         return next.run(request).await;
     }
-    refusal(&Status::permission_denied(FOREIGN))
+    error_response(&Status::permission_denied(CROSS_ORIGIN_MESSAGE))
 }
 
 /// Returns whether the request may come from a page with a different origin.
-fn is_foreign(request: &Request) -> bool {
+fn is_cross_origin(request: &Request) -> bool {
     let header = |name: HeaderName| Some(request.headers().get(name)?.to_str().unwrap_or_default());
     let Some(origin) = header(header::ORIGIN) else {
         return false;
@@ -79,20 +79,20 @@ fn is_foreign(request: &Request) -> bool {
     // Another site can make its own name resolve to this node (DNS rebinding). Such a site has no certificate for this
     // node and cannot use one of the cluster's host names.
     let is_proven = is_address(called)
-        || extensions.get::<Reached>().is_some_and(|reached| reached.encrypted)
+        || extensions.get::<ConnectionInfo>().is_some_and(|reached| reached.encrypted)
         || extensions
-            .get::<Arc<Entrance>>()
-            .is_some_and(|selector| selector.is_own(called));
+            .get::<Arc<KeyspaceSelector>>()
+            .is_some_and(|selector| selector.is_cluster_host(called));
     // WebSocket libraries send an origin by default. Browsers also send the headers below, which a page cannot remove.
     let is_non_browser = header(header::SEC_WEBSOCKET_KEY).is_some()
         && header(header::ACCEPT_LANGUAGE).is_none()
         && !header(header::USER_AGENT).is_some_and(|agent| agent.contains("Mozilla"));
-    !(is_same(origin, called) && (is_proven || is_non_browser))
+    !(is_same_origin(origin, called) && (is_proven || is_non_browser))
 }
 
 /// Returns whether `origin` has the same host and port as `called`. Non-browser clients may send any scheme or none,
 /// and a path.
-fn is_same(origin: &str, called: &str) -> bool {
+fn is_same_origin(origin: &str, called: &str) -> bool {
     let (scheme, rest) = origin.split_once("://").unwrap_or(("", origin));
     let usual = if matches!(scheme, "https" | "wss") {
         ":443"
@@ -108,18 +108,18 @@ fn is_same(origin: &str, called: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn is_own(origin: &str, called: &str, encrypted: bool, more: &[(&str, &str)]) -> bool {
+    fn is_allowed(origin: &str, called: &str, encrypted: bool, more: &[(&str, &str)]) -> bool {
         let at = std::net::SocketAddr::from(([127, 0, 0, 1], 2379));
-        let reached = Reached {
-            from: at,
-            at,
+        let reached = ConnectionInfo {
+            remote: at,
+            local: at,
             encrypted,
         };
         let mut request = Request::builder().extension(reached);
         for (name, value) in [("origin", origin), ("host", called)].iter().chain(more) {
             request = request.header(*name, *value);
         }
-        !is_foreign(&request.body(axum::body::Body::empty()).expect("a request"))
+        !is_cross_origin(&request.body(axum::body::Body::empty()).expect("a request"))
     }
 
     #[test]
@@ -133,7 +133,7 @@ mod tests {
             ("https://db-1.example.org:2379", "db-1.example.org:2379", true),
             ("https://db-1.example.org", "db-1.example.org:443", true),
         ] {
-            assert!(is_own(origin, called, encrypted, &[]), "{origin}");
+            assert!(is_allowed(origin, called, encrypted, &[]), "{origin}");
         }
         for (origin, called, encrypted) in [
             ("null", "127.0.0.1:2379", false),
@@ -147,7 +147,7 @@ mod tests {
             // DNS rebinding: the page's host name now resolves to this node.
             ("http://example.org:2379", "example.org:2379", false),
         ] {
-            assert!(!is_own(origin, called, encrypted, &[]), "{origin}");
+            assert!(!is_allowed(origin, called, encrypted, &[]), "{origin}");
         }
     }
 
@@ -158,16 +158,16 @@ mod tests {
             "db.internal:2379",
             ("sec-websocket-key", "a2V5"),
         );
-        assert!(is_own(origin, called, false, &[key]));
-        assert!(is_own(
+        assert!(is_allowed(origin, called, false, &[key]));
+        assert!(is_allowed(
             origin,
             called,
             false,
             &[key, ("user-agent", "Go-http-client/1.1")]
         ));
-        assert!(!is_own("http://example.org", called, false, &[key]));
+        assert!(!is_allowed("http://example.org", called, false, &[key]));
         for browser in [("user-agent", "Mozilla/5.0 (X11)"), ("accept-language", "en")] {
-            assert!(!is_own(origin, called, false, &[key, browser]), "{browser:?}");
+            assert!(!is_allowed(origin, called, false, &[key, browser]), "{browser:?}");
         }
     }
 }

@@ -56,6 +56,6 @@ const PATHS: [(&str, &str); 52] = [
     ("kv/rangestream", "etcdserverpb.KV/RangeStream"),
 ];
 
-pub(super) fn call(path: &str) -> Option<&'static str> {
-    PATHS.iter().find(|(known, _)| *known == path).map(|(_, call)| *call)
+pub(super) fn grpc_method(path: &str) -> Option<&'static str> {
+    PATHS.iter().find(|(known, _)| *known == path).map(|(_, grpc_method)| *grpc_method)
 }

@@ -10,30 +10,30 @@ use tonic::codegen::Body as _;
 use tonic::{Code, Status};
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
-const HEADER: usize = 5;
+const PREFIX_LEN: usize = 5;
 
 /// Reads the messages of a gRPC response body.
-pub(super) struct Answers {
+pub(super) struct MessageReader {
     body: tonic::body::Body,
-    read: BytesMut,
+    buffer: BytesMut,
 }
 
-impl Answers {
-    pub(super) fn new(body: tonic::body::Body) -> Answers {
-        Answers {
+impl MessageReader {
+    pub(super) fn new(body: tonic::body::Body) -> MessageReader {
+        MessageReader {
             body,
-            read: BytesMut::new(),
+            buffer: BytesMut::new(),
         }
     }
 
     /// Returns the next message, the error that ended the call, or `None` after a successful end.
     pub(super) async fn next(&mut self) -> Option<Result<Bytes, Status>> {
         loop {
-            if let Some(header) = self.read.get(..HEADER) {
+            if let Some(header) = self.buffer.get(..PREFIX_LEN) {
                 let length = u32::from_be_bytes([header[1], header[2], header[3], header[4]]) as usize;
-                if self.read.len() >= HEADER + length {
-                    self.read.advance(HEADER);
-                    return Some(Ok(self.read.split_to(length).freeze()));
+                if self.buffer.len() >= PREFIX_LEN + length {
+                    self.buffer.advance(PREFIX_LEN);
+                    return Some(Ok(self.buffer.split_to(length).freeze()));
                 }
             }
             let frame = match poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await? {
@@ -41,7 +41,7 @@ impl Answers {
                 Err(status) => return Some(Err(status)),
             };
             match frame.into_data() {
-                Ok(data) => self.read.extend_from_slice(&data),
+                Ok(data) => self.buffer.extend_from_slice(&data),
                 Err(frame) => {
                     let trailers = frame.into_trailers().unwrap_or_default();
                     let status = Status::from_header_map(&trailers)?;

@@ -9,9 +9,9 @@ use rustls_pki_types::{PrivateKeyDer, ServerName};
 
 use super::*;
 
-const OLD: &[u8] = include_bytes!("../old_client.pem");
+const V1_PEM: &[u8] = include_bytes!("../old_client.pem");
 
-const OLD_RSA: &[u8] = include_bytes!("../old_rsa_client.pem");
+const V1_RSA_PEM: &[u8] = include_bytes!("../old_rsa_client.pem");
 
 fn certificates(file: &[u8]) -> [CertificateDer<'static>; 2] {
     let found = pem::certificates("certificate", file).expect("certificates");
@@ -20,9 +20,9 @@ fn certificates(file: &[u8]) -> [CertificateDer<'static>; 2] {
 
 /// A key that supports only one signature scheme, like those of old smart cards.
 #[derive(Debug)]
-struct Stubborn(Arc<dyn SigningKey>, SignatureScheme);
+struct SingleSchemeKey(Arc<dyn SigningKey>, SignatureScheme);
 
-impl SigningKey for Stubborn {
+impl SigningKey for SingleSchemeKey {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
         let offered = offered.contains(&self.1).then_some(self.1);
         self.0.choose_scheme(offered.as_slice())
@@ -39,18 +39,18 @@ fn client(file: &[u8], key: &[u8], scheme: Option<SignatureScheme>) -> Certified
     let key = pem::private_key(key).expect("the client's key");
     let key = provider().key_provider.load_private_key(key).expect("a key");
     let key: Arc<dyn SigningKey> = match scheme {
-        Some(scheme) => Arc::new(Stubborn(key, scheme)),
+        Some(scheme) => Arc::new(SingleSchemeKey(key, scheme)),
         None => key,
     };
     CertifiedKey::new(certificates(file)[1..].to_vec(), key)
 }
 
-fn meet(accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
-    meet_as(client(OLD, OLD, None), accepted, newest)
+fn handshake(accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
+    handshake_as(client(V1_PEM, V1_PEM, None), accepted, newest)
 }
 
 /// Runs a handshake against a server with this verifier: TLS 1.3 if `newest` is set, otherwise TLS 1.2.
-fn meet_as(shown: CertifiedKey, accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
+fn handshake_as(shown: CertifiedKey, accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
     let versions = [if newest {
         &rustls::version::TLS13
     } else {
@@ -86,10 +86,10 @@ fn meet_as(shown: CertifiedKey, accepted: Arc<dyn ClientCertVerifier>, newest: b
 
 #[test]
 fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
-    let [authority, client] = certificates(OLD);
+    let [authority, client] = certificates(V1_PEM);
     for newest in [true, false] {
-        let accepted = verifier(vec![authority.clone()], true, Revoked::new()).expect("a CA");
-        let met = meet(accepted, newest).expect("the handshake succeeds");
+        let accepted = verifier(vec![authority.clone()], true, RevokedCertificates::new()).expect("a CA");
+        let met = handshake(accepted, newest).expect("the handshake succeeds");
         assert_eq!(met == ProtocolVersion::TLSv1_3, newest);
     }
     let mut params = CertificateParams::default();
@@ -97,13 +97,13 @@ fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
     params.distinguished_name.push(DnType::CommonName, "authority");
     let key = KeyPair::generate().expect("a key");
     let namesake = params.self_signed(&key).expect("a CA").der().clone();
-    let stranger = verifier(vec![namesake], true, Revoked::new()).expect("a CA");
+    let stranger = verifier(vec![namesake], true, RevokedCertificates::new()).expect("a CA");
     assert_eq!(
-        meet(stranger, true),
+        handshake(stranger, true),
         Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
     );
     // The certificate has expired by this time.
-    let accepted = verifier(vec![authority], true, Revoked::new()).expect("a CA");
+    let accepted = verifier(vec![authority], true, RevokedCertificates::new()).expect("a CA");
     let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(5_000_000_000));
     let result = accepted.verify_client_cert(&client, &[], late);
     assert_eq!(
@@ -114,57 +114,57 @@ fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
 
 #[test]
 fn a_v1_client_may_use_any_tls_1_2_signature_scheme() {
-    let [authority, _] = certificates(OLD_RSA);
-    let accepted = |authority| verifier(vec![authority], true, Revoked::new()).expect("a CA");
+    let [authority, _] = certificates(V1_RSA_PEM);
+    let accepted = |authority| verifier(vec![authority], true, RevokedCertificates::new()).expect("a CA");
     for scheme in [
         SignatureScheme::RSA_PKCS1_SHA256,
         SignatureScheme::RSA_PKCS1_SHA512,
         SignatureScheme::RSA_PSS_SHA256,
     ] {
-        let met = meet_as(
-            client(OLD_RSA, OLD_RSA, Some(scheme)),
+        let met = handshake_as(
+            client(V1_RSA_PEM, V1_RSA_PEM, Some(scheme)),
             accepted(authority.clone()),
             false,
         );
         assert_eq!(met, Ok(ProtocolVersion::TLSv1_2), "{scheme:?}");
     }
-    let met = meet_as(client(OLD_RSA, OLD_RSA, None), accepted(authority.clone()), true);
+    let met = handshake_as(client(V1_RSA_PEM, V1_RSA_PEM, None), accepted(authority.clone()), true);
     assert_eq!(met, Ok(ProtocolVersion::TLSv1_3));
     // A client that has the certificate but not its key.
-    let thief = client(OLD_RSA, OLD, None);
-    let met = meet_as(thief, accepted(authority), false);
+    let thief = client(V1_RSA_PEM, V1_PEM, None);
+    let met = handshake_as(thief, accepted(authority), false);
     assert_eq!(met, Err(CertificateError::BadSignature.into()));
 }
 
 #[test]
 fn a_revoked_certificate_is_rejected() {
-    let listed = parse_crl(OLD).expect("a list");
+    let listed = parse_crl(V1_PEM).expect("a list");
     assert_eq!(listed.len(), 1);
-    let accepted = verifier(certificates(OLD)[..1].to_vec(), true, listed).expect("a CA");
+    let accepted = verifier(certificates(V1_PEM)[..1].to_vec(), true, listed).expect("a CA");
     assert_eq!(
-        meet(accepted, true),
+        handshake(accepted, true),
         Err(Error::InvalidCertificate(CertificateError::Revoked))
     );
-    let list = CertificateRevocationListDer::from_pem_slice(OLD).expect("a list");
+    let list = CertificateRevocationListDer::from_pem_slice(V1_PEM).expect("a list");
     assert_eq!(parse_crl(&list).expect("a list").len(), 1, "in DER as well");
     assert!(matches!(parse_crl(b"nonsense"), Err(CrlError::NotFound)));
 }
 
 /// A certificate with its key.
-struct Holder {
+struct TestCertificate {
     certificate: CertificateDer<'static>,
     issuer: Issuer<'static, KeyPair>,
 }
 
 const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
 
-impl Holder {
+impl TestCertificate {
     /// Creates a certificate that is signed by `above`, or self-signed.
-    fn new(name: &str, is_ca: IsCa, above: Option<&Holder>) -> Holder {
-        Holder::with(name, above, |params| params.is_ca = is_ca)
+    fn new(name: &str, is_ca: IsCa, above: Option<&TestCertificate>) -> TestCertificate {
+        TestCertificate::with(name, above, |params| params.is_ca = is_ca)
     }
 
-    fn with(name: &str, above: Option<&Holder>, change: impl FnOnce(&mut CertificateParams)) -> Holder {
+    fn with(name: &str, above: Option<&TestCertificate>, change: impl FnOnce(&mut CertificateParams)) -> TestCertificate {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
         params.distinguished_name.push(DnType::CommonName, name);
         change(&mut params);
@@ -172,7 +172,7 @@ impl Holder {
             Some(above) => params.signed_by(&key, &above.issuer),
             None => params.self_signed(&key),
         };
-        Holder {
+        TestCertificate {
             certificate: signed.expect("a certificate").der().clone(),
             issuer: Issuer::new(params, key),
         }
@@ -180,17 +180,17 @@ impl Holder {
 }
 
 /// Runs a handshake for a client with `chain`, against a server with these trusted and revoked certificates.
-fn verify(chain: &[&Holder], trusted: &[&Holder], revoked: &[&Holder]) -> Result<(), Error> {
-    let all = |holders: &[&Holder]| holders.iter().map(|one| one.certificate.clone()).collect::<Vec<_>>();
+fn verify(chain: &[&TestCertificate], trusted: &[&TestCertificate], revoked: &[&TestCertificate]) -> Result<(), Error> {
+    let all = |holders: &[&TestCertificate]| holders.iter().map(|one| one.certificate.clone()).collect::<Vec<_>>();
     let revoked = revoked.iter().map(|one| {
-        let one = parsed(&one.certificate).expect("a certificate");
+        let one = parse_certificate(&one.certificate).expect("a certificate");
         (one.issuer().as_raw().to_vec(), one.raw_serial().to_vec())
     });
     let accepted = verifier(all(trusted), true, revoked.collect()).expect("CA certificates");
     let key = PrivateKeyDer::try_from(chain[0].issuer.key().serialize_der()).expect("a key");
     let key = provider().key_provider.load_private_key(key).expect("a key");
     let [new, old] = [true, false]
-        .map(|newest| meet_as(CertifiedKey::new(all(chain), key.clone()), accepted.clone(), newest).map(drop));
+        .map(|newest| handshake_as(CertifiedKey::new(all(chain), key.clone()), accepted.clone(), newest).map(drop));
     assert_eq!(format!("{new:?}"), format!("{old:?}"), "TLS 1.3 and 1.2 agree");
     new
 }
@@ -204,23 +204,23 @@ fn a_client_certificate_in_the_ca_file_is_trusted() {
         (IsCa::NoCa, &forged, &Ok(())),
         (IsCa::ExplicitNoCa, &unknown, &unknown),
     ] {
-        let (own, namesake) = (Holder::new("ann", kind, None), Holder::new("ann", kind, None));
+        let (own, namesake) = (TestCertificate::new("ann", kind, None), TestCertificate::new("ann", kind, None));
         assert_eq!(verify(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
         assert_eq!(&verify(&[&namesake], &[&own], &[]), of_namesake, "{kind:?}");
         assert_eq!(verify(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
-        let made = Holder::new("root", IsCa::NoCa, Some(&own));
+        let made = TestCertificate::new("root", IsCa::NoCa, Some(&own));
         assert_eq!(&verify(&[&made], &[&own], &[]), of_made, "{kind:?}");
     }
-    let client = Holder::with("carl", None, |params| {
+    let client = TestCertificate::with("carl", None, |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
     });
-    let made = Holder::new("root", IsCa::NoCa, Some(&client));
+    let made = TestCertificate::new("root", IsCa::NoCa, Some(&client));
     assert_eq!(verify(&[&made], &[&client], &[]), unknown);
-    let pinned = Holder::new("bob", IsCa::NoCa, Some(&Holder::new("elsewhere", CA, None)));
+    let pinned = TestCertificate::new("bob", IsCa::NoCa, Some(&TestCertificate::new("elsewhere", CA, None)));
     assert_eq!(verify(&[&pinned], &[&pinned], &[]), Ok(()));
-    let old = Holder::with("old", None, |params| params.not_after = date_time_ymd(2001, 1, 1));
+    let old = TestCertificate::with("old", None, |params| params.not_after = date_time_ymd(2001, 1, 1));
     assert_eq!(verify(&[&old], &[&old], &[]), Err(CertificateError::Expired.into()));
-    let server = Holder::with("server", None, |params| {
+    let server = TestCertificate::with("server", None, |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
     });
     assert_eq!(
@@ -231,13 +231,13 @@ fn a_client_certificate_in_the_ca_file_is_trusted() {
 
 #[test]
 fn a_revoked_ca_revokes_all_certificates_below_it() {
-    let root = Holder::new("root", CA, None);
+    let root = TestCertificate::new("root", CA, None);
     let (upper, beside) = (
-        Holder::new("upper", CA, Some(&root)),
-        Holder::new("beside", CA, Some(&root)),
+        TestCertificate::new("upper", CA, Some(&root)),
+        TestCertificate::new("beside", CA, Some(&root)),
     );
-    let lower = Holder::new("lower", CA, Some(&upper));
-    let client = Holder::new("client", IsCa::NoCa, Some(&lower));
+    let lower = TestCertificate::new("lower", CA, Some(&upper));
+    let client = TestCertificate::new("client", IsCa::NoCa, Some(&lower));
     for (chain, trusted) in [
         (&[&client, &lower, &upper][..], &[&root][..]),
         (&[&client, &lower], &[&root, &upper]),

@@ -9,44 +9,44 @@ use bytes::Bytes;
 use storage::machine::auth::Access;
 use tonic::Status;
 
-use super::guard::{Asker, allow};
+use super::guard::{Principal, require};
 use crate::Api;
-use crate::error::of_unread;
-use crate::reads::reading::aside;
+use crate::error::from_state_error;
+use crate::reads::reading::run_blocking;
 
 impl Api {
     /// Returns the keys that are attached to a lease.
     pub(crate) async fn keys_of_lease(&self, lease: i64) -> Result<Vec<Bytes>, Status> {
         let store = self.inner.store.clone();
-        let keys = aside(move || store.lease_keys(lease)).await?;
-        keys.map_err(|unread| of_unread(unread, &self.status()))
+        let keys = run_blocking(move || store.lease_keys(lease)).await?;
+        keys.map_err(|unread| from_state_error(unread, &self.status()))
     }
 
     /// Checks that `user` may keep a lease alive. Only a denial needs a read barrier, so a permitted keep-alive takes
     /// one round trip.
-    pub(crate) async fn may_keep_alive(&self, user: &str, lease: i64) -> Result<(), Status> {
-        if self.has_keys_of(user, Access::Write, vec![lease]).await? {
+    pub(crate) async fn check_keep_alive(&self, user: &str, lease: i64) -> Result<(), Status> {
+        if self.can_access_lease_keys(user, Access::Write, vec![lease]).await? {
             return Ok(());
         }
         // The permission may just have been granted, or the key deleted, and this node may not have applied that yet.
-        self.barrier(self.inner.default_deadline).await?;
-        allow(self.has_keys_of(user, Access::Write, vec![lease]).await?)
+        self.read_barrier(self.inner.default_deadline).await?;
+        require(self.can_access_lease_keys(user, Access::Write, vec![lease]).await?)
     }
 
     /// Returns whether `user` has `access` to all keys of `leases`.
-    pub(super) async fn has_keys_of(&self, user: &str, access: Access, leases: Vec<i64>) -> Result<bool, Status> {
+    pub(super) async fn can_access_lease_keys(&self, user: &str, access: Access, leases: Vec<i64>) -> Result<bool, Status> {
         let (store, user) = (self.inner.store.clone(), user.to_owned());
-        let permitted = aside(move || {
+        let permitted = run_blocking(move || {
             let auth = store.auth();
-            let asker = Asker::new(&user, &auth);
+            let asker = Principal::new(&user, &auth);
             for lease in leases {
                 let keys = store.lease_keys(lease)?;
-                if keys.iter().any(|key| asker.may(access, key, b"").is_err()) {
+                if keys.iter().any(|key| asker.check_access(access, key, b"").is_err()) {
                     return Ok(!auth.enabled);
                 }
             }
             Ok(true)
         });
-        permitted.await?.map_err(|unread| of_unread(unread, &self.status()))
+        permitted.await?.map_err(|unread| from_state_error(unread, &self.status()))
     }
 }

@@ -6,26 +6,26 @@ use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
-use super::super::holding::Held;
+use super::super::holding::DelayedMarker;
 use super::super::open_stream::needs_leader;
-use super::{Answer, guard, token};
+use super::{RpcResult, guard, token};
 use crate::Api;
-use crate::context::Reached;
+use crate::context::ConnectionInfo;
 
 /// The maximum size of name plus password for which a login may wait outside the queue.
-const SHORT: usize = 1024;
+const MAX_RETRIED_LOGIN_BYTES: usize = 1024;
 
 /// How often a login tries to enter the full queue, and the delay between attempts: one minute in total.
-const TRIES: usize = 240;
-const PAUSE: Duration = Duration::from_millis(250);
+const MAX_ATTEMPTS: usize = 240;
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 impl Api {
     /// Handles a login. etcd clients log in before they resume a watch. They abort the watch if the login fails with
     /// one of etcd's error texts, but retry after any other UNAVAILABLE. A transient failure therefore gets a different
     /// text, unless there is no leader and the client requires one.
-    pub(super) async fn log_in(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
+    pub(super) async fn log_in(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         let needs_leader = needs_leader(request.metadata());
-        self.check_in_turn(request).await.map_err(|refused| {
+        self.check_password_with_retries(request).await.map_err(|refused| {
             if refused.code() == Code::ResourceExhausted {
                 self.inner.metrics.login_refused(true);
             }
@@ -43,13 +43,13 @@ impl Api {
 
     /// Checks the password, and retries a delayed login if the queue is full. Logins that waited for a leader all
     /// resume at once and can overflow the queue.
-    async fn check_in_turn(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
+    async fn check_password_with_retries(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         let (metadata, extensions, login) = request.into_parts();
-        if extensions.get::<Held>().is_some() && login.name.len() + login.password.len() <= SHORT {
-            for _ in 0..TRIES {
+        if extensions.get::<DelayedMarker>().is_some() && login.name.len() + login.password.len() <= MAX_RETRIED_LOGIN_BYTES {
+            for _ in 0..MAX_ATTEMPTS {
                 let again = Request::from_parts(metadata.clone(), extensions.clone(), login.clone());
                 match self.check_password(again).await {
-                    Err(refused) if refused.code() == Code::ResourceExhausted => sleep(PAUSE).await,
+                    Err(refused) if refused.code() == Code::ResourceExhausted => sleep(RETRY_DELAY).await,
                     checked => return checked,
                 }
             }
@@ -58,25 +58,25 @@ impl Api {
             .await
     }
 
-    async fn check_password(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
-        let reached = request.extensions().get::<Reached>();
-        let address = reached.map(|reached| reached.from.ip());
+    async fn check_password(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
+        let reached = request.extensions().get::<ConnectionInfo>();
+        let address = reached.map(|reached| reached.remote.ip());
         let (deadline, AuthenticateRequest { name, password }) = self.admit(request)?;
         // Enter the queue before waiting, to bound memory: names and passwords can be as large as any message.
-        let mut place = self.inner.passwords.enter(address, &name)?;
-        place.hold(self.barrier(deadline)).await?;
+        let mut place = self.inner.passwords.enqueue(address, &name)?;
+        place.run_unless_evicted(self.read_barrier(deadline)).await?;
         let auth = self.inner.store.auth();
         if !auth.enabled {
             return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
         }
         let hash = auth.users.get(&name).map(|user| user.password.clone());
         let hash = hash.filter(|hash| !hash.is_empty());
-        if !place.matches(password, hash).await? {
+        if !place.verify(password, hash).await? {
             self.inner.metrics.login_refused(false);
             let refused = "etcdserver: authentication failed, invalid user ID or password";
             return Err(Status::invalid_argument(refused));
         }
-        let auth = self.signing(deadline).await?;
+        let auth = self.ensure_signing_secret(deadline).await?;
         Ok(Response::new(AuthenticateResponse {
             header: Some(self.header(self.inner.store.revision())),
             token: token::issue(&auth, &name, guard::now().saturating_add(self.token_life.as_secs())),

@@ -25,66 +25,66 @@ use storage::machine::KvError;
 use storage::machine::auth::{Access, AuthState as Users, AuthChange, KeyRange};
 use tonic::{Request, Response, Status};
 
-use guard::{Asker, Proof};
-pub(crate) use guard::{Guard, Rights};
-pub(crate) use password::Passwords;
-pub(crate) use standing::Standing;
+use guard::{Principal, ClientCredentials};
+pub(crate) use guard::{AuthGuard, AuthRevision};
+pub(crate) use password::PasswordHasher;
+pub(crate) use standing::StreamAuth;
 
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::auth_server::Auth;
 use proto::etcdserverpb::*;
 
 use crate::Api;
-use crate::error::of_kv;
+use crate::error::from_kv_error;
 
-type Answer<R> = Result<Response<R>, Status>;
+type RpcResult<R> = Result<Response<R>, Status>;
 
 /// The maximum number of ranges that are remembered for a watch stream.
-const LISTED: usize = 1024;
+const MAX_TRACKED_RANGES: usize = 1024;
 
 /// The authorization state of a watch stream: its credentials and the ranges that it was allowed to watch.
-pub(crate) struct Viewer {
-    shown: Proof,
+pub(crate) struct WatchAuth {
+    credentials: ClientCredentials,
     /// The user name; `None` while authentication is disabled.
     name: Option<String>,
     /// Whether authentication was enabled at the last check, and the auth revision at that time.
-    judged: Option<(bool, u64)>,
+    last_checked: Option<(bool, u64)>,
     /// The watched ranges that were authorized individually.
     ranges: Vec<(Bytes, Bytes)>,
     /// Whether the stream also watches ranges that are not in `ranges`: as root, while authentication was disabled, or
     /// because there were too many to remember.
-    unlisted: bool,
+    has_untracked_ranges: bool,
 }
 
-impl Viewer {
-    pub(crate) fn of<M>(request: &Request<M>) -> Viewer {
-        Viewer {
-            shown: Proof::of(request.metadata(), request.extensions()),
+impl WatchAuth {
+    pub(crate) fn from_request<M>(request: &Request<M>) -> WatchAuth {
+        WatchAuth {
+            credentials: ClientCredentials::from_request(request.metadata(), request.extensions()),
             name: None,
-            judged: None,
+            last_checked: None,
             ranges: Vec::new(),
-            unlisted: false,
+            has_untracked_ranges: false,
         }
     }
 }
 
 impl Api {
     /// Checks that the client may watch a range.
-    pub(crate) fn may_watch(&self, viewer: &mut Viewer, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
+    pub(crate) fn authorize_watch(&self, viewer: &mut WatchAuth, key: &Bytes, range_end: &Bytes) -> Result<(), Status> {
         let auth = self.inner.store.auth();
         if !auth.enabled {
-            viewer.unlisted = true;
+            viewer.has_untracked_ranges = true;
             return Ok(());
         }
         let name = match viewer.name.take() {
             Some(name) => name,
-            None => viewer.shown.name(&auth)?,
+            None => viewer.credentials.authenticate(&auth)?,
         };
         let (permitted, is_root) = (auth.permits(&name, Access::Read, key, range_end), auth.is_root(&name));
         viewer.name = Some(name);
-        guard::allow(permitted)?;
-        if is_root || viewer.ranges.len() == LISTED {
-            viewer.unlisted = true;
+        guard::require(permitted)?;
+        if is_root || viewer.ranges.len() == MAX_TRACKED_RANGES {
+            viewer.has_untracked_ranges = true;
         } else {
             viewer.ranges.push((key.clone(), range_end.clone()));
         }
@@ -93,19 +93,19 @@ impl Api {
 
     /// Checks that the client may still read all watched keys after a change of users or roles. If not, the stream
     /// fails with an error after which clients open a new stream, where each watch is authorized again.
-    pub(crate) fn may_watch_on(&self, viewer: &mut Viewer) -> Result<(), Status> {
+    pub(crate) fn reauthorize_watches(&self, viewer: &mut WatchAuth) -> Result<(), Status> {
         let auth = self.inner.store.auth();
         let now = (auth.enabled, auth.revision);
-        let before = viewer.judged.replace(now);
+        let before = viewer.last_checked.replace(now);
         if before.is_none_or(|before| before == now) || !auth.enabled {
             return Ok(());
         }
         let sees = |name: &String| {
             let permitted = |(key, end): &(Bytes, Bytes)| auth.permits(name, Access::Read, key, end);
-            let is_same_user = viewer.shown.name(&auth).is_ok_and(|still| still == *name);
-            is_same_user && (auth.is_root(name) || !viewer.unlisted && viewer.ranges.iter().all(permitted))
+            let is_same_user = viewer.credentials.authenticate(&auth).is_ok_and(|still| still == *name);
+            is_same_user && (auth.is_root(name) || !viewer.has_untracked_ranges && viewer.ranges.iter().all(permitted))
         };
-        if viewer.name.as_ref().map_or(!viewer.unlisted, sees) {
+        if viewer.name.as_ref().map_or(!viewer.has_untracked_ranges, sees) {
             Ok(())
         } else {
             Err(Status::unavailable(
@@ -115,24 +115,24 @@ impl Api {
     }
 
     /// Returns whether authentication is enabled.
-    pub(crate) fn asks_who(&self) -> bool {
+    pub(crate) fn is_auth_enabled(&self) -> bool {
         self.inner.store.auth().enabled
     }
 
     /// Wraps this API with permission checks.
-    pub(crate) fn guarded(&self) -> Guard {
-        Guard { api: self.clone() }
+    pub(crate) fn guarded(&self) -> AuthGuard {
+        AuthGuard { api: self.clone() }
     }
 
     /// Changes users or roles.
     async fn change_users(&self, change: AuthChange, deadline: Duration) -> Result<ResponseHeader, Status> {
-        self.all_know("users")?;
-        let (revision, ()) = self.propose_plain(change, deadline).await?;
+        self.check_supported_by_all("users")?;
+        let (revision, ()) = self.propose_unmetered(change, deadline).await?;
         Ok(self.header(revision))
     }
 }
 
-impl Guard {
+impl AuthGuard {
     /// Handles a request that changes users or roles, which only root may do. `change` converts the request to the
     /// change.
     async fn change<M: Clone, R, F: Future<Output = Result<AuthChange, Status>>>(
@@ -140,71 +140,71 @@ impl Guard {
         request: Request<M>,
         change: impl Fn(Api, M) -> F,
         response: fn(Option<ResponseHeader>) -> R,
-    ) -> Answer<R> {
-        let root = |asker: &Asker<'_>, _: &M| asker.is_root();
+    ) -> RpcResult<R> {
+        let root = |asker: &Principal<'_>, _: &M| asker.check_root();
         let change = &change;
-        self.pass(request, root, |api, request| async move {
+        self.authorize(request, root, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
             let change = change(api.clone(), message).await?;
             // The alarm that blocks writes after a migration rollback does not block auth changes, so check for a
             // rollback here.
-            if api.may_be_handed_back() {
-                api.barrier(deadline).await?;
-                api.check_not_handed_back()?;
+            if api.may_be_rolled_back() {
+                api.read_barrier(deadline).await?;
+                api.check_not_rolled_back()?;
             }
             let header = api.change_users(change, deadline).await?;
             // If the change raced with a rollback, the backup may not contain it, so its outcome is unknown.
             let unknown = |_| Status::unavailable("etcdserver: server stopped");
-            api.check_not_handed_back().map_err(unknown)?;
+            api.check_not_rolled_back().map_err(unknown)?;
             Ok(Response::new(response(Some(header))))
         })
         .await
     }
 
     /// Builds a response from the latest users and roles, if `check` authorizes the request.
-    async fn tell<M: Clone, R>(
+    async fn query<M: Clone, R>(
         &self,
         request: Request<M>,
-        check: impl Fn(&Asker<'_>, &M) -> Result<(), Status>,
-        tell: impl Fn(&Users, M, Option<ResponseHeader>) -> Result<R, Status>,
-    ) -> Answer<R> {
-        let tell = &tell;
-        self.show(request, check, |api, request| async move {
+        check: impl Fn(&Principal<'_>, &M) -> Result<(), Status>,
+        query: impl Fn(&Users, M, Option<ResponseHeader>) -> Result<R, Status>,
+    ) -> RpcResult<R> {
+        let query = &query;
+        self.authorize_read(request, check, |api, request| async move {
             let (deadline, message) = api.admit(request)?;
-            api.barrier(deadline).await?;
-            api.check_not_handed_back()?;
+            api.read_barrier(deadline).await?;
+            api.check_not_rolled_back()?;
             let header = Some(api.header(api.inner.store.revision()));
-            tell(&api.inner.store.auth(), message, header).map(Response::new)
+            query(&api.inner.store.auth(), message, header).map(Response::new)
         })
         .await
     }
 }
 
 /// Allows only users with the root role.
-fn root<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
-    asker.is_root()
+fn root<M>(asker: &Principal<'_>, _: &M) -> Result<(), Status> {
+    asker.check_root()
 }
 
 #[tonic::async_trait]
-impl Auth for Guard {
-    async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> Answer<AuthEnableResponse> {
+impl Auth for AuthGuard {
+    async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> RpcResult<AuthEnableResponse> {
         let enable = |_, _| async {
             Ok(AuthChange::Enable {
-                secret: renewal::draw()?,
+                secret: renewal::generate_secret()?,
             })
         };
         self.change(request, enable, |header| AuthEnableResponse { header })
             .await
     }
 
-    async fn auth_disable(&self, request: Request<AuthDisableRequest>) -> Answer<AuthDisableResponse> {
+    async fn auth_disable(&self, request: Request<AuthDisableRequest>) -> RpcResult<AuthDisableResponse> {
         let disable = |_, _| async { Ok(AuthChange::Disable) };
         self.change(request, disable, |header| AuthDisableResponse { header })
             .await
     }
 
-    async fn auth_status(&self, request: Request<AuthStatusRequest>) -> Answer<AuthStatusResponse> {
-        self.tell(request, root, |auth, _, header| {
+    async fn auth_status(&self, request: Request<AuthStatusRequest>) -> RpcResult<AuthStatusResponse> {
+        self.query(request, root, |auth, _, header| {
             Ok(AuthStatusResponse {
                 header,
                 enabled: auth.enabled,
@@ -214,19 +214,19 @@ impl Auth for Guard {
         .await
     }
 
-    async fn authenticate(&self, request: Request<AuthenticateRequest>) -> Answer<AuthenticateResponse> {
+    async fn authenticate(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
         self.api.log_in(request).await
     }
 
-    async fn user_add(&self, request: Request<AuthUserAddRequest>) -> Answer<AuthUserAddResponse> {
+    async fn user_add(&self, request: Request<AuthUserAddRequest>) -> RpcResult<AuthUserAddResponse> {
         let add = |api: Api, user: AuthUserAddRequest| async move {
             if user.name.is_empty() {
-                return Err(of_kv(KvError::EmptyUser));
+                return Err(from_kv_error(KvError::EmptyUser));
             }
             let password = if user.options.is_some_and(|options| options.no_password) {
                 String::new()
             } else {
-                api.inner.passwords.take(user.password, &user.hashed_password).await?
+                api.inner.passwords.hash_or_decode(user.password, &user.hashed_password).await?
             };
             Ok(AuthChange::AddUser {
                 name: user.name,
@@ -236,31 +236,31 @@ impl Auth for Guard {
         self.change(request, add, |header| AuthUserAddResponse { header }).await
     }
 
-    async fn user_get(&self, request: Request<AuthUserGetRequest>) -> Answer<AuthUserGetResponse> {
-        let own_or_root = |asker: &Asker<'_>, get: &AuthUserGetRequest| {
+    async fn user_get(&self, request: Request<AuthUserGetRequest>) -> RpcResult<AuthUserGetResponse> {
+        let own_or_root = |asker: &Principal<'_>, get: &AuthUserGetRequest| {
             if asker.user == get.name {
                 Ok(())
             } else {
-                asker.is_root()
+                asker.check_root()
             }
         };
-        self.tell(request, own_or_root, |auth, get, header| {
-            let user = auth.users.get(&get.name).ok_or_else(|| of_kv(KvError::UserNotFound))?;
+        self.query(request, own_or_root, |auth, get, header| {
+            let user = auth.users.get(&get.name).ok_or_else(|| from_kv_error(KvError::UserNotFound))?;
             let roles = user.roles.iter().cloned().collect();
             Ok(AuthUserGetResponse { header, roles })
         })
         .await
     }
 
-    async fn user_list(&self, request: Request<AuthUserListRequest>) -> Answer<AuthUserListResponse> {
-        self.tell(request, root, |auth, _, header| {
+    async fn user_list(&self, request: Request<AuthUserListRequest>) -> RpcResult<AuthUserListResponse> {
+        self.query(request, root, |auth, _, header| {
             let users = auth.users.keys().cloned().collect();
             Ok(AuthUserListResponse { header, users })
         })
         .await
     }
 
-    async fn user_delete(&self, request: Request<AuthUserDeleteRequest>) -> Answer<AuthUserDeleteResponse> {
+    async fn user_delete(&self, request: Request<AuthUserDeleteRequest>) -> RpcResult<AuthUserDeleteResponse> {
         let delete = |_, user: AuthUserDeleteRequest| async { Ok(AuthChange::DeleteUser { name: user.name }) };
         self.change(request, delete, |header| AuthUserDeleteResponse { header })
             .await
@@ -269,9 +269,9 @@ impl Auth for Guard {
     async fn user_change_password(
         &self,
         request: Request<AuthUserChangePasswordRequest>,
-    ) -> Answer<AuthUserChangePasswordResponse> {
+    ) -> RpcResult<AuthUserChangePasswordResponse> {
         let change = |api: Api, user: AuthUserChangePasswordRequest| async move {
-            let password = api.inner.passwords.take(user.password, &user.hashed_password).await?;
+            let password = api.inner.passwords.hash_or_decode(user.password, &user.hashed_password).await?;
             Ok(AuthChange::ChangePassword {
                 name: user.name,
                 password,
@@ -281,7 +281,7 @@ impl Auth for Guard {
             .await
     }
 
-    async fn user_grant_role(&self, request: Request<AuthUserGrantRoleRequest>) -> Answer<AuthUserGrantRoleResponse> {
+    async fn user_grant_role(&self, request: Request<AuthUserGrantRoleRequest>) -> RpcResult<AuthUserGrantRoleResponse> {
         let grant = |_, grant: AuthUserGrantRoleRequest| async {
             Ok(AuthChange::GrantRole {
                 user: grant.user,
@@ -295,7 +295,7 @@ impl Auth for Guard {
     async fn user_revoke_role(
         &self,
         request: Request<AuthUserRevokeRoleRequest>,
-    ) -> Answer<AuthUserRevokeRoleResponse> {
+    ) -> RpcResult<AuthUserRevokeRoleResponse> {
         let revoke = |_, revoke: AuthUserRevokeRoleRequest| async {
             Ok(AuthChange::RevokeRole {
                 user: revoke.name,
@@ -306,18 +306,18 @@ impl Auth for Guard {
             .await
     }
 
-    async fn role_add(&self, request: Request<AuthRoleAddRequest>) -> Answer<AuthRoleAddResponse> {
+    async fn role_add(&self, request: Request<AuthRoleAddRequest>) -> RpcResult<AuthRoleAddResponse> {
         let add = |_, role: AuthRoleAddRequest| async { Ok(AuthChange::AddRole { name: role.name }) };
         self.change(request, add, |header| AuthRoleAddResponse { header }).await
     }
 
-    async fn role_get(&self, request: Request<AuthRoleGetRequest>) -> Answer<AuthRoleGetResponse> {
-        let own_or_root = |asker: &Asker<'_>, get: &AuthRoleGetRequest| {
-            if asker.has(&get.role) { Ok(()) } else { asker.is_root() }
+    async fn role_get(&self, request: Request<AuthRoleGetRequest>) -> RpcResult<AuthRoleGetResponse> {
+        let own_or_root = |asker: &Principal<'_>, get: &AuthRoleGetRequest| {
+            if asker.has_role(&get.role) { Ok(()) } else { asker.check_root() }
         };
-        self.tell(request, own_or_root, |auth, get, header| {
-            let role = auth.roles.get(&get.role).ok_or_else(|| of_kv(KvError::RoleNotFound))?;
-            let perm = role.permissions.iter().map(|(keys, access)| told(keys, *access));
+        self.query(request, own_or_root, |auth, get, header| {
+            let role = auth.roles.get(&get.role).ok_or_else(|| from_kv_error(KvError::RoleNotFound))?;
+            let perm = role.permissions.iter().map(|(keys, access)| to_permission(keys, *access));
             Ok(AuthRoleGetResponse {
                 header,
                 perm: perm.collect(),
@@ -326,15 +326,15 @@ impl Auth for Guard {
         .await
     }
 
-    async fn role_list(&self, request: Request<AuthRoleListRequest>) -> Answer<AuthRoleListResponse> {
-        self.tell(request, root, |auth, _, header| {
+    async fn role_list(&self, request: Request<AuthRoleListRequest>) -> RpcResult<AuthRoleListResponse> {
+        self.query(request, root, |auth, _, header| {
             let roles = auth.roles.keys().cloned().collect();
             Ok(AuthRoleListResponse { header, roles })
         })
         .await
     }
 
-    async fn role_delete(&self, request: Request<AuthRoleDeleteRequest>) -> Answer<AuthRoleDeleteResponse> {
+    async fn role_delete(&self, request: Request<AuthRoleDeleteRequest>) -> RpcResult<AuthRoleDeleteResponse> {
         let delete = |_, role: AuthRoleDeleteRequest| async { Ok(AuthChange::DeleteRole { name: role.role }) };
         self.change(request, delete, |header| AuthRoleDeleteResponse { header })
             .await
@@ -343,7 +343,7 @@ impl Auth for Guard {
     async fn role_grant_permission(
         &self,
         request: Request<AuthRoleGrantPermissionRequest>,
-    ) -> Answer<AuthRoleGrantPermissionResponse> {
+    ) -> RpcResult<AuthRoleGrantPermissionResponse> {
         let grant = |_, grant: AuthRoleGrantPermissionRequest| async {
             let Permission {
                 perm_type,
@@ -356,7 +356,7 @@ impl Auth for Guard {
                 Ok(permission::Type::Read) => Access::Read,
                 Ok(permission::Type::Write) => Access::Write,
                 Ok(permission::Type::Readwrite) => Access::ReadWrite,
-                Err(_) => return Err(of_kv(KvError::InvalidAuth)),
+                Err(_) => return Err(from_kv_error(KvError::InvalidAuth)),
             };
             Ok(AuthChange::GrantPermission {
                 role: grant.name,
@@ -371,7 +371,7 @@ impl Auth for Guard {
     async fn role_revoke_permission(
         &self,
         request: Request<AuthRoleRevokePermissionRequest>,
-    ) -> Answer<AuthRoleRevokePermissionResponse> {
+    ) -> RpcResult<AuthRoleRevokePermissionResponse> {
         let revoke = |_, revoke: AuthRoleRevokePermissionRequest| async {
             Ok(AuthChange::RevokePermission {
                 role: revoke.role,
@@ -386,7 +386,7 @@ impl Auth for Guard {
     }
 }
 
-fn told(keys: &KeyRange, access: Access) -> Permission {
+fn to_permission(keys: &KeyRange, access: Access) -> Permission {
     let kind = match access {
         Access::Read => permission::Type::Read,
         Access::Write => permission::Type::Write,

@@ -9,51 +9,51 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::queue::{Client, Queue};
-use crate::reads::reading::aside;
+use super::queue::{LoginClient, LoginQueue};
+use crate::reads::reading::run_blocking;
 
 /// The bcrypt cost that etcd uses.
-const COST: u32 = 10;
+const BCRYPT_COST: u32 = 10;
 
 /// bcrypt uses only this many bytes of a password.
-const LONGEST: usize = 72;
+const MAX_PASSWORD_BYTES: usize = 72;
 
 /// A hash that matches no password. It is used for unknown users, so that their logins take as long as any other.
-const NO_PASSWORD: &str = "$2b$10$abcdefghijklmnopqrstuuW7Z3sS8Qy4m5q0YcJ0m0J0m0J0m0J0m";
+const DUMMY_HASH: &str = "$2b$10$abcdefghijklmnopqrstuuW7Z3sS8Qy4m5q0YcJ0m0J0m0J0m0J0m";
 
 /// Hashes and verifies passwords with limited concurrency.
 #[derive(Clone)]
-pub(crate) struct Passwords {
-    logins: Arc<Mutex<Logins>>,
+pub(crate) struct PasswordHasher {
+    logins: Arc<Mutex<HasherState>>,
     hasher: RandomState,
 }
 
-struct Logins {
-    queue: Queue<oneshot::Sender<Turn>>,
+struct HasherState {
+    queue: LoginQueue<oneshot::Sender<HashPermit>>,
     /// The number of additional hashes that may be computed right now.
     free: usize,
 }
 
-impl Default for Passwords {
-    fn default() -> Passwords {
+impl Default for PasswordHasher {
+    fn default() -> PasswordHasher {
         // Leave half of the CPUs to authenticated clients.
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Passwords::at_once((cores / 2).max(1))
+        PasswordHasher::with_concurrency((cores / 2).max(1))
     }
 }
 
-impl Passwords {
-    fn at_once(free: usize) -> Passwords {
-        let queue = Queue::default();
-        Passwords {
-            logins: Arc::new(Mutex::new(Logins { queue, free })),
+impl PasswordHasher {
+    fn with_concurrency(free: usize) -> PasswordHasher {
+        let queue = LoginQueue::default();
+        PasswordHasher {
+            logins: Arc::new(Mutex::new(HasherState { queue, free })),
             hasher: RandomState::new(),
         }
     }
 
     /// Returns the hash to store for a new password. The client may instead send the hash itself in `hashed`, in
     /// base64.
-    pub(super) async fn take(&self, password: String, hashed: &str) -> Result<String, Status> {
+    pub(super) async fn hash_or_decode(&self, password: String, hashed: &str) -> Result<String, Status> {
         if hashed.is_empty() {
             return self.hash(password).await;
         }
@@ -66,21 +66,21 @@ impl Passwords {
     }
 
     async fn hash(&self, password: String) -> Result<String, Status> {
-        if password.len() > LONGEST {
+        if password.len() > MAX_PASSWORD_BYTES {
             // bcrypt would ignore the remaining bytes. etcd also reports this with the code UNKNOWN.
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
-        let place = self.enter(None, "")?;
-        let hashed = place.run_with_permit(move || bcrypt::hash(password, COST)).await?;
+        let place = self.enqueue(None, "")?;
+        let hashed = place.run_with_permit(move || bcrypt::hash(password, BCRYPT_COST)).await?;
         hashed.map_err(|error| Status::invalid_argument(format!("synod: the password cannot be hashed: {error}")))
     }
 
     /// Adds a login for the user `name` to the queue.
-    pub(super) fn enter(&self, address: Option<IpAddr>, name: &str) -> Result<WaitingLogin, Status> {
-        let client = Client::new(address, self.hasher.hash_one(name));
-        let (call, permit) = oneshot::channel();
-        let number = self.lock().queue.enter(client, call).ok_or_else(full)?;
-        Ok(WaitingLogin {
+    pub(super) fn enqueue(&self, address: Option<IpAddr>, name: &str) -> Result<QueuedLogin, Status> {
+        let client = LoginClient::new(address, self.hasher.hash_one(name));
+        let (grant_permits, permit) = oneshot::channel();
+        let number = self.lock().queue.push(client, grant_permits).ok_or_else(queue_full_error)?;
+        Ok(QueuedLogin {
             passwords: self.clone(),
             number,
             permit,
@@ -88,54 +88,54 @@ impl Passwords {
     }
 
     /// Gives the free permits to the next logins in the queue.
-    fn call(&self) {
+    fn grant_permits(&self) {
         loop {
             let mut logins = self.lock();
-            let next = if logins.free > 0 { logins.queue.next() } else { None };
+            let next = if logins.free > 0 { logins.queue.pop() } else { None };
             let Some(next) = next else { return };
             logins.free -= 1;
             drop(logins);
             // If the login was cancelled, the permit is dropped and passes to the next login.
-            let _ = next.send(Turn(self.clone()));
+            let _ = next.send(HashPermit(self.clone()));
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Logins> {
+    fn lock(&self) -> MutexGuard<'_, HasherState> {
         // No code under this lock can leave the data inconsistent.
         self.logins.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn full() -> Status {
+fn queue_full_error() -> Status {
     Status::resource_exhausted("etcdserver: too many requests")
 }
 
 /// A login's entry in the queue.
-pub(super) struct WaitingLogin {
-    passwords: Passwords,
+pub(super) struct QueuedLogin {
+    passwords: PasswordHasher,
     number: u64,
     /// Closed if another login evicts this one.
-    permit: oneshot::Receiver<Turn>,
+    permit: oneshot::Receiver<HashPermit>,
 }
 
 /// The permit to compute a hash. Dropping it lets the next login compute.
-struct Turn(Passwords);
+struct HashPermit(PasswordHasher);
 
-impl WaitingLogin {
+impl QueuedLogin {
     /// Runs `work`, and fails early if this login is evicted from the queue.
-    pub(super) async fn hold<T>(&mut self, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    pub(super) async fn run_unless_evicted<T>(&mut self, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
         tokio::select! {
             biased;
             done = work => done,
-            _ = &mut self.permit => Err(full()),
+            _ = &mut self.permit => Err(queue_full_error()),
         }
     }
 
     /// Returns whether the password matches the hash. Returns false if there is no hash.
-    pub(super) async fn matches(self, password: String, hash: Option<String>) -> Result<bool, Status> {
+    pub(super) async fn verify(self, password: String, hash: Option<String>) -> Result<bool, Status> {
         self.run_with_permit(move || {
             let known = hash.is_some();
-            let hash = hash.as_deref().unwrap_or(NO_PASSWORD);
+            let hash = hash.as_deref().unwrap_or(DUMMY_HASH);
             bcrypt::verify(password, hash).unwrap_or(false) && known
         })
         .await
@@ -145,10 +145,10 @@ impl WaitingLogin {
         mut self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        self.passwords.lock().queue.ready(self.number);
-        self.passwords.call();
-        let permit = (&mut self.permit).await.map_err(|_displaced| full())?;
-        aside(move || {
+        self.passwords.lock().queue.mark_ready(self.number);
+        self.passwords.grant_permits();
+        let permit = (&mut self.permit).await.map_err(|_displaced| queue_full_error())?;
+        run_blocking(move || {
             // Hold the permit until the hash is complete, even if the client has disconnected.
             let _permit = permit;
             work()
@@ -157,16 +157,16 @@ impl WaitingLogin {
     }
 }
 
-impl Drop for WaitingLogin {
+impl Drop for QueuedLogin {
     fn drop(&mut self) {
-        let _ = self.passwords.lock().queue.leave(self.number);
+        let _ = self.passwords.lock().queue.remove(self.number);
     }
 }
 
-impl Drop for Turn {
+impl Drop for HashPermit {
     fn drop(&mut self) {
         self.0.lock().free += 1;
-        self.0.call();
+        self.0.grant_permits();
     }
 }
 
@@ -175,27 +175,27 @@ mod tests {
     use std::future::{pending, poll_fn};
     use std::task::Poll;
 
-    use super::super::queue::PLACES;
+    use super::super::queue::QUEUE_CAPACITY;
     use super::*;
 
-    const HERE: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
+    const LOCALHOST_ADDRESS: Option<IpAddr> = Some(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST));
 
     #[tokio::test]
     async fn a_flood_with_many_names_neither_blocks_nor_delays_other_addresses() {
-        let passwords = Passwords::at_once(0);
+        let passwords = PasswordHasher::with_concurrency(0);
         let mut order = Vec::new();
-        for name in 0..PLACES {
+        for name in 0..QUEUE_CAPACITY {
             let eve = passwords
-                .enter(None, &format!("eve{name}"))
+                .enqueue(None, &format!("eve{name}"))
                 .expect("the queue is not full");
             order.push(Box::pin(eve.run_with_permit(|| "eve")));
         }
-        let refused = passwords.enter(None, "eve").err().expect("one too many");
+        let refused = passwords.enqueue(None, "eve").err().expect("one too many");
         assert_eq!(refused.message(), "etcdserver: too many requests");
         for eve in &mut order {
             assert!(poll_fn(|cx| Poll::Ready(eve.as_mut().poll(cx).is_pending())).await);
         }
-        let ann = passwords.enter(HERE, "ann").expect("ann evicts one of eve's logins");
+        let ann = passwords.enqueue(LOCALHOST_ADDRESS, "ann").expect("ann evicts one of eve's logins");
         let displaced = order.pop().expect("the last of them").await;
         assert_eq!(
             displaced.expect_err("the login was evicted").message(),
@@ -203,7 +203,7 @@ mod tests {
         );
         let mut ann = Box::pin(ann.run_with_permit(|| "ann"));
         assert!(poll_fn(|cx| Poll::Ready(ann.as_mut().poll(cx).is_pending())).await);
-        drop(Turn(passwords.clone()));
+        drop(HashPermit(passwords.clone()));
         assert_eq!(order.remove(0).await.expect("the first of all"), "eve");
         assert_eq!(ann.await.expect("the second"), "ann");
         drop(order);
@@ -212,38 +212,38 @@ mod tests {
 
     #[tokio::test]
     async fn an_evicted_login_fails_immediately() {
-        let passwords = Passwords::default();
-        let mut places: Vec<_> = (0..PLACES).map_while(|_| passwords.enter(None, "eve").ok()).collect();
-        let _ann = passwords.enter(HERE, "ann").expect("there is a place for her");
+        let passwords = PasswordHasher::default();
+        let mut places: Vec<_> = (0..QUEUE_CAPACITY).map_while(|_| passwords.enqueue(None, "eve").ok()).collect();
+        let _ann = passwords.enqueue(LOCALHOST_ADDRESS, "ann").expect("there is a place for her");
         let mut last = places.pop().expect("they were many");
-        let lost = last.hold(pending::<Result<(), Status>>()).await;
+        let lost = last.run_unless_evicted(pending::<Result<(), Status>>()).await;
         assert_eq!(
             lost.expect_err("the login was evicted").code(),
             tonic::Code::ResourceExhausted
         );
         let mut first = places.remove(0);
-        assert_eq!(first.hold(async { Ok(7) }).await.ok(), Some(7));
+        assert_eq!(first.run_unless_evicted(async { Ok(7) }).await.ok(), Some(7));
     }
 
     #[tokio::test]
     async fn a_hash_matches_its_password_only() {
-        let passwords = Passwords::default();
+        let passwords = PasswordHasher::default();
         let hash = passwords.hash("geheim".to_owned()).await.expect("a hash");
         let matches = async |password: &str, hash: Option<&String>| {
-            let place = passwords.enter(None, "ann").expect("the queue is not full");
-            let result = place.matches(password.to_owned(), hash.cloned()).await;
+            let place = passwords.enqueue(None, "ann").expect("the queue is not full");
+            let result = place.verify(password.to_owned(), hash.cloned()).await;
             result.expect("a result")
         };
         assert!(matches("geheim", Some(&hash)).await);
         assert!(!matches("Geheim", Some(&hash)).await);
         assert!(!matches("", None).await);
-        assert!(bcrypt::verify("", NO_PASSWORD).is_ok(), "it takes as long as any other");
+        assert!(bcrypt::verify("", DUMMY_HASH).is_ok(), "it takes as long as any other");
     }
 
     #[tokio::test]
     async fn a_password_that_bcrypt_would_truncate_is_rejected() {
-        let passwords = Passwords::default();
-        let longest = "é".repeat(LONGEST / 2);
+        let passwords = PasswordHasher::default();
+        let longest = "é".repeat(MAX_PASSWORD_BYTES / 2);
         let hash = passwords.hash(longest.clone()).await.expect("it fits");
         assert!(bcrypt::verify(&longest, &hash).expect("a hash"));
         let refused = passwords.hash(longest + "x").await.expect_err("a byte too many");

@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::Api;
 
 /// Generates a random secret.
-pub(super) fn draw() -> Result<Bytes, Status> {
+pub(super) fn generate_secret() -> Result<Bytes, Status> {
     let mut secret = [0; 32];
     let filled = SystemRandom::new().fill(&mut secret);
     filled.map_err(|_| Status::internal("synod: the OS random number generator failed"))?;
@@ -23,17 +23,17 @@ pub(super) fn draw() -> Result<Bytes, Status> {
 
 impl Api {
     /// Returns the users and roles, after creating a signing secret if there is none.
-    pub(super) async fn signing(&self, deadline: Duration) -> Result<Arc<AuthState>, Status> {
+    pub(super) async fn ensure_signing_secret(&self, deadline: Duration) -> Result<Arc<AuthState>, Status> {
         let auth = self.inner.store.auth();
         if !auth.enabled || auth.signing_key().is_some() {
             return Ok(auth);
         }
-        let secret = draw()?;
+        let secret = generate_secret()?;
         let enable = |api: Api| {
             let secret = secret.clone();
             async move { api.change_users(AuthChange::Enable { secret }, deadline).await }
         };
-        self.as_of_now(enable).await?;
+        self.run_as_node(enable).await?;
         Ok(self.inner.store.auth())
     }
 }

@@ -15,50 +15,50 @@ use proto::v3lockpb::*;
 use storage::machine::auth::Access::{Read, Write};
 use tonic::{Request, Status, Streaming};
 
-use super::super::lock_queue::{behind, prefix};
-use super::Answer;
-use super::guard::{Asker, Guard, allow};
+use super::super::lock_queue::{prefix_end, prefix};
+use super::RpcResult;
+use super::guard::{Principal, AuthGuard, require};
 use crate::Api;
 
 /// Allows any existing user.
-fn anybody<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
-    asker.exists()
+fn any_user<M>(asker: &Principal<'_>, _: &M) -> Result<(), Status> {
+    asker.check_exists()
 }
 
 /// Allows any authenticated client. As in etcd, a verified certificate is enough, even if no user has its name.
-fn authenticated<M>(_: &Asker<'_>, _: &M) -> Result<(), Status> {
+fn authenticated<M>(_: &Principal<'_>, _: &M) -> Result<(), Status> {
     Ok(())
 }
 
-fn root<M>(asker: &Asker<'_>, _: &M) -> Result<(), Status> {
-    asker.is_root()
+fn root<M>(asker: &Principal<'_>, _: &M) -> Result<(), Status> {
+    asker.check_root()
 }
 
-fn range(asker: &Asker<'_>, range: &RangeRequest) -> Result<(), Status> {
-    asker.may(Read, &range.key, &range.range_end)
+fn range(asker: &Principal<'_>, range: &RangeRequest) -> Result<(), Status> {
+    asker.check_access(Read, &range.key, &range.range_end)
 }
 
-fn put(asker: &Asker<'_>, put: &PutRequest) -> Result<(), Status> {
-    asker.may(Write, &put.key, b"")?;
+fn put(asker: &Principal<'_>, put: &PutRequest) -> Result<(), Status> {
+    asker.check_access(Write, &put.key, b"")?;
     if put.prev_kv {
-        asker.may(Read, &put.key, b"")?;
+        asker.check_access(Read, &put.key, b"")?;
     }
     Ok(())
 }
 
-fn delete(asker: &Asker<'_>, delete: &DeleteRangeRequest) -> Result<(), Status> {
-    asker.may(Write, &delete.key, &delete.range_end)?;
+fn delete(asker: &Principal<'_>, delete: &DeleteRangeRequest) -> Result<(), Status> {
+    asker.check_access(Write, &delete.key, &delete.range_end)?;
     if delete.prev_kv {
-        asker.may(Read, &delete.key, &delete.range_end)?;
+        asker.check_access(Read, &delete.key, &delete.range_end)?;
     }
     Ok(())
 }
 
 /// Checks both branches, because it is not known yet which one will run. The protobuf decoder limits the recursion
 /// depth.
-fn txn(asker: &Asker<'_>, txn: &TxnRequest) -> Result<(), Status> {
+fn txn(asker: &Principal<'_>, txn: &TxnRequest) -> Result<(), Status> {
     for Compare { key, range_end, .. } in &txn.compare {
-        asker.may(Read, key, range_end)?;
+        asker.check_access(Read, key, range_end)?;
     }
     for op in txn.success.iter().chain(&txn.failure) {
         match &op.request {
@@ -73,7 +73,7 @@ fn txn(asker: &Asker<'_>, txn: &TxnRequest) -> Result<(), Status> {
 }
 
 /// Returns the lease as a list, which is empty for the id 0.
-fn named(lease: i64) -> Vec<i64> {
+fn lease_ids(lease: i64) -> Vec<i64> {
     (lease != 0).then_some(lease).into_iter().collect()
 }
 
@@ -82,7 +82,7 @@ fn leases(txn: &TxnRequest) -> Vec<i64> {
     let mut found = Vec::new();
     for op in txn.success.iter().chain(&txn.failure) {
         match &op.request {
-            Some(request_op::Request::RequestPut(put)) => found.extend(named(put.lease)),
+            Some(request_op::Request::RequestPut(put)) => found.extend(lease_ids(put.lease)),
             Some(request_op::Request::RequestTxn(txn)) => found.extend(leases(txn)),
             _ => {}
         }
@@ -93,18 +93,18 @@ fn leases(txn: &TxnRequest) -> Vec<i64> {
 }
 
 /// Returns whether a transaction is read-only, and so does not go through the log.
-fn only_reads(txn: &TxnRequest) -> bool {
+fn is_read_only(txn: &TxnRequest) -> bool {
     txn.success.iter().chain(&txn.failure).all(|op| match &op.request {
         Some(request_op::Request::RequestRange(_)) | None => true,
         Some(request_op::Request::RequestPut(_) | request_op::Request::RequestDeleteRange(_)) => false,
-        Some(request_op::Request::RequestTxn(txn)) => only_reads(txn),
+        Some(request_op::Request::RequestTxn(txn)) => is_read_only(txn),
     })
 }
 
 #[tonic::async_trait]
-impl Kv for Guard {
-    async fn range(&self, request: Request<RangeRequest>) -> Answer<RangeResponse> {
-        self.show(
+impl Kv for AuthGuard {
+    async fn range(&self, request: Request<RangeRequest>) -> RpcResult<RangeResponse> {
+        self.authorize_read(
             request,
             range,
             |api, request| async move { Kv::range(&api, request).await },
@@ -114,38 +114,38 @@ impl Kv for Guard {
 
     type RangeStreamStream = <Api as Kv>::RangeStreamStream;
 
-    async fn range_stream(&self, request: Request<RangeRequest>) -> Answer<Self::RangeStreamStream> {
-        self.show(request, range, |api, request| async move {
+    async fn range_stream(&self, request: Request<RangeRequest>) -> RpcResult<Self::RangeStreamStream> {
+        self.authorize_read(request, range, |api, request| async move {
             Kv::range_stream(&api, request).await
         })
         .await
     }
 
-    async fn put(&self, request: Request<PutRequest>) -> Answer<PutResponse> {
-        let lease = |put: &PutRequest| named(put.lease);
-        self.pass_with(request, lease, put, |api, request| async move {
+    async fn put(&self, request: Request<PutRequest>) -> RpcResult<PutResponse> {
+        let lease = |put: &PutRequest| lease_ids(put.lease);
+        self.authorize_with_leases(request, lease, put, |api, request| async move {
             Kv::put(&api, request).await
         })
         .await
     }
 
-    async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> Answer<DeleteRangeResponse> {
-        self.pass(request, delete, |api, request| async move {
+    async fn delete_range(&self, request: Request<DeleteRangeRequest>) -> RpcResult<DeleteRangeResponse> {
+        self.authorize(request, delete, |api, request| async move {
             Kv::delete_range(&api, request).await
         })
         .await
     }
 
-    async fn txn(&self, request: Request<TxnRequest>) -> Answer<TxnResponse> {
+    async fn txn(&self, request: Request<TxnRequest>) -> RpcResult<TxnResponse> {
         let call = |api: Api, request| async move { Kv::txn(&api, request).await };
-        if only_reads(request.get_ref()) {
-            return self.show(request, txn, call).await;
+        if is_read_only(request.get_ref()) {
+            return self.authorize_read(request, txn, call).await;
         }
-        self.pass_with(request, leases, txn, call).await
+        self.authorize_with_leases(request, leases, txn, call).await
     }
 
-    async fn compact(&self, request: Request<CompactionRequest>) -> Answer<CompactionResponse> {
-        self.pass(
+    async fn compact(&self, request: Request<CompactionRequest>) -> RpcResult<CompactionResponse> {
+        self.authorize(
             request,
             root,
             |api, request| async move { Kv::compact(&api, request).await },
@@ -155,17 +155,17 @@ impl Kv for Guard {
 }
 
 #[tonic::async_trait]
-impl Lease for Guard {
-    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> Answer<LeaseGrantResponse> {
-        self.pass(request, anybody, |api, request| async move {
+impl Lease for AuthGuard {
+    async fn lease_grant(&self, request: Request<LeaseGrantRequest>) -> RpcResult<LeaseGrantResponse> {
+        self.authorize(request, any_user, |api, request| async move {
             api.lease_grant(request).await
         })
         .await
     }
 
-    async fn lease_revoke(&self, request: Request<LeaseRevokeRequest>) -> Answer<LeaseRevokeResponse> {
-        let lease = |revoke: &LeaseRevokeRequest| named(revoke.id);
-        self.pass_with(request, lease, anybody, |api, request| async move {
+    async fn lease_revoke(&self, request: Request<LeaseRevokeRequest>) -> RpcResult<LeaseRevokeResponse> {
+        let lease = |revoke: &LeaseRevokeRequest| lease_ids(revoke.id);
+        self.authorize_with_leases(request, lease, any_user, |api, request| async move {
             api.lease_revoke(request).await
         })
         .await
@@ -176,56 +176,56 @@ impl Lease for Guard {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
-    ) -> Answer<Self::LeaseKeepAliveStream> {
-        self.weigh(request.metadata(), request.extensions(), &[], |asker| asker.exists())
+    ) -> RpcResult<Self::LeaseKeepAliveStream> {
+        self.check_permissions(request.metadata(), request.extensions(), &[], |asker| asker.check_exists())
             .await?;
         self.api.lease_keep_alive(request).await
     }
 
-    async fn lease_time_to_live(&self, request: Request<LeaseTimeToLiveRequest>) -> Answer<LeaseTimeToLiveResponse> {
+    async fn lease_time_to_live(&self, request: Request<LeaseTimeToLiveRequest>) -> RpcResult<LeaseTimeToLiveResponse> {
         let (metadata, extensions) = (request.metadata().clone(), request.extensions().clone());
-        let response = self.show(request, anybody, |api, request| async move {
+        let response = self.authorize_read(request, any_user, |api, request| async move {
             api.lease_time_to_live(request).await
         });
         let response = response.await?;
         // Check the keys in the response, not those that the lease had before.
         let keys = &response.get_ref().keys;
         if !keys.is_empty() {
-            let theirs = |asker: &Asker<'_>| keys.iter().try_for_each(|key| asker.may(Read, key, b""));
-            self.judge(&metadata, &extensions, theirs)?;
+            let theirs = |asker: &Principal<'_>| keys.iter().try_for_each(|key| asker.check_access(Read, key, b""));
+            self.check_locally(&metadata, &extensions, theirs)?;
         }
         Ok(response)
     }
 
-    async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> Answer<LeaseLeasesResponse> {
-        let mut standing = self.api.standing_of_user(&request);
-        let response = self.show(request, anybody, |api, request| async move {
+    async fn lease_leases(&self, request: Request<LeaseLeasesRequest>) -> RpcResult<LeaseLeasesResponse> {
+        let mut standing = self.api.stream_auth_for_user(&request);
+        let response = self.authorize_read(request, any_user, |api, request| async move {
             api.lease_leases(request).await
         });
         let response = response.await?;
-        standing.holds()?;
-        if let Some(user) = standing.limited_user() {
+        standing.check()?;
+        if let Some(user) = standing.non_root_user() {
             let leases = response.get_ref().leases.iter().map(|lease| lease.id);
-            allow(self.api.has_keys_of(&user, Read, leases.collect()).await?)?;
+            require(self.api.can_access_lease_keys(&user, Read, leases.collect()).await?)?;
         }
         Ok(response)
     }
 }
 
 #[tonic::async_trait]
-impl Watch for Guard {
+impl Watch for AuthGuard {
     type WatchStream = <Api as Watch>::WatchStream;
 
     /// The user and the permissions are checked for each watch on the stream.
-    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Answer<Self::WatchStream> {
+    async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> RpcResult<Self::WatchStream> {
         self.api.watch(request).await
     }
 }
 
 #[tonic::async_trait]
-impl Cluster for Guard {
-    async fn member_add(&self, request: Request<MemberAddRequest>) -> Answer<MemberAddResponse> {
-        self.pass(
+impl Cluster for AuthGuard {
+    async fn member_add(&self, request: Request<MemberAddRequest>) -> RpcResult<MemberAddResponse> {
+        self.authorize(
             request,
             root,
             |api, request| async move { api.member_add(request).await },
@@ -233,8 +233,8 @@ impl Cluster for Guard {
         .await
     }
 
-    async fn member_remove(&self, request: Request<MemberRemoveRequest>) -> Answer<MemberRemoveResponse> {
-        self.pass(
+    async fn member_remove(&self, request: Request<MemberRemoveRequest>) -> RpcResult<MemberRemoveResponse> {
+        self.authorize(
             request,
             root,
             |api, request| async move { api.member_remove(request).await },
@@ -242,8 +242,8 @@ impl Cluster for Guard {
         .await
     }
 
-    async fn member_update(&self, request: Request<MemberUpdateRequest>) -> Answer<MemberUpdateResponse> {
-        self.pass(
+    async fn member_update(&self, request: Request<MemberUpdateRequest>) -> RpcResult<MemberUpdateResponse> {
+        self.authorize(
             request,
             root,
             |api, request| async move { api.member_update(request).await },
@@ -251,15 +251,15 @@ impl Cluster for Guard {
         .await
     }
 
-    async fn member_list(&self, request: Request<MemberListRequest>) -> Answer<MemberListResponse> {
-        self.show(request, anybody, |api, request| async move {
+    async fn member_list(&self, request: Request<MemberListRequest>) -> RpcResult<MemberListResponse> {
+        self.authorize_read(request, any_user, |api, request| async move {
             api.member_list(request).await
         })
         .await
     }
 
-    async fn member_promote(&self, request: Request<MemberPromoteRequest>) -> Answer<MemberPromoteResponse> {
-        self.pass(request, root, |api, request| async move {
+    async fn member_promote(&self, request: Request<MemberPromoteRequest>) -> RpcResult<MemberPromoteResponse> {
+        self.authorize(request, root, |api, request| async move {
             api.member_promote(request).await
         })
         .await
@@ -267,26 +267,26 @@ impl Cluster for Guard {
 }
 
 #[tonic::async_trait]
-impl Maintenance for Guard {
-    async fn alarm(&self, request: Request<AlarmRequest>) -> Answer<AlarmResponse> {
+impl Maintenance for AuthGuard {
+    async fn alarm(&self, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
         if request.get_ref().action == i32::from(alarm_request::AlarmAction::Get) {
             return self
-                .show(request, anybody, |api, request| async move { api.alarm(request).await })
+                .authorize_read(request, any_user, |api, request| async move { api.alarm(request).await })
                 .await;
         }
-        self.pass(request, root, |api, request| async move { api.alarm(request).await })
+        self.authorize(request, root, |api, request| async move { api.alarm(request).await })
             .await
     }
 
-    async fn status(&self, request: Request<StatusRequest>) -> Answer<StatusResponse> {
-        self.show(request, authenticated, |api, request| async move {
+    async fn status(&self, request: Request<StatusRequest>) -> RpcResult<StatusResponse> {
+        self.authorize_read(request, authenticated, |api, request| async move {
             Maintenance::status(&api, request).await
         })
         .await
     }
 
-    async fn defragment(&self, request: Request<DefragmentRequest>) -> Answer<DefragmentResponse> {
-        self.pass(
+    async fn defragment(&self, request: Request<DefragmentRequest>) -> RpcResult<DefragmentResponse> {
+        self.authorize(
             request,
             root,
             |api, request| async move { api.defragment(request).await },
@@ -294,25 +294,25 @@ impl Maintenance for Guard {
         .await
     }
 
-    async fn hash(&self, request: Request<HashRequest>) -> Answer<HashResponse> {
-        self.show(request, root, |api, request| async move { api.hash(request).await })
+    async fn hash(&self, request: Request<HashRequest>) -> RpcResult<HashResponse> {
+        self.authorize_read(request, root, |api, request| async move { api.hash(request).await })
             .await
     }
 
-    async fn hash_kv(&self, request: Request<HashKvRequest>) -> Answer<HashKvResponse> {
-        self.show(request, root, |api, request| async move { api.hash_kv(request).await })
+    async fn hash_kv(&self, request: Request<HashKvRequest>) -> RpcResult<HashKvResponse> {
+        self.authorize_read(request, root, |api, request| async move { api.hash_kv(request).await })
             .await
     }
 
     type SnapshotStream = <Api as Maintenance>::SnapshotStream;
 
-    async fn snapshot(&self, request: Request<SnapshotRequest>) -> Answer<Self::SnapshotStream> {
-        self.show(request, root, |api, request| async move { api.snapshot(request).await })
+    async fn snapshot(&self, request: Request<SnapshotRequest>) -> RpcResult<Self::SnapshotStream> {
+        self.authorize_read(request, root, |api, request| async move { api.snapshot(request).await })
             .await
     }
 
-    async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> Answer<MoveLeaderResponse> {
-        self.pass(
+    async fn move_leader(&self, request: Request<MoveLeaderRequest>) -> RpcResult<MoveLeaderResponse> {
+        self.authorize(
             request,
             root,
             |api, request| async move { api.move_leader(request).await },
@@ -322,78 +322,78 @@ impl Maintenance for Guard {
 }
 
 /// Checks read access to all keys of a lock or election, which is needed to see its holder.
-pub(super) fn holder(asker: &Asker<'_>, name: &Bytes) -> Result<(), Status> {
+pub(super) fn check_observe(asker: &Principal<'_>, name: &Bytes) -> Result<(), Status> {
     let prefix = prefix(name);
-    asker.may(Read, &prefix, &behind(&prefix))
+    asker.check_access(Read, &prefix, &prefix_end(&prefix))
 }
 
 /// Checks read and write access to all keys of a lock or election, which is needed to join its queue.
-fn queue(asker: &Asker<'_>, name: &Bytes) -> Result<(), Status> {
+fn check_enqueue(asker: &Principal<'_>, name: &Bytes) -> Result<(), Status> {
     let prefix = prefix(name);
-    holder(asker, name)?;
-    asker.may(Write, &prefix, &behind(&prefix))
+    check_observe(asker, name)?;
+    asker.check_access(Write, &prefix, &prefix_end(&prefix))
 }
 
 #[tonic::async_trait]
-impl Lock for Guard {
-    async fn lock(&self, request: Request<LockRequest>) -> Answer<LockResponse> {
-        let lease = |lock: &LockRequest| named(lock.lease);
-        let check = |asker: &Asker<'_>, lock: &LockRequest| queue(asker, &lock.name);
-        self.pass_with(request, lease, check, |api, request| async move {
+impl Lock for AuthGuard {
+    async fn lock(&self, request: Request<LockRequest>) -> RpcResult<LockResponse> {
+        let lease = |lock: &LockRequest| lease_ids(lock.lease);
+        let check = |asker: &Principal<'_>, lock: &LockRequest| check_enqueue(asker, &lock.name);
+        self.authorize_with_leases(request, lease, check, |api, request| async move {
             Lock::lock(&api, request).await
         })
         .await
     }
 
-    async fn unlock(&self, request: Request<UnlockRequest>) -> Answer<UnlockResponse> {
-        let check = |asker: &Asker<'_>, lock: &UnlockRequest| asker.may(Write, &lock.key, b"");
-        self.pass(request, check, |api, request| async move { api.unlock(request).await })
+    async fn unlock(&self, request: Request<UnlockRequest>) -> RpcResult<UnlockResponse> {
+        let check = |asker: &Principal<'_>, lock: &UnlockRequest| asker.check_access(Write, &lock.key, b"");
+        self.authorize(request, check, |api, request| async move { api.unlock(request).await })
             .await
     }
 }
 
 /// Checks write access to the key of an election's leader.
-fn office(asker: &Asker<'_>, leader: Option<&LeaderKey>) -> Result<(), Status> {
-    leader.map_or(Ok(()), |leader| asker.may(Write, &leader.key, b""))
+fn check_leader_key(asker: &Principal<'_>, leader: Option<&LeaderKey>) -> Result<(), Status> {
+    leader.map_or(Ok(()), |leader| asker.check_access(Write, &leader.key, b""))
 }
 
 #[tonic::async_trait]
-impl Election for Guard {
-    async fn campaign(&self, request: Request<CampaignRequest>) -> Answer<CampaignResponse> {
-        let lease = |campaign: &CampaignRequest| named(campaign.lease);
-        let check = |asker: &Asker<'_>, campaign: &CampaignRequest| queue(asker, &campaign.name);
-        self.pass_with(request, lease, check, |api, request| async move {
+impl Election for AuthGuard {
+    async fn campaign(&self, request: Request<CampaignRequest>) -> RpcResult<CampaignResponse> {
+        let lease = |campaign: &CampaignRequest| lease_ids(campaign.lease);
+        let check = |asker: &Principal<'_>, campaign: &CampaignRequest| check_enqueue(asker, &campaign.name);
+        self.authorize_with_leases(request, lease, check, |api, request| async move {
             api.campaign(request).await
         })
         .await
     }
 
-    async fn proclaim(&self, request: Request<ProclaimRequest>) -> Answer<ProclaimResponse> {
-        let lease = |proclaim: &ProclaimRequest| named(proclaim.leader.as_ref().map_or(0, |leader| leader.lease));
-        let check = |asker: &Asker<'_>, proclaim: &ProclaimRequest| office(asker, proclaim.leader.as_ref());
-        self.pass_with(request, lease, check, |api, request| async move {
+    async fn proclaim(&self, request: Request<ProclaimRequest>) -> RpcResult<ProclaimResponse> {
+        let lease = |proclaim: &ProclaimRequest| lease_ids(proclaim.leader.as_ref().map_or(0, |leader| leader.lease));
+        let check = |asker: &Principal<'_>, proclaim: &ProclaimRequest| check_leader_key(asker, proclaim.leader.as_ref());
+        self.authorize_with_leases(request, lease, check, |api, request| async move {
             api.proclaim(request).await
         })
         .await
     }
 
-    async fn leader(&self, request: Request<LeaderRequest>) -> Answer<LeaderResponse> {
-        let check = |asker: &Asker<'_>, leader: &LeaderRequest| holder(asker, &leader.name);
-        self.show(request, check, |api, request| async move { api.leader(request).await })
+    async fn leader(&self, request: Request<LeaderRequest>) -> RpcResult<LeaderResponse> {
+        let check = |asker: &Principal<'_>, leader: &LeaderRequest| check_observe(asker, &leader.name);
+        self.authorize_read(request, check, |api, request| async move { api.leader(request).await })
             .await
     }
 
     type ObserveStream = <Api as Election>::ObserveStream;
 
-    async fn observe(&self, request: Request<LeaderRequest>) -> Answer<Self::ObserveStream> {
-        let check = |asker: &Asker<'_>, leader: &LeaderRequest| holder(asker, &leader.name);
-        self.show(request, check, |api, request| async move { api.observe(request).await })
+    async fn observe(&self, request: Request<LeaderRequest>) -> RpcResult<Self::ObserveStream> {
+        let check = |asker: &Principal<'_>, leader: &LeaderRequest| check_observe(asker, &leader.name);
+        self.authorize_read(request, check, |api, request| async move { api.observe(request).await })
             .await
     }
 
-    async fn resign(&self, request: Request<ResignRequest>) -> Answer<ResignResponse> {
-        let check = |asker: &Asker<'_>, resign: &ResignRequest| office(asker, resign.leader.as_ref());
-        self.pass(request, check, |api, request| async move { api.resign(request).await })
+    async fn resign(&self, request: Request<ResignRequest>) -> RpcResult<ResignResponse> {
+        let check = |asker: &Principal<'_>, resign: &ResignRequest| check_leader_key(asker, resign.leader.as_ref());
+        self.authorize(request, check, |api, request| async move { api.resign(request).await })
             .await
     }
 }

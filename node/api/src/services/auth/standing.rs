@@ -10,80 +10,80 @@ use bytes::Bytes;
 use storage::machine::auth::Access;
 use tonic::{Request, Status};
 
-use super::guard::{Asker, Proof};
-use super::services::holder;
+use super::guard::{Principal, ClientCredentials};
+use super::services::check_observe;
 use crate::Api;
 
-type Needs = Box<dyn Fn(&Asker<'_>) -> Result<(), Status> + Send + Sync>;
+type PermissionCheck = Box<dyn Fn(&Principal<'_>) -> Result<(), Status> + Send + Sync>;
 
 /// The credentials of a stream's client, and the permissions that the stream requires.
-pub(crate) struct Standing {
+pub(crate) struct StreamAuth {
     api: Api,
-    shown: Proof,
-    needs: Needs,
+    credentials: ClientCredentials,
+    required: PermissionCheck,
     /// Whether authentication was enabled at the last check, and the auth revision at that time.
-    judged: Option<(bool, u64)>,
-    limited: Option<Arc<str>>,
+    last_checked: Option<(bool, u64)>,
+    non_root_user: Option<Arc<str>>,
 }
 
-impl Standing {
+impl StreamAuth {
     /// Checks that the stream is still authorized.
-    pub(crate) fn holds(&mut self) -> Result<(), Status> {
+    pub(crate) fn check(&mut self) -> Result<(), Status> {
         let auth = self.api.inner.store.auth();
         let now = (auth.enabled, auth.revision);
-        if self.judged == Some(now) {
+        if self.last_checked == Some(now) {
             return Ok(());
         }
-        self.limited = None;
+        self.non_root_user = None;
         if auth.enabled {
-            let user = self.shown.name(&auth)?;
-            (self.needs)(&Asker::new(&user, &auth))?;
-            self.limited = (!auth.is_root(&user)).then(|| user.into());
+            let user = self.credentials.authenticate(&auth)?;
+            (self.required)(&Principal::new(&user, &auth))?;
+            self.non_root_user = (!auth.is_root(&user)).then(|| user.into());
         }
-        self.judged = Some(now);
+        self.last_checked = Some(now);
         Ok(())
     }
 
     /// Returns the user at the last check, or `None` if the client has unrestricted access.
-    pub(crate) fn limited_user(&self) -> Option<Arc<str>> {
-        self.limited.clone()
+    pub(crate) fn non_root_user(&self) -> Option<Arc<str>> {
+        self.non_root_user.clone()
     }
 }
 
 impl Api {
-    fn standing<M>(
+    fn stream_auth<M>(
         &self,
         request: &Request<M>,
-        needs: impl Fn(&Asker<'_>) -> Result<(), Status> + Send + Sync + 'static,
-    ) -> Standing {
-        Standing {
+        needs: impl Fn(&Principal<'_>) -> Result<(), Status> + Send + Sync + 'static,
+    ) -> StreamAuth {
+        StreamAuth {
             api: self.clone(),
-            shown: Proof::of(request.metadata(), request.extensions()),
-            needs: Box::new(needs),
-            judged: None,
-            limited: None,
+            credentials: ClientCredentials::from_request(request.metadata(), request.extensions()),
+            required: Box::new(needs),
+            last_checked: None,
+            non_root_user: None,
         }
     }
 
     /// Returns the authorization for a stream that any user may open.
-    pub(crate) fn standing_of_user<M>(&self, request: &Request<M>) -> Standing {
-        self.standing(request, |asker| asker.exists())
+    pub(crate) fn stream_auth_for_user<M>(&self, request: &Request<M>) -> StreamAuth {
+        self.stream_auth(request, |asker| asker.check_exists())
     }
 
     /// Returns the authorization for a stream that only root may open.
-    pub(crate) fn standing_of_root<M>(&self, request: &Request<M>) -> Standing {
-        self.standing(request, |asker| asker.is_root())
+    pub(crate) fn stream_auth_for_root<M>(&self, request: &Request<M>) -> StreamAuth {
+        self.stream_auth(request, |asker| asker.check_root())
     }
 
     /// Returns the authorization for a stream that reports the holder of an election or a lock.
-    pub(crate) fn standing_in_queue<M>(&self, request: &Request<M>, name: &Bytes) -> Standing {
+    pub(crate) fn stream_auth_for_observer<M>(&self, request: &Request<M>, name: &Bytes) -> StreamAuth {
         let name = name.clone();
-        self.standing(request, move |asker| holder(asker, &name))
+        self.stream_auth(request, move |asker| check_observe(asker, &name))
     }
 
     /// Returns the authorization for a stream that reads a range of keys.
-    pub(crate) fn standing_of_reader<M>(&self, request: &Request<M>, key: &[u8], range_end: &[u8]) -> Standing {
+    pub(crate) fn stream_auth_for_range<M>(&self, request: &Request<M>, key: &[u8], range_end: &[u8]) -> StreamAuth {
         let (key, range_end) = (key.to_vec(), range_end.to_vec());
-        self.standing(request, move |asker| asker.may(Access::Read, &key, &range_end))
+        self.stream_auth(request, move |asker| asker.check_access(Access::Read, &key, &range_end))
     }
 }

@@ -18,7 +18,7 @@ pub(super) fn issue(auth: &AuthState, user: &str, expires: u64) -> String {
 }
 
 /// Strips an optional `Bearer` prefix from a header value. etcd clients send the token without one.
-pub(super) fn bare(sent: &str) -> &str {
+pub(super) fn strip_bearer(sent: &str) -> &str {
     match sent.split_once(' ') {
         Some((scheme, token)) if scheme.eq_ignore_ascii_case("bearer") => token.trim(),
         _ => sent,

@@ -8,19 +8,19 @@ use storage::machine::Revision;
 use storage::machine::watch::{WatchSpec, WatchPayload, EventFilter, WatchError};
 use tonic::Status;
 
-use super::dispatcher::Command;
-use super::of_closed;
+use super::dispatcher::WatchCommand;
+use super::closed_status;
 use crate::Api;
 use crate::error::not_served;
 
 impl Api {
     /// Waits until a key in `key..range_end` (or just `key`, if `range_end` is empty) changes after `revision`, or
     /// until the store is compacted past `revision`. In both cases, the caller must read the keys again.
-    pub(crate) async fn changed(&self, key: &Bytes, range_end: &Bytes, revision: Revision) -> Result<(), Status> {
+    pub(crate) async fn wait_for_change(&self, key: &Bytes, range_end: &Bytes, revision: Revision) -> Result<(), Status> {
         let watches = self.watches.as_ref().ok_or_else(|| not_served("watching"))?;
         let registration = watches.open(false).await?;
-        watches.ask(Command::Watch(
-            registration.number,
+        watches.try_send(WatchCommand::Watch(
+            registration.stream_id,
             WatchSpec {
                 key: key.clone(),
                 range_end: range_end.clone(),
@@ -39,7 +39,7 @@ impl Api {
             loop {
                 let notification = match ready!(registration.mailbox.poll(context)) {
                     Ok(delivery) => delivery.letter.told,
-                    Err(closed) => return Poll::Ready(Err(of_closed(closed))),
+                    Err(closed) => return Poll::Ready(Err(closed_status(closed))),
                 };
                 return Poll::Ready(match notification {
                     WatchPayload::Created(_) | WatchPayload::Progress(_) => continue,

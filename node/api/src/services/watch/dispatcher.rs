@@ -12,31 +12,31 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tonic::Status;
 
-use super::of_closed;
+use super::closed_status;
 
 /// The maximum number of queued client commands. The thread handles about a million per second.
-const MOST_COMMANDS: usize = 1 << 16;
+const MAX_QUEUED_COMMANDS: usize = 1 << 16;
 
 /// The number of catch-up steps for lagging watches before the thread checks for new events.
-const TURNS: usize = 8;
+const CATCH_UP_STEPS: usize = 8;
 
 /// The number of versions that a history scan visits in one step, before other scans get to run.
-const STRIDE: usize = 20_000;
+const SCAN_STEP_VERSIONS: usize = 20_000;
 
 /// The timing settings that watch clients can observe.
 #[derive(Copy, Clone, Debug)]
-pub struct Intervals {
+pub struct WatchIntervals {
     /// The interval of progress notifications on idle watches that request them. Jitter adds up to a tenth.
     pub progress: Duration,
     /// How long a node may have no leader before it closes the streams that require one.
     pub leaderless: Duration,
 }
 
-impl Intervals {
+impl WatchIntervals {
     /// Derives the intervals from the node's settings.
     #[must_use]
-    pub fn new(timing: &TimingSettings) -> Intervals {
-        Intervals {
+    pub fn new(timing: &TimingSettings) -> WatchIntervals {
+        WatchIntervals {
             progress: timing.watch_progress_interval,
             leaderless: 3 * timing.election_timeout,
         }
@@ -46,89 +46,89 @@ impl Intervals {
 /// The handle through which client tasks reach the dispatcher thread. It stays valid when that thread is replaced.
 /// Cheap to clone.
 #[derive(Clone)]
-pub struct Watches {
+pub struct WatchHandle {
     inbox: Arc<Inbox>,
-    intervals: Intervals,
+    intervals: WatchIntervals,
 }
 
 /// Owns the dispatcher thread. Dropping it stops the thread and closes all watches.
-pub struct Dispatcher {
+pub struct WatchDispatcher {
     inbox: Arc<Inbox>,
     thread: Option<JoinHandle<OpenWatches>>,
 }
 
 /// A stream's registration with the dispatcher. Dropping it closes the stream's watches.
-pub(super) struct Seat {
-    pub(super) number: u64,
+pub(super) struct StreamRegistration {
+    pub(super) stream_id: u64,
     /// The events for the client.
     pub(super) mailbox: Arc<Mailbox>,
     inbox: Arc<Inbox>,
 }
 
-impl Drop for Seat {
+impl Drop for StreamRegistration {
     fn drop(&mut self) {
-        self.inbox.tell(Command::Close(self.number));
+        self.inbox.push(WatchCommand::Close(self.stream_id));
     }
 }
 
 /// A command for the dispatcher thread.
-pub(super) enum Command {
-    Open(bool, oneshot::Sender<Seat>),
+pub(super) enum WatchCommand {
+    Open(bool, oneshot::Sender<StreamRegistration>),
     Close(u64),
     Watch(u64, WatchSpec),
     Deny(u64),
     Cancel(u64, i64),
     Progress(u64),
-    Remind(u64),
-    Room(u64),
-    Dismiss(CloseReason),
+    ProgressTick(u64),
+    MailboxDrained(u64),
+    CloseAll(CloseReason),
 }
 
 #[derive(Default)]
 struct Inbox {
-    waiting: Mutex<Waiting>,
+    pending: Mutex<PendingWork>,
     changed: Condvar,
 }
 
 /// The work that is pending for the dispatcher thread.
 #[derive(Default)]
-struct Waiting {
-    commands: Vec<Command>,
+struct PendingWork {
+    commands: Vec<WatchCommand>,
     /// Whether there are new events, or a history scan has finished a step.
-    news: bool,
+    has_updates: bool,
     /// Whether the thread must release the state and exit, leaving pending work to its successor.
-    leave: bool,
+    detach: bool,
     stop: bool,
 }
 
 impl Inbox {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pending(&self) -> MutexGuard<'_, PendingWork> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn nudge(&self) {
-        self.waiting().news = true;
+    fn notify_updates(&self) {
+        self.pending().has_updates = true;
         self.changed.notify_one();
     }
 
-    fn tell(&self, command: Command) {
-        let mut waiting = self.waiting();
-        if waiting.stop {
+    fn push(&self, command: WatchCommand) {
+        let mut pending = self.pending();
+        if pending.stop {
             // The command will never be handled. Dropping it after the lock is released notifies a waiting client.
-            drop(waiting);
+            drop(pending);
             return;
         }
-        waiting.commands.push(command);
-        drop(waiting);
+        pending.commands.push(command);
+        drop(pending);
         self.changed.notify_one();
     }
 }
 
-impl Watches {
+impl WatchHandle {
     /// Creates the handle. Commands are queued until the thread is started.
     #[must_use]
-    pub fn new(intervals: Intervals) -> Watches {
-        Watches {
+    pub fn new(intervals: WatchIntervals) -> WatchHandle {
+        WatchHandle {
             inbox: Arc::default(),
             intervals,
         }
@@ -140,22 +140,22 @@ impl Watches {
     ///
     /// # Errors
     /// Fails if the OS cannot create a thread.
-    pub fn serve<T: Tables>(
+    pub fn start_dispatcher<T: Tables>(
         &self,
         hub: WatchHub<T>,
         metrics: WatchMetrics,
         failed: impl Fn(&TablesError) + Send + 'static,
-    ) -> std::io::Result<Dispatcher> {
+    ) -> std::io::Result<WatchDispatcher> {
         let inbox = self.inbox.clone();
         let news = inbox.clone();
-        hub.set_waker(move || news.nudge());
+        hub.set_waker(move || news.notify_updates());
         let work = DispatcherThread {
             hub,
             inbox: inbox.clone(),
-            returned: Arc::default(),
+            finished_scans: Arc::default(),
             runtime: Handle::current(),
             metrics,
-            shut: false,
+            closed: false,
         };
         let run = move || {
             work.run().unwrap_or_else(|error| {
@@ -166,49 +166,49 @@ impl Watches {
             })
         };
         let thread = std::thread::Builder::new().name("watches".to_owned()).spawn(run)?;
-        Ok(Dispatcher {
+        Ok(WatchDispatcher {
             inbox,
             thread: Some(thread),
         })
     }
 
-    pub(crate) fn intervals(&self) -> Intervals {
+    pub(crate) fn intervals(&self) -> WatchIntervals {
         self.intervals
     }
 
     /// Registers a new stream.
-    pub(super) async fn open(&self, needs_leader: bool) -> Result<Seat, Status> {
+    pub(super) async fn open(&self, needs_leader: bool) -> Result<StreamRegistration, Status> {
         let (sender, opened) = oneshot::channel();
-        self.ask(Command::Open(needs_leader, sender))?;
-        opened.await.map_err(|_ended| of_closed(CloseReason::Stopping))
+        self.try_send(WatchCommand::Open(needs_leader, sender))?;
+        opened.await.map_err(|_ended| closed_status(CloseReason::Stopping))
     }
 
     /// Queues a client's command, or rejects it if the queue is full.
-    pub(super) fn ask(&self, command: Command) -> Result<(), Status> {
-        if self.inbox.waiting().commands.len() >= MOST_COMMANDS {
+    pub(super) fn try_send(&self, command: WatchCommand) -> Result<(), Status> {
+        if self.inbox.pending().commands.len() >= MAX_QUEUED_COMMANDS {
             return Err(Status::resource_exhausted("etcdserver: too many requests"));
         }
-        self.tell(command);
+        self.send(command);
         Ok(())
     }
 
     /// Queues a command regardless of the limit. Only for commands that a client cannot trigger more often than it
     /// receives responses.
-    pub(super) fn tell(&self, command: Command) {
-        self.inbox.tell(command);
+    pub(super) fn send(&self, command: WatchCommand) {
+        self.inbox.push(command);
     }
 
-    pub(super) fn dismiss(&self, why: CloseReason) {
-        self.tell(Command::Dismiss(why));
+    pub(super) fn close_all(&self, why: CloseReason) {
+        self.send(WatchCommand::CloseAll(why));
     }
 }
 
-impl Dispatcher {
+impl WatchDispatcher {
     /// Stops the thread and releases the state. Clients stay connected, and a new hub can [resume their
     /// watches](WatchHub::take_over).
     #[must_use]
-    pub fn leave(mut self) -> OpenWatches {
-        self.inbox.waiting().leave = true;
+    pub fn detach(mut self) -> OpenWatches {
+        self.inbox.pending().detach = true;
         self.join()
     }
 
@@ -220,26 +220,26 @@ impl Dispatcher {
     }
 }
 
-impl Drop for Dispatcher {
+impl Drop for WatchDispatcher {
     fn drop(&mut self) {
         if self.thread.is_some() {
-            self.inbox.waiting().stop = true;
+            self.inbox.pending().stop = true;
             self.join();
         }
     }
 }
 
 /// History scans that have finished a step or failed.
-type Returned<T> = Arc<Mutex<Vec<Result<Box<HistoryScan<T>>, TablesError>>>>;
+type FinishedScans<T> = Arc<Mutex<Vec<Result<Box<HistoryScan<T>>, TablesError>>>>;
 
 struct DispatcherThread<T: Tables> {
     hub: WatchHub<T>,
     inbox: Arc<Inbox>,
-    returned: Returned<T>,
+    finished_scans: FinishedScans<T>,
     runtime: Handle,
     metrics: WatchMetrics,
     /// Whether all streams were closed and no new ones are accepted.
-    shut: bool,
+    closed: bool,
 }
 
 impl<T: Tables> DispatcherThread<T> {
@@ -251,14 +251,14 @@ impl<T: Tables> DispatcherThread<T> {
         while ended.is_ok()
             && let Some(commands) = self.wait(busy)
         {
-            ended = self.round(commands).map(|more| busy = more);
+            ended = self.run_once(commands).map(|more| busy = more);
         }
-        if ended.is_ok() && std::mem::take(&mut self.inbox.waiting().leave) {
+        if ended.is_ok() && std::mem::take(&mut self.inbox.pending().detach) {
             return Ok(self.hub.detach());
         }
         // Reject further commands, so that no client waits forever.
-        self.inbox.waiting().stop = true;
-        let late = std::mem::take(&mut self.inbox.waiting().commands);
+        self.inbox.pending().stop = true;
+        let late = std::mem::take(&mut self.inbox.pending().commands);
         drop(late);
         self.hub.close_streams(CloseReason::Stopping);
         self.metrics.set(self.hub.counts());
@@ -266,69 +266,69 @@ impl<T: Tables> DispatcherThread<T> {
     }
 
     /// Waits for work and returns the queued commands, or `None` if the thread must exit.
-    fn wait(&self, busy: bool) -> Option<Vec<Command>> {
-        let idle = |waiting: &mut Waiting| {
-            !busy && !waiting.news && !waiting.leave && !waiting.stop && waiting.commands.is_empty()
+    fn wait(&self, busy: bool) -> Option<Vec<WatchCommand>> {
+        let idle = |waiting: &mut PendingWork| {
+            !busy && !waiting.has_updates && !waiting.detach && !waiting.stop && waiting.commands.is_empty()
         };
-        let waiting = self.inbox.changed.wait_while(self.inbox.waiting(), idle);
+        let waiting = self.inbox.changed.wait_while(self.inbox.pending(), idle);
         let mut waiting = waiting.unwrap_or_else(PoisonError::into_inner);
-        waiting.news = false;
-        (!waiting.leave && !waiting.stop).then(|| std::mem::take(&mut waiting.commands))
+        waiting.has_updates = false;
+        (!waiting.detach && !waiting.stop).then(|| std::mem::take(&mut waiting.commands))
     }
 
     /// Does all urgent work and part of the catch-up work. Returns whether more work is left.
-    fn round(&mut self, commands: Vec<Command>) -> Result<bool, TablesError> {
+    fn run_once(&mut self, commands: Vec<WatchCommand>) -> Result<bool, TablesError> {
         self.hub.process_changes()?;
-        commands.into_iter().for_each(|command| self.obey(command));
-        let returned = std::mem::take(&mut *self.returned.lock().unwrap_or_else(PoisonError::into_inner));
-        for pass in returned {
+        commands.into_iter().for_each(|command| self.handle_command(command));
+        let finished_scans = std::mem::take(&mut *self.finished_scans.lock().unwrap_or_else(PoisonError::into_inner));
+        for pass in finished_scans {
             self.hub.return_scan(pass?);
         }
         let mut busy = true;
-        for _ in 0..TURNS {
+        for _ in 0..CATCH_UP_STEPS {
             busy = busy && self.hub.catch_up()?;
         }
         while let Some(pass) = self.hub.next_scan() {
-            self.read(pass);
+            self.spawn_scan_step(pass);
         }
         self.metrics.set(self.hub.counts());
         Ok(busy)
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: WatchCommand) {
         match command {
             // Dropping the sender notifies the caller.
-            Command::Open(..) if self.shut => {}
-            Command::Open(needs_leader, opened) => {
+            WatchCommand::Open(..) if self.closed => {}
+            WatchCommand::Open(needs_leader, opened) => {
                 let (number, mailbox) = self.hub.open(needs_leader);
                 // If the client has disconnected, the registration is dropped, which closes the stream.
-                let _ = opened.send(Seat {
-                    number,
+                let _ = opened.send(StreamRegistration {
+                    stream_id: number,
                     mailbox,
                     inbox: self.inbox.clone(),
                 });
             }
-            Command::Close(stream) => self.hub.close(stream),
-            Command::Watch(stream, request) => self.hub.watch(stream, request),
-            Command::Deny(stream) => self.hub.deny(stream),
-            Command::Cancel(stream, watch) => self.hub.cancel(stream, watch),
-            Command::Progress(stream) => self.hub.request_progress(stream),
-            Command::Remind(stream) => self.hub.send_periodic_progress(stream),
-            Command::Room(stream) => self.hub.on_mailbox_space(stream),
-            Command::Dismiss(why) => {
-                self.shut |= why == CloseReason::Stopping;
+            WatchCommand::Close(stream) => self.hub.close(stream),
+            WatchCommand::Watch(stream, request) => self.hub.watch(stream, request),
+            WatchCommand::Deny(stream) => self.hub.deny(stream),
+            WatchCommand::Cancel(stream, watch) => self.hub.cancel(stream, watch),
+            WatchCommand::Progress(stream) => self.hub.request_progress(stream),
+            WatchCommand::ProgressTick(stream) => self.hub.send_periodic_progress(stream),
+            WatchCommand::MailboxDrained(stream) => self.hub.on_mailbox_space(stream),
+            WatchCommand::CloseAll(why) => {
+                self.closed |= why == CloseReason::Stopping;
                 self.hub.close_streams(why);
             }
         }
     }
 
     /// Runs the next step of a history scan on a blocking thread.
-    fn read(&self, mut pass: Box<HistoryScan<T>>) {
-        let (returned, inbox) = (self.returned.clone(), self.inbox.clone());
+    fn spawn_scan_step(&self, mut pass: Box<HistoryScan<T>>) {
+        let (finished_scans, inbox) = (self.finished_scans.clone(), self.inbox.clone());
         self.runtime.spawn_blocking(move || {
-            let read = pass.step(STRIDE).map(|()| pass);
-            returned.lock().unwrap_or_else(PoisonError::into_inner).push(read);
-            inbox.nudge();
+            let spawn_scan_step = pass.step(SCAN_STEP_VERSIONS).map(|()| pass);
+            finished_scans.lock().unwrap_or_else(PoisonError::into_inner).push(spawn_scan_step);
+            inbox.notify_updates();
         });
     }
 }

@@ -24,19 +24,19 @@ use storage::machine::watch::CloseReason;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use dispatcher::{Dispatcher, Intervals, Watches};
+pub use dispatcher::{WatchDispatcher, WatchIntervals, WatchHandle};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_server::Watch;
 use status::NodeStatus;
 
-use super::auth::Viewer;
+use super::auth::WatchAuth;
 use super::open_stream::needs_leader;
 use crate::Api;
 use crate::error::not_served;
 use stream::Stream;
 
 /// How often the node checks whether streams must be closed, because it was removed or has no leader.
-pub(crate) const LOOK: Duration = Duration::from_secs(1);
+pub(crate) const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 impl Watch for Api {
@@ -44,9 +44,9 @@ impl Watch for Api {
 
     async fn watch(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Stream>, Status> {
         let needs_leader = needs_leader(request.metadata());
-        let viewer = Viewer::of(&request);
+        let viewer = WatchAuth::from_request(&request);
         let (_, requests) = self.admit(request)?;
-        self.state_is_whole()?;
+        self.check_state_readable()?;
         let Some(watches) = self.watches.clone() else {
             return Err(not_served("watching"));
         };
@@ -64,7 +64,7 @@ impl Watch for Api {
 impl Api {
     /// Enables watches.
     #[must_use]
-    pub fn with_watches(self, watches: Watches) -> Api {
+    pub fn with_watches(self, watches: WatchHandle) -> Api {
         Api {
             watches: Some(watches),
             ..self
@@ -76,37 +76,37 @@ impl Api {
     /// - all watches when `stop` becomes true;
     /// - all streams when this node is removed or its migration is rolled back, because its state becomes stale;
     /// - streams that require a leader when there has been no leader with a quorum for too long.
-    pub(crate) async fn attend_streams(self, mut stop: watch::Receiver<bool>) {
+    pub(crate) async fn supervise_streams(self, mut stop: watch::Receiver<bool>) {
         let Some(watches) = &self.watches else { return };
         // Record the first leader immediately, even if its term is shorter than the check interval.
         let first = async {
             self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader).await;
-            self.note_leader();
+            self.record_leader();
             pending().await
         };
         tokio::select! {
             () = first => {}
-            () = self.look_after(watches, &mut stop) => watches.dismiss(CloseReason::Stopping),
+            () = self.poll_stream_conditions(watches, &mut stop) => watches.close_all(CloseReason::Stopping),
         }
     }
 
     /// Checks the node's status periodically, and returns when all watches must be closed.
-    async fn look_after(&self, watches: &Watches, stop: &mut watch::Receiver<bool>) {
+    async fn poll_stream_conditions(&self, watches: &WatchHandle, stop: &mut watch::Receiver<bool>) {
         // A dropped sender also means that the node is stopping.
-        while tokio::time::timeout(LOOK, stop.wait_for(|stop| *stop)).await.is_err() {
+        while tokio::time::timeout(STREAM_CHECK_INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
             let status = self.status();
             if status.may_stop.is_some() {
                 self.inner.removed.send_replace(true);
                 break;
             }
             if status.handed_back {
-                watches.dismiss(CloseReason::Stopping);
-                self.inner.handed_back.notify_waiters();
+                watches.close_all(CloseReason::Stopping);
+                self.inner.rolled_back.notify_waiters();
             }
             if status.has_healthy_leader() {
-                self.note_leader();
-            } else if self.last_led().elapsed() > watches.intervals().leaderless {
-                watches.dismiss(CloseReason::NoLeader);
+                self.record_leader();
+            } else if self.leader_seen_at().elapsed() > watches.intervals().leaderless {
+                watches.close_all(CloseReason::NoLeader);
                 self.inner.leaderless.notify_waiters();
             }
         }
@@ -114,7 +114,7 @@ impl Api {
 }
 
 /// Converts the reason why a stream was closed to etcd's error.
-pub(crate) fn of_closed(closed: CloseReason) -> Status {
+pub(crate) fn closed_status(closed: CloseReason) -> Status {
     Status::unavailable(match closed {
         CloseReason::Stopping => "etcdserver: server stopped",
         CloseReason::NoLeader => "etcdserver: no leader",

@@ -12,7 +12,7 @@ use storage::machine::{KeyValue, KvError, watch};
 use tonic::Status;
 
 /// The watch id in responses for the whole stream.
-const NONE: i64 = -1;
+const NO_WATCH_ID: i64 = -1;
 
 /// Converts a client's request to the hub's type.
 pub(super) fn request(wire: WatchCreateRequest) -> watch::WatchSpec {
@@ -39,7 +39,7 @@ pub(super) fn request(wire: WatchCreateRequest) -> watch::WatchSpec {
 
 /// Converts a notification from the hub to one or more `responses`. Events are split into responses of about `most`
 /// bytes.
-pub(super) fn of_letter(
+pub(super) fn push_responses(
     letter: WatchMessage,
     header: ResponseHeader,
     most: usize,
@@ -47,7 +47,7 @@ pub(super) fn of_letter(
 ) {
     let empty = WatchResponse {
         header: Some(header),
-        watch_id: NONE,
+        watch_id: NO_WATCH_ID,
         ..WatchResponse::default()
     };
     let response = match letter.told {
@@ -74,7 +74,7 @@ pub(super) fn of_letter(
             ..empty
         },
         WatchPayload::Progress(watch) => WatchResponse {
-            watch_id: watch.unwrap_or(NONE),
+            watch_id: watch.unwrap_or(NO_WATCH_ID),
             ..empty
         },
         WatchPayload::Events {
@@ -83,7 +83,7 @@ pub(super) fn of_letter(
             previous,
             fragment,
         } => {
-            let parts = cut(&events.list, previous, fragment, most);
+            let parts = split_events(&events.list, previous, fragment, most);
             let last = parts.len() - 1;
             responses.extend(parts.into_iter().enumerate().map(|(part, events)| WatchResponse {
                 watch_id: watch,
@@ -109,7 +109,7 @@ fn reason(refusal: WatchError) -> String {
 
 /// Encodes events and splits them into parts of about `most` bytes. A single revision is split only for clients that
 /// accept fragments.
-fn cut(events: &[Arc<WatchEvent>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
+fn split_events(events: &[Arc<WatchEvent>], previous: bool, fragment: bool, most: usize) -> Vec<Vec<Bytes>> {
     let mut parts = vec![Vec::new()];
     let (mut bytes, mut last) = (0, 0);
     for event in events {
@@ -225,7 +225,7 @@ mod tests {
         hub.catch_up().expect("memory does not fail");
         let mut responses: Vec<WatchResponse> = Vec::new();
         while let Poll::Ready(Ok(delivery)) = mailbox.poll(&mut Context::from_waker(Waker::noop())) {
-            of_letter(delivery.letter, ResponseHeader::default(), most, &mut responses);
+            push_responses(delivery.letter, ResponseHeader::default(), most, &mut responses);
         }
         assert!(responses.remove(0).created);
         responses

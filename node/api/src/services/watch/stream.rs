@@ -13,29 +13,29 @@ use storage::machine::watch::{WatchPayload, WatchError};
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
-use super::dispatcher::{Command, Seat, Watches};
-use super::{of_closed, responses};
+use super::dispatcher::{WatchCommand, StreamRegistration, WatchHandle};
+use super::{closed_status, responses};
 use crate::Api;
-use crate::services::auth::Viewer;
+use crate::services::auth::WatchAuth;
 
 /// A watch request that the local auth state denied, and the read barrier after which it is checked again.
-type Doubted = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
+type PendingRecheck = (WatchRequest, Pin<Box<dyn Future<Output = ()> + Send>>);
 
 /// The response stream of a watch call. The connection polls it whenever it can send, and the client's requests are
 /// read only then. A client that does not read responses therefore cannot send requests either.
 pub struct Stream {
     api: Api,
-    watches: Watches,
-    registration: Seat,
+    watches: WatchHandle,
+    registration: StreamRegistration,
     /// `None` once the client has closed its side.
     requests: Option<Streaming<WatchRequest>>,
-    viewer: Viewer,
+    auth: WatchAuth,
     ready: VecDeque<WatchResponse>,
-    doubted: Option<Doubted>,
+    recheck: Option<PendingRecheck>,
     /// The errors of denied watches whose responses have not been sent yet.
     denied: VecDeque<Status>,
     /// The timer for the next progress notification; `None` while no watch requests them.
-    reminder: Option<Pin<Box<Sleep>>>,
+    progress_timer: Option<Pin<Box<Sleep>>>,
     ended: bool,
     _open: StreamGuard,
 }
@@ -43,10 +43,10 @@ pub struct Stream {
 impl Stream {
     pub(super) fn new(
         api: Api,
-        watches: Watches,
-        registration: Seat,
+        watches: WatchHandle,
+        registration: StreamRegistration,
         requests: Streaming<WatchRequest>,
-        viewer: Viewer,
+        auth: WatchAuth,
     ) -> Stream {
         Stream {
             _open: api.inner.metrics.streams().watch(),
@@ -54,29 +54,29 @@ impl Stream {
             watches,
             registration,
             requests: Some(requests),
-            viewer,
+            auth,
             ready: VecDeque::new(),
-            doubted: None,
+            recheck: None,
             denied: VecDeque::new(),
-            reminder: None,
+            progress_timer: None,
             ended: false,
         }
     }
 
     /// Handles the client's next request; an error ends the stream.
     fn poll_request(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
-        if let Some((_, barrier)) = &mut self.doubted {
+        if let Some((_, barrier)) = &mut self.recheck {
             ready!(barrier.as_mut().poll(context));
         }
-        if let Some((request, _)) = self.doubted.take() {
-            return Poll::Ready(self.pass_on(request, true));
+        if let Some((request, _)) = self.recheck.take() {
+            return Poll::Ready(self.handle_request(request, true));
         }
         let Some(requests) = &mut self.requests else {
             return Poll::Pending;
         };
         Poll::Ready(
             match ready!(tokio_stream::Stream::poll_next(Pin::new(requests), context)) {
-                Some(request) => request.and_then(|request| self.pass_on(request, false)),
+                Some(request) => request.and_then(|request| self.handle_request(request, false)),
                 None => {
                     // The client has closed its side, but its watches stay active.
                     self.requests = None;
@@ -88,45 +88,45 @@ impl Stream {
 
     /// Authorizes a request and forwards it to the dispatcher. `certain` means that this node has applied all auth
     /// changes that preceded the request.
-    fn pass_on(&mut self, request: WatchRequest, certain: bool) -> Result<(), Status> {
+    fn handle_request(&mut self, request: WatchRequest, certain: bool) -> Result<(), Status> {
         let command = match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 let wanted = responses::request(create.clone());
-                self.api.may_watch_on(&mut self.viewer)?;
-                if let Err(reason) = self.api.may_watch(&mut self.viewer, &wanted.key, &wanted.range_end) {
+                self.api.reauthorize_watches(&mut self.auth)?;
+                if let Err(reason) = self.api.authorize_watch(&mut self.auth, &wanted.key, &wanted.range_end) {
                     if !certain && self.api.status().healthy {
                         // The user, password or permission may just have been changed through another node. Catch up
                         // and check again.
                         let api = self.api.clone();
                         let barrier = async move {
-                            let _ = api.barrier(api.inner.default_deadline).await;
+                            let _ = api.read_barrier(api.inner.default_deadline).await;
                         };
                         let request_union = Some(RequestUnion::CreateRequest(create));
-                        self.doubted = Some((WatchRequest { request_union }, Box::pin(barrier)));
+                        self.recheck = Some((WatchRequest { request_union }, Box::pin(barrier)));
                         return Ok(());
                     }
                     // Send the denial through the dispatcher, so that it arrives after the responses to earlier
                     // requests.
                     self.denied.push_back(reason);
-                    return self.watches.ask(Command::Deny(self.registration.number));
+                    return self.watches.try_send(WatchCommand::Deny(self.registration.stream_id));
                 }
-                if wanted.progress && self.reminder.is_none() {
-                    self.reminder = Some(Box::pin(sleep(self.interval())));
+                if wanted.progress && self.progress_timer.is_none() {
+                    self.progress_timer = Some(Box::pin(sleep(self.interval())));
                 }
-                Command::Watch(self.registration.number, wanted)
+                WatchCommand::Watch(self.registration.stream_id, wanted)
             }
-            Some(RequestUnion::CancelRequest(wanted)) => Command::Cancel(self.registration.number, wanted.watch_id),
-            Some(RequestUnion::ProgressRequest(_)) => Command::Progress(self.registration.number),
+            Some(RequestUnion::CancelRequest(wanted)) => WatchCommand::Cancel(self.registration.stream_id, wanted.watch_id),
+            Some(RequestUnion::ProgressRequest(_)) => WatchCommand::Progress(self.registration.stream_id),
             None => return Ok(()),
         };
-        self.watches.ask(command)
+        self.watches.try_send(command)
     }
 
     /// Returns the progress interval plus up to a tenth of jitter, so that clients that connected together are notified
     /// at different times.
     fn interval(&self) -> Duration {
         let interval = self.watches.intervals().progress;
-        interval + interval.mul_f64(self.registration.number as f64 * 0.618 % 1.0 / 10.0)
+        interval + interval.mul_f64(self.registration.stream_id as f64 * 0.618 % 1.0 / 10.0)
     }
 }
 
@@ -150,12 +150,12 @@ impl tokio_stream::Stream for Stream {
             }
             match this.registration.mailbox.poll(context) {
                 Poll::Ready(Ok(delivery)) => {
-                    if let Err(status) = this.api.may_watch_on(&mut this.viewer) {
+                    if let Err(status) = this.api.reauthorize_watches(&mut this.auth) {
                         this.ended = true;
                         return Poll::Ready(Some(Err(status)));
                     }
                     if delivery.room {
-                        this.watches.tell(Command::Room(this.registration.number));
+                        this.watches.send(WatchCommand::MailboxDrained(this.registration.stream_id));
                     }
                     let header = this.api.header(Revision(delivery.letter.revision));
                     if let WatchPayload::Refused(WatchError::Denied) = delivery.letter.told {
@@ -164,12 +164,12 @@ impl tokio_stream::Stream for Stream {
                         continue;
                     }
                     let most = this.api.inner.limits.max_request_bytes;
-                    responses::of_letter(delivery.letter, header, most, &mut this.ready);
+                    responses::push_responses(delivery.letter, header, most, &mut this.ready);
                     continue;
                 }
                 Poll::Ready(Err(closed)) => {
                     this.ended = true;
-                    return Poll::Ready(Some(Err(of_closed(closed))));
+                    return Poll::Ready(Some(Err(closed_status(closed))));
                 }
                 Poll::Pending => {}
             }
@@ -182,11 +182,11 @@ impl tokio_stream::Stream for Stream {
                 Poll::Pending => {}
             }
             let interval = this.interval();
-            if let Some(reminder) = &mut this.reminder
-                && reminder.as_mut().poll(context).is_ready()
+            if let Some(progress_timer) = &mut this.progress_timer
+                && progress_timer.as_mut().poll(context).is_ready()
             {
-                this.watches.tell(Command::Remind(this.registration.number));
-                reminder.set(sleep(interval));
+                this.watches.send(WatchCommand::ProgressTick(this.registration.stream_id));
+                progress_timer.set(sleep(interval));
                 continue;
             }
             return Poll::Pending;
