@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use client::survey::get::{AdminCredentials, split_keyspace, request};
 use client::survey::live::Endpoints;
 use serde_json::Value;
-use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
+use server::absence::pages::{RESPONSE_TIMEOUT, PermitRequest, PermitStatus, PATH};
 use settings::parse_duration;
 use tabled::builder::Builder;
 use tabled::settings::Style;
@@ -97,7 +97,7 @@ fn list(arguments: &Arguments) -> Result<String> {
     if arguments.json || arguments.output == Format::Json {
         return Ok(format!("{page:#}"));
     }
-    let leaves: Vec<OnLeave> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
+    let leaves: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
     if leaves.is_empty() {
         return Ok("no node is in maintenance".to_owned());
     }
@@ -110,7 +110,7 @@ fn list(arguments: &Arguments) -> Result<String> {
 }
 
 fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
-    let asked = LeaveRequest {
+    let asked = PermitRequest {
         node: about.node.clone(),
         seconds: time.as_secs(),
         anyway: force,
@@ -118,7 +118,7 @@ fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
     };
     let json = serde_json::to_string(&asked)?;
     let response = call(&about.admin, &about.operator, "POST", PATH, &json)?;
-    let leave: OnLeave = serde_json::from_value(response).context("invalid response")?;
+    let leave: PermitStatus = serde_json::from_value(response).context("invalid response")?;
     Ok(format!(
         "{} is in maintenance for {}",
         leave.node,
@@ -145,7 +145,7 @@ fn call(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str
         + if method == "GET" {
             Duration::ZERO
         } else {
-            ANSWERED_WITHIN
+            RESPONSE_TIMEOUT
         };
     let (mut refusal, mut silences) = (None, Vec::new());
     for endpoint in admin.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0) {

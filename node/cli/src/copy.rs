@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use client::survey::get::{AdminCredentials, fetch, in_keyspace, post};
 use serde::de::DeserializeOwned;
-use server::http::copy::{PATH, Proposed, Reached, Terms};
+use server::http::copy::{PATH, StepRequest, StepResponse, ImportInfo};
 use storage::machine::{CopyProgress, CopyChange, CopyStep, MirrorRejection};
 
 use crate::keyspace::Whom;
@@ -56,7 +56,7 @@ pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A,
 }
 
 /// Returns the copy parameters of the first endpoint that supports copying.
-pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<Terms> {
+pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<ImportInfo> {
     let mut reasons = Vec::new();
     for node in endpoints {
         let reason = match fetch(node, PATH, timeout) {
@@ -94,8 +94,8 @@ impl<'s> Sender<'s> {
 
     /// Proposes a step.
     pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<CopyProgress, Trouble> {
-        let json = serde_json::to_string(&Proposed::of(CopyChange { source, step })).expect("a text is JSON");
-        self.post::<Reached>(PATH, &json, timeout)?.map_err(Trouble::Refused)
+        let json = serde_json::to_string(&StepRequest::of(CopyChange { source, step })).expect("a text is JSON");
+        self.post::<StepResponse>(PATH, &json, timeout)?.map_err(Trouble::Refused)
     }
 
     /// Posts the request to each node in turn, until one returns a definite result.

@@ -84,10 +84,10 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     };
     abort_on_panic();
     settings::private::restrict(&settings.data_dir);
-    let start = server::Start {
+    let start = server::StartOptions {
         bootstrap,
         exit_with_stdin: arguments.exit_with_stdin,
-        speaks: arguments.wire_versions,
+        wire_versions: arguments.wire_versions,
     };
     match server::run(settings, start) {
         Ok(()) => leave(0),

@@ -7,34 +7,34 @@ use status::NodeStatus;
 use tokio::sync::{Semaphore, mpsc};
 use transport::IncomingCall;
 
-use crate::absence::Logs;
-use crate::calls::{Answer, Question};
-use crate::self_join::Sponsor;
+use crate::absence::ClusterLogs;
+use crate::calls::{CallResponse, CallRequest};
+use crate::self_join::JoinHandler;
 
 /// Maximum number of calls that are answered at the same time. Further ones wait in the transport's queue.
 const MAX_CONCURRENT_CALLS: usize = 32;
 
 /// Serves calls until the transport shuts down. Without a join handler, this node admits no nodes with empty disks.
-pub(crate) async fn run(mut calls: mpsc::Receiver<IncomingCall>, logs: Logs, sponsor: Option<Arc<Sponsor>>) {
+pub(crate) async fn run(mut calls: mpsc::Receiver<IncomingCall>, logs: ClusterLogs, join_handler: Option<Arc<JoinHandler>>) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
     {
-        let (logs, sponsor) = (logs.clone(), sponsor.clone());
+        let (logs, join_handler) = (logs.clone(), join_handler.clone());
         tokio::spawn(async move {
             let (from, question) = (&call.from, serde_json::from_slice(&call.request));
             let answering = async {
-                match (question, &sponsor) {
-                    (Ok(Question::HasRun), _) => has_run(&logs.default.status(), from.node),
-                    (Ok(Question::Admit(applicant)), Some(sponsor)) => sponsor.admit(from, applicant).await,
-                    (Ok(Question::Admit(_)), None) => {
-                        Answer::Later("self_join.role is not set on that node".to_owned())
+                match (question, &join_handler) {
+                    (Ok(CallRequest::HasRun), _) => has_run(&logs.default.status(), from.node),
+                    (Ok(CallRequest::Admit(applicant)), Some(join_handler)) => join_handler.admit(from, applicant).await,
+                    (Ok(CallRequest::Admit(_)), None) => {
+                        CallResponse::Later("self_join.role is not set on that node".to_owned())
                     }
-                    (Ok(Question::Voters(names)), _) => Answer::Voters(logs.voters_of_served(names).await),
-                    (Ok(Question::IsSuperseded(incarnation)), _) => {
-                        Answer::IsSuperseded(is_superseded(&logs.default.status(), from.node, incarnation))
+                    (Ok(CallRequest::Voters(names)), _) => CallResponse::Voters(logs.voters_of_served(names).await),
+                    (Ok(CallRequest::IsSuperseded(incarnation)), _) => {
+                        CallResponse::IsSuperseded(is_superseded(&logs.default.status(), from.node, incarnation))
                     }
-                    (Err(error), _) => Answer::Later(format!("that node cannot decode the request: {error}")),
+                    (Err(error), _) => CallResponse::Later(format!("that node cannot decode the request: {error}")),
                 }
             };
             let answer = tokio::select! {
@@ -51,13 +51,13 @@ pub(crate) async fn run(mut calls: mpsc::Receiver<IncomingCall>, logs: Logs, spo
 }
 
 /// Responds whether an initial member is known to have run, or no longer has its first identity.
-fn has_run(status: &NodeStatus, node: NodeId) -> Answer {
+fn has_run(status: &NodeStatus, node: NodeId) -> CallResponse {
     if status.members.is_empty() || status.is_joining() {
-        return Answer::Later("that node is starting and does not know the members yet".to_owned());
+        return CallResponse::Later("that node is starting and does not know the members yet".to_owned());
     }
     let mut initial_members = status.genesis.iter().flat_map(|genesis| &genesis.members);
     let initial = initial_members.find(|member| member.node == node);
-    Answer::HasRun(status.member(node.0).is_none_or(|member| {
+    CallResponse::HasRun(status.member(node.0).is_none_or(|member| {
         member.started == Some(true) || initial.is_none_or(|initial| initial.incarnation.0 != member.incarnation)
     }))
 }
@@ -76,11 +76,11 @@ mod tests {
     #[test]
     fn a_node_that_does_not_know_the_members_yet_does_not_say_never() {
         let mut status = NodeStatus::default();
-        assert!(matches!(has_run(&status, NodeId(2)), Answer::Later(_)));
+        assert!(matches!(has_run(&status, NodeId(2)), CallResponse::Later(_)));
         status.members = vec![MemberStatus::default()];
         status.admitted_in = u64::MAX;
-        assert!(matches!(has_run(&status, NodeId(2)), Answer::Later(_)));
+        assert!(matches!(has_run(&status, NodeId(2)), CallResponse::Later(_)));
         status.admitted_in = 0;
-        assert_eq!(has_run(&status, NodeId(2)), Answer::HasRun(true), "it was removed");
+        assert_eq!(has_run(&status, NodeId(2)), CallResponse::HasRun(true), "it was removed");
     }
 }

@@ -16,12 +16,12 @@ use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
 
 /// The timeout for a response. It is longer than any node works on a request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(45);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The request of a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Question {
+pub(crate) enum CallRequest {
     /// Has the caller run before? Sent by an initial member with an empty disk.
     HasRun,
     /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
@@ -36,11 +36,11 @@ pub(crate) enum Question {
 /// The response to a call.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Answer {
+pub(crate) enum CallResponse {
     /// Whether the responder knows that the caller has run.
     HasRun(bool),
     /// The caller has a new identity.
-    Admitted(Box<Admission>),
+    Admitted(Box<JoinGrant>),
     /// The voters of those keyspaces that the responder serves, and whose leaders have responded.
     Voters(BTreeMap<String, KeyspaceVoters>),
     /// Whether the responder knows that a later incarnation of the caller has started.
@@ -53,7 +53,7 @@ pub(crate) enum Answer {
 
 /// The content of a join document.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Admission {
+pub(crate) struct JoinGrant {
     /// The first configuration of the log.
     pub(crate) genesis: Proposal,
     /// The configuration that has made the caller a member.
@@ -88,7 +88,7 @@ pub(crate) enum CallError {
 
 /// The client for calls to other nodes.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct CallClient {
     me: NodeId,
     certificates: PeerCertificateFiles,
     transport: Transport,
@@ -96,9 +96,9 @@ pub(crate) struct Caller {
     dial: BTreeMap<NodeId, String>,
 }
 
-impl Caller {
-    pub(crate) fn new(settings: &Settings, transport: Transport) -> Caller {
-        Caller {
+impl CallClient {
+    pub(crate) fn new(settings: &Settings, transport: Transport) -> CallClient {
+        CallClient {
             me: settings.node,
             certificates: settings.certificates.clone(),
             transport,
@@ -122,9 +122,9 @@ impl Caller {
         Credentials::load(&files.ca, &files.certificate, &files.key)
     }
 
-    pub(crate) async fn ask(&self, peer: &PeerAddress, question: &Question) -> Result<Answer, CallError> {
+    pub(crate) async fn call(&self, peer: &PeerAddress, question: &CallRequest) -> Result<CallResponse, CallError> {
         let (credentials, question) = (self.credentials()?, serde_json::to_vec(question)?);
-        let answer = timeout(ANSWER_TIMEOUT, call(&self.transport, &credentials, peer, &question)).await;
+        let answer = timeout(RESPONSE_TIMEOUT, call(&self.transport, &credentials, peer, &question)).await;
         let answer = answer.map_err(|_elapsed| CallError::Timeout)?;
         Ok(serde_json::from_slice(
             &answer.map_err(|error| CallError::Connection(error.to_string()))?,
@@ -132,19 +132,19 @@ impl Caller {
     }
 
     /// Calls all `peers` concurrently. The nearest usually responds first.
-    pub(crate) fn ask_all(
+    pub(crate) fn call_all(
         &self,
         peers: &[PeerAddress],
-        question: &Question,
-    ) -> JoinSet<(PeerAddress, Result<Answer, CallError>)> {
-        let ask = |peer: &PeerAddress| {
+        question: &CallRequest,
+    ) -> JoinSet<(PeerAddress, Result<CallResponse, CallError>)> {
+        let call = |peer: &PeerAddress| {
             let (caller, peer, question) = (self.clone(), peer.clone(), question.clone());
             async move {
-                let answer = caller.ask(&peer, &question).await;
+                let answer = caller.call(&peer, &question).await;
                 (peer, answer)
             }
         };
-        peers.iter().map(ask).collect()
+        peers.iter().map(call).collect()
     }
 }
 
@@ -156,7 +156,7 @@ mod tests {
     fn the_admission_of_release_0_2_is_understood() {
         let proposal = r#"{"member":[{"node":1,"name":"n1","region":"r","address":"h:1"}]}"#;
         let released = format!(r#"{{"admitted":{{"genesis":{proposal},"introduced":{proposal}}}}}"#);
-        let answer: Answer = serde_json::from_str(&released).expect("an answer");
-        assert!(matches!(answer, Answer::Admitted(admission) if admission.is_new.is_none()));
+        let answer: CallResponse = serde_json::from_str(&released).expect("an answer");
+        assert!(matches!(answer, CallResponse::Admitted(admission) if admission.is_new.is_none()));
     }
 }

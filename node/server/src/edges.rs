@@ -15,14 +15,14 @@ use tokio::sync::watch;
 use tracing::error;
 use transport::Transport;
 
-use crate::absence::{self, Absence, Logs};
-use crate::group::Handles;
-use crate::http::{self, Catalogue, Console, Open, Others, Pages};
-use crate::keyspaces::Lookup;
+use crate::absence::{self, MaintenanceManager, ClusterLogs};
+use crate::group::GroupHandles;
+use crate::http::{self, KeyspaceSources, ConsoleState, OpenKeyspace, OtherKeyspaces, AdminState};
+use crate::keyspaces::KeyspaceResolver;
 use crate::{call_server, self_join};
 
 /// The listening sockets of a node. They are bound before the node sends any message.
-pub(super) struct Ports {
+pub(super) struct BoundPorts {
     clients: TcpListener,
     http: TcpListener,
     /// The dedicated ports of other keyspaces, by keyspace name.
@@ -31,7 +31,7 @@ pub(super) struct Ports {
     http_tls: Option<PortTls>,
 }
 
-pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
+pub(super) fn bind(settings: &Settings) -> Result<BoundPorts, FatalError> {
     let clients = settings.listen.clients;
     let http = settings.listen.http;
     let mut keyspaces = Vec::new();
@@ -41,7 +41,7 @@ pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
         keyspaces.push((name.clone(), listener));
     }
     let tls = |files: &Option<_>, protocols| PortTls::load_optional(files.as_ref(), protocols, &settings.data_dir);
-    Ok(Ports {
+    Ok(BoundPorts {
         keyspaces,
         clients: listen::bind(clients).map_err(during(format!("cannot listen for clients on {clients}")))?,
         http: listen::bind(http).map_err(during(format!("cannot listen for HTTP on {http}")))?,
@@ -52,46 +52,46 @@ pub(super) fn bind(settings: &Settings) -> Result<Ports, FatalError> {
 
 /// The node-wide parts from which the client API and the admin routes of each log are built.
 #[derive(Clone)]
-pub(super) struct Edges {
+pub(super) struct ServiceBuilder {
     pub(super) drain: DrainHandle,
     pub(super) transport: Transport,
     pub(super) renewals: RenewalMetrics,
-    pub(super) logs: Logs,
-    pub(super) absence: Arc<Absence>,
+    pub(super) logs: ClusterLogs,
+    pub(super) maintenance: Arc<MaintenanceManager>,
 }
 
-impl Edges {
+impl ServiceBuilder {
     /// Starts serving the client port and the admin port. The returned future resolves when both have stopped.
-    pub(super) fn open(
+    pub(super) fn serve(
         self,
         settings: &Settings,
-        handles: Handles,
+        handles: GroupHandles,
         registry: Registry,
-        ports: Ports,
+        ports: BoundPorts,
         signs: DrainSignals,
         stopping: &watch::Receiver<bool>,
     ) -> impl Future<Output = ()> + use<> {
         let (doors, bytes) = (RejectionMetrics::new(&registry), TrafficMetrics::new(&registry));
-        let (present, requests) = (handles.present.clone(), handles.requests.clone());
-        let names: Arc<dyn KeyspaceResolver> = Arc::new(Lookup::new(settings, self.logs.directory.clone(), present, requests));
-        self.follow_certificates(settings, &ports, &names, stopping);
-        let catalogue = Catalogue {
+        let (present, requests) = (handles.current_state.clone(), handles.requests.clone());
+        let names: Arc<dyn KeyspaceResolver> = Arc::new(KeyspaceResolver::new(settings, self.logs.directory.clone(), present, requests));
+        self.watch_certificates(settings, &ports, &names, stopping);
+        let catalogue = KeyspaceSources {
             directory: self.logs.directory.clone(),
-            present: handles.present.clone(),
+            present: handles.current_state.clone(),
         };
-        let others = Others {
+        let others = OtherKeyspaces {
             directory: self.logs.directory.clone(),
-            present: handles.present.clone(),
+            present: handles.current_state.clone(),
             node: settings.node,
             names: names.clone(),
         };
-        let sponsor = self_join::begin(settings, &self.logs, &others);
+        let sponsor = self_join::start(settings, &self.logs, &others);
         tokio::spawn(call_server::run(
             self.transport.accept_calls(),
             self.logs.clone(),
             sponsor,
         ));
-        let (api, pages) = self.offer(settings, handles, registry, Some(others));
+        let (api, pages) = self.build_services(settings, handles, registry, Some(others));
         let clients = Port {
             listener: ports.clients,
             tls: ports
@@ -100,7 +100,7 @@ impl Edges {
                 .map(|tls| tls.with_domain(settings.domain.as_deref())),
             rejections: doors.for_port("clients"),
             traffic: bytes.for_port("clients"),
-            pages: http::for_clients(pages.clone()),
+            pages: http::client_port_routes(pages.clone()),
             resolver: names.clone(),
         };
         let operators = Port {
@@ -130,7 +130,7 @@ impl Edges {
             }
             empty.send_replace(true);
         });
-        let leaves = absence::pages::router(self.absence, &pages);
+        let leaves = absence::pages::router(self.maintenance, &pages);
         let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {
@@ -143,10 +143,10 @@ impl Edges {
     }
 
     /// Reloads the TLS certificates of the ports when their files change, until `stopping` becomes true.
-    fn follow_certificates(
+    fn watch_certificates(
         &self,
         settings: &Settings,
-        ports: &Ports,
+        ports: &BoundPorts,
         names: &Arc<dyn KeyspaceResolver>,
         stopping: &watch::Receiver<bool>,
     ) {
@@ -178,34 +178,34 @@ impl Edges {
     pub(super) fn open_keyspace(
         &self,
         settings: &Settings,
-        handles: Handles,
+        handles: GroupHandles,
         registry: Registry,
         stop: &watch::Receiver<bool>,
-    ) -> Open {
+    ) -> OpenKeyspace {
         let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
-        let (api, pages) = self.offer(settings, handles, registry, None);
+        let (api, pages) = self.build_services(settings, handles, registry, None);
         let api = api.with_keyspace_urls(api::KeyspaceUrls {
             domain: settings.domain.clone(),
             url: settings.keyspace_url(),
         });
-        tokio::spawn(http::remember(pages.clone(), stop.clone()));
-        Open {
+        tokio::spawn(http::run_stats_sampler(pages.clone(), stop.clone()));
+        OpenKeyspace {
             requests,
-            clients: Arc::new(KeyspaceServices::new(api, http::for_clients(pages.clone()), &shut)),
-            pages: http::of_a_log(pages.clone()),
-            shown: pages,
+            clients: Arc::new(KeyspaceServices::new(api, http::client_port_routes(pages.clone()), &shut)),
+            admin_routes: http::log_routes(pages.clone()),
+            admin_state: pages,
         }
     }
 
     /// Builds the client API and the admin state of a log. `others` is given for `default`, whose routes also cover the
     /// other keyspaces.
-    fn offer(
+    fn build_services(
         &self,
         settings: &Settings,
-        handles: Handles,
+        handles: GroupHandles,
         registry: Registry,
-        others: Option<Others>,
-    ) -> (Api, Arc<Pages>) {
+        others: Option<OtherKeyspaces>,
+    ) -> (Api, Arc<AdminState>) {
         let metrics = ApiMetrics::new(&registry);
         let identity = api::MemberIdentity {
             cluster: settings.cluster_id().0,
@@ -225,7 +225,7 @@ impl Edges {
             handles.leases.clone(),
         )
         .with_watches(handles.watches.clone())
-        .with_share(handles.share.clone())
+        .with_share(handles.throttle.clone())
         .with_slow_requests(handles.slow_requests.clone())
         .with_token_life(settings.timing.auth_token_ttl)
         .with_ready_lag(settings.limits.ready_lag)
@@ -233,7 +233,7 @@ impl Edges {
         .with_origins(settings.cors.clone());
         let transport = self.transport.clone();
         let quorums = Arc::new(QuorumAnalyzer::new(Box::new(move |node| transport.round_trip(node))));
-        let pages = Pages {
+        let pages = AdminState {
             recent: RecentStats::new(metrics, handles.requests.clone()),
             requests: handles.requests,
             gauges: NodeGauges::new(&registry),
@@ -245,14 +245,14 @@ impl Edges {
             checks: api::health_check_routes(api.clone()),
             request_timeout: settings.timing.request_timeout,
             listen: settings.listen,
-            operator_token: settings.admin_token_file.clone(),
+            admin_token_file: settings.admin_token_file.clone(),
             commits: handles.consensus.commits(),
             backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
-            present: handles.present,
+            state: handles.current_state,
             callers: api.recent_clients(),
             largest_request: limits.max_request_bytes,
-            share: handles.share,
-            console: Console::new(api::json_gateway(api.clone()), settings.http_tls.is_some()),
+            throttle: handles.throttle,
+            console: ConsoleState::new(api::json_gateway(api.clone()), settings.http_tls.is_some()),
             others,
         };
         (api, Arc::new(pages))

@@ -37,70 +37,70 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::VersionRange;
 
-use crate::absence::{Absence, Logs};
-use crate::calls::Caller;
-use crate::group::{Group, NodeParts, Switch, disk};
-use crate::http::Directory;
-use crate::keyspaces::{Keeper, Roster};
-use edges::Edges;
+use crate::absence::{MaintenanceManager, ClusterLogs};
+use crate::calls::CallClient;
+use crate::group::{Group, NodeParts, FrameRouter, disk};
+use crate::http::KeyspaceDirectory;
+use crate::keyspaces::{KeyspaceSupervisor, KeyspaceRoster};
+use edges::ServiceBuilder;
 
 pub use base::failure::FatalError;
 
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
-const GOODBYE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long clients get to read the error that the node is stopping.
-const FAREWELL: Duration = Duration::from_millis(500);
+const CLIENT_LINGER: Duration = Duration::from_millis(500);
 
 /// The options of `synod start` that are not settings.
 #[derive(Copy, Clone, Debug, Default)]
-pub struct Start {
+pub struct StartOptions {
     /// Whether the node may create its data directory as an initial member.
     pub bootstrap: bool,
     /// Whether the node stops when its standard input is closed.
     pub exit_with_stdin: bool,
     /// For tests: wire versions to use instead of this build's.
-    pub speaks: Option<VersionRange>,
+    pub wire_versions: Option<VersionRange>,
 }
 
 /// Runs a node until it gets a signal to stop.
 ///
 /// # Errors
 /// [`FatalError`] if it cannot start, or if its disk fails.
-pub fn run(mut settings: Settings, start: Start) -> Result<(), FatalError> {
-    let wish = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
-    let bootstrap = self_join::applicant::enter(&mut settings, start.bootstrap)?;
+pub fn run(mut settings: Settings, start: StartOptions) -> Result<(), FatalError> {
+    let stop_signal = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
+    let bootstrap = self_join::applicant::join_if_empty(&mut settings, start.bootstrap)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(workers())
+        .worker_threads(worker_threads())
         .enable_all()
         .thread_name("tokio")
         .build()
         .map_err(during("cannot start the runtime"))?;
-    let ended = runtime.block_on(serve(Arc::new(settings), Start { bootstrap, ..start }, wish));
+    let ended = runtime.block_on(serve(Arc::new(settings), StartOptions { bootstrap, ..start }, stop_signal));
     // After a failure, do not wait for threads, because a failed disk may block them (A5).
-    runtime.shutdown_timeout(if ended.is_ok() { GOODBYE } else { Duration::ZERO });
+    runtime.shutdown_timeout(if ended.is_ok() { SHUTDOWN_TIMEOUT } else { Duration::ZERO });
     ended
 }
 
 /// Returns the number of tokio workers: half the number of CPUs. The journal, the applier and readers have their own
 /// threads, and fewer workers mean fewer idle wake-ups.
-fn workers() -> usize {
+fn worker_threads() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().div_ceil(2))
 }
 
 /// Serves until a signal to stop, or until a part fails.
-async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) -> Result<(), FatalError> {
-    for aid in options::test_aids(&settings) {
+async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::StopSignal) -> Result<(), FatalError> {
+    for aid in options::test_only_settings(&settings) {
         warn!("test-only setting is enabled, do not use it in production: {aid}");
     }
     let clock = Clock::with_drift(settings.clock_rate_ppm);
     let me = options::me(&settings)?;
     let registry = options::registry();
     let ports = edges::bind(&settings)?;
-    let switch = Switch::default();
+    let switch = FrameRouter::default();
     let certified = renewal::content(&settings.certificates).await;
     let transport = peer_port::bind(&settings, switch.clone(), &registry, |options| {
-        options.wire_versions = start.speaks.unwrap_or(options.wire_versions);
+        options.wire_versions = start.wire_versions.unwrap_or(options.wire_versions);
     })
     .await?;
     let (stop, stopping) = watch::channel(false);
@@ -109,23 +109,23 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     let node = NodeParts {
         clock,
         transport: transport.clone(),
-        neighbours: NodePeers::default(),
-        builds: PeerVersions::load(&settings.data_dir),
-        switch,
+        peers: NodePeers::default(),
+        peer_versions: PeerVersions::load(&settings.data_dir),
+        frame_router: switch,
         draining: signs.begun.clone(),
-        on_leave: on_leave.subscribe(),
+        in_maintenance: on_leave.subscribe(),
         shut: signs.shut.clone(),
         stopping: stopping.clone(),
     };
     let mut roster = None;
     let found = |hooks| {
         let store = disk::open(&settings, me, start.bootstrap, hooks, &registry)?;
-        roster = Some(Roster::open(&settings.data_dir, me.node, &store));
+        roster = Some(KeyspaceRoster::open(&settings.data_dir, me.node, &store));
         Ok(store)
     };
-    let mut group = Group::begin(node.clone(), settings.clone(), me, &registry, found)?;
+    let mut group = Group::start(node.clone(), settings.clone(), me, &registry, found)?;
     let roster = roster.expect("the store was opened");
-    wish.enable_graceful_shutdown();
+    stop_signal.enable_graceful_shutdown();
     let renewals = RenewalMetrics::new(&registry);
     tokio::spawn(renewal::run(
         settings.certificates.clone(),
@@ -134,12 +134,12 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         renewals.clone(),
         stopping.clone(),
     ));
-    let logs = Logs {
+    let logs = ClusterLogs {
         me: me.node,
         default: group.handles.requests.clone(),
-        present: group.handles.present.clone(),
-        directory: Directory::default(),
-        caller: Caller::new(&settings, transport.clone()),
+        state: group.handles.current_state.clone(),
+        directory: KeyspaceDirectory::default(),
+        caller: CallClient::new(&settings, transport.clone()),
     };
     tokio::spawn(superseded::disconnect_when_superseded(
         logs.default.clone(),
@@ -148,19 +148,19 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
         transport.clone(),
         drain.clone(),
     ));
-    let absence = Arc::new(Absence::new(logs.clone(), on_leave, MaintenanceMetrics::new(&registry)));
-    tokio::spawn(absence.clone().keep());
-    let edges = Edges {
+    let absence = Arc::new(MaintenanceManager::new(logs.clone(), on_leave, MaintenanceMetrics::new(&registry)));
+    tokio::spawn(absence.clone().run());
+    let edges = ServiceBuilder {
         drain: drain.clone(),
         transport: transport.clone(),
         renewals,
         logs,
-        absence,
+        maintenance: absence,
     };
     let (halt, halting) = watch::channel(false);
-    let others = tokio::spawn(keeper(&settings, me, roster, node, &group, edges.clone()).run(halting));
+    let others = tokio::spawn(keyspace_supervisor(&settings, me, roster, node, &group, edges.clone()).run(halting));
     let requests = group.handles.requests.clone();
-    let edges = edges.open(&settings, group.handles.clone(), registry, ports, signs, &stopping);
+    let edges = edges.serve(&settings, group.handles.clone(), registry, ports, signs, &stopping);
     info!(
         node = %me.node,
         clients = %settings.listen.clients,
@@ -170,19 +170,19 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     );
 
     let left = async {
-        let reason = wish.wished().await;
+        let reason = stop_signal.wait().await;
         info!(reason, "stopping node");
         // All other parts are still running, so requests in flight complete, through the next leader if this node was
         // the leader.
         let timeouts = DrainTimeouts {
             linger: Duration::ZERO,
-            timeout: TRANSFER_TIMEOUT + GOODBYE,
+            timeout: TRANSFER_TIMEOUT + SHUTDOWN_TIMEOUT,
         };
         drain.run(&requests, timeouts).await
     };
     let ended = tokio::select! {
         _ = left => Ok(()),
-        ended = group.ended() => ended,
+        ended = group.wait() => ended,
     };
     stop.send_replace(true);
     drain.shut();
@@ -191,28 +191,28 @@ async fn serve(settings: Arc<Settings>, start: Start, wish: stop::StopSignal) ->
     halt.send_replace(true);
     if ended.is_ok() {
         // A failed node does not close its connections cleanly (A5).
-        let _ = tokio::time::timeout(FAREWELL, edges).await;
+        let _ = tokio::time::timeout(CLIENT_LINGER, edges).await;
         // Each keyspace has its own timeout for closing.
         let _ = others.await;
     }
-    group.end(ended.is_err()).await;
+    group.stop(ended.is_err()).await;
     transport.shutdown().await;
     ended
 }
 
 /// Creates the supervisor of the keyspaces other than `default`.
-fn keeper(
+fn keyspace_supervisor(
     settings: &Arc<Settings>,
     me: MemberId,
-    roster: Roster,
+    roster: KeyspaceRoster,
     node: NodeParts,
     default: &Group,
-    edges: Edges,
-) -> Keeper {
+    edges: ServiceBuilder,
+) -> KeyspaceSupervisor {
     let directory = edges.logs.directory.clone();
     let offer = move |settings: &Settings, handles, registry, stop: &watch::Receiver<bool>| {
         edges.open_keyspace(settings, handles, registry, stop)
     };
     let (settings, handles) = (settings.clone(), default.handles.clone());
-    Keeper::new(settings, me, roster, node, handles, directory, Box::new(offer))
+    KeyspaceSupervisor::new(settings, me, roster, node, handles, directory, Box::new(offer))
 }

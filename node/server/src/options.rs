@@ -26,7 +26,7 @@ pub(super) fn me(settings: &Settings) -> Result<MemberId, FatalError> {
 }
 
 /// Returns a description of each test-only setting that is enabled.
-pub(super) fn test_aids(settings: &Settings) -> Vec<String> {
+pub(super) fn test_only_settings(settings: &Settings) -> Vec<String> {
     let mut set = Vec::new();
     if !settings.sync_delay.is_zero() {
         set.push(format!(

@@ -5,13 +5,13 @@ use prometheus::Registry;
 use settings::Settings;
 use transport::{Credentials, Identity, Transport, TransportSettings};
 
-use crate::group::Switch;
-use crate::group::options::draw;
+use crate::group::FrameRouter;
+use crate::group::options::random_u64;
 
 /// Binds the transport. `adjust` can override the options that are derived from the settings.
 pub(crate) async fn bind(
     settings: &Settings,
-    inbound: Switch,
+    inbound: FrameRouter,
     registry: &Registry,
     adjust: impl FnOnce(&mut TransportSettings),
 ) -> Result<Transport, FatalError> {
@@ -30,7 +30,7 @@ pub(crate) async fn bind(
     let mut options = TransportSettings::new(
         settings.listen.peers,
         identity,
-        draw(),
+        random_u64(),
         settings.cluster_id().0,
         credentials,
         // The core sets the peers later.

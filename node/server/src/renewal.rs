@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use transport::{Credentials, Transport, TransportError};
 
 /// The contents of the CA certificate, certificate and key files.
-pub(super) type Content = Result<[Vec<u8>; 3], ReadError>;
+pub(super) type CertificateContents = Result<[Vec<u8>; 3], ReadError>;
 
 /// A certificate file that cannot be read. The I/O error is stored as text, so that two results can be compared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,13 +37,13 @@ enum ReloadError {
 /// Watches the files until `stop` becomes true. `seen` is their content from before the current certificate was loaded.
 pub(super) async fn run(
     files: PeerCertificateFiles,
-    seen: Content,
+    seen: CertificateContents,
     transport: Transport,
     metrics: RenewalMetrics,
     stop: watch::Receiver<bool>,
 ) {
     let paths = paths(&files);
-    let renew = |content: Content| {
+    let renew = |content: CertificateContents| {
         let renewed = content
             .map_err(ReloadError::Read)
             .and_then(|[authority, certificate, key]| {
@@ -54,7 +54,7 @@ pub(super) async fn run(
         metrics.changed(renewed.is_ok());
         match renewed {
             Ok(expiry) => info!(
-                expires = %day(expiry.node),
+                expires = %format_date(expiry.node),
                 "peer certificate reloaded, new connections will use it"
             ),
             Err(reason) => warn!(
@@ -71,13 +71,13 @@ fn paths(files: &PeerCertificateFiles) -> [PathBuf; 3] {
 }
 
 /// Formats a Unix time as a date.
-fn day(seconds: i64) -> String {
+fn format_date(seconds: i64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(seconds);
     time.map_or_else(|_| seconds.to_string(), |time| time.date().to_string())
 }
 
 /// Reads the current contents of the files.
-pub(super) async fn content(files: &PeerCertificateFiles) -> Content {
+pub(super) async fn content(files: &PeerCertificateFiles) -> CertificateContents {
     let mut read = [Vec::new(), Vec::new(), Vec::new()];
     for (path, bytes) in paths(files).iter().zip(&mut read) {
         let there = tokio::fs::read(path).await;

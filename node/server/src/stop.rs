@@ -11,36 +11,36 @@ use tracing::info;
 /// Delivers the reason for stopping, once there is one.
 pub(super) struct StopSignal {
     reason: watch::Receiver<Option<&'static str>>,
-    is_heard: Arc<AtomicBool>,
+    is_graceful: Arc<AtomicBool>,
 }
 
 /// Listens for signals on a separate thread, so that none is missed while the node starts. A starting node may wait
 /// long for its disk and has promised nothing, so a signal at that stage exits the process at once.
 pub(super) fn listen(with_stdin: bool) -> std::io::Result<StopSignal> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (said, reason) = watch::channel(None);
-    let is_heard = Arc::new(AtomicBool::new(false));
-    let heard = is_heard.clone();
+    let (sender, reason) = watch::channel(None);
+    let is_graceful = Arc::new(AtomicBool::new(false));
+    let graceful = is_graceful.clone();
     let work = move || {
         let reason = runtime.block_on(requested(with_stdin));
-        if !heard.load(Ordering::SeqCst) {
+        if !graceful.load(Ordering::SeqCst) {
             info!(reason, "stopping during startup");
             signal_hook::low_level::exit(0);
         }
-        said.send_replace(Some(reason));
+        sender.send_replace(Some(reason));
     };
     std::thread::Builder::new().name("signals".to_owned()).spawn(work)?;
-    Ok(StopSignal { reason, is_heard })
+    Ok(StopSignal { reason, is_graceful })
 }
 
 impl StopSignal {
     /// Makes later signals trigger a graceful shutdown instead of an immediate exit.
     pub(super) fn enable_graceful_shutdown(&self) {
-        self.is_heard.store(true, Ordering::SeqCst);
+        self.is_graceful.store(true, Ordering::SeqCst);
     }
 
     /// Resolves with the reason when the node must stop.
-    pub(super) async fn wished(mut self) -> &'static str {
+    pub(super) async fn wait(mut self) -> &'static str {
         match self.reason.wait_for(Option::is_some).await.map(|reason| *reason) {
             Ok(Some(reason)) => reason,
             // Without a listener, a signal terminates the process.

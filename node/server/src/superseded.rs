@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use tracing::error;
 use transport::Transport;
 
-use crate::calls::{Answer, Caller, Question};
+use crate::calls::{CallResponse, CallClient, CallRequest};
 
 /// A node without a leader checks after this time, and again at this interval. A node that learns of its removal checks
 /// at once.
@@ -26,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) async fn disconnect_when_superseded(
     default: RequestHandle,
     me: MemberId,
-    caller: Caller,
+    caller: CallClient,
     transport: Transport,
     drain: DrainHandle,
 ) {
@@ -42,9 +42,9 @@ pub(crate) async fn disconnect_when_superseded(
             continue;
         }
         let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
-        let mut answers = caller.ask_all(&caller.peers(members), &Question::IsSuperseded(me.incarnation.0));
+        let mut answers = caller.call_all(&caller.peers(members), &CallRequest::IsSuperseded(me.incarnation.0));
         while let Some(answer) = answers.join_next().await {
-            if let Ok((peer, Ok(Answer::IsSuperseded(true)))) = answer {
+            if let Ok((peer, Ok(CallResponse::IsSuperseded(true)))) = answer {
                 error!(
                     incarnation = %me.incarnation,
                     reported_by = %peer.node,

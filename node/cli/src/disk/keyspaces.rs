@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use quorum::NodeId;
 use serde_json::{Value, json};
-use server::keyspaces::Roster;
+use server::keyspaces::KeyspaceRoster;
 use settings::keyspace::{KEYSPACES_DIR, KeyspaceRecord};
 use storage::{InspectError, Inspection, InspectionProgress, DiskHealth};
 
@@ -29,7 +29,7 @@ pub(super) fn check(
     looked: &mut dyn FnMut(InspectionProgress),
 ) -> Result<Vec<Checked>, InspectError> {
     let mut all = Vec::new();
-    let enrolled = Roster::numbers_in(data_dir);
+    let enrolled = KeyspaceRoster::numbers_in(data_dir);
     for number in &numbers(data_dir)? | &enrolled {
         let (record, dir) = (KeyspaceRecord::find(data_dir, number), KeyspaceRecord::dir(data_dir, number));
         let (verdict, faults) = match Inspection::of(&dir, looked) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use client::survey::get::{AdminCredentials, request};
 use serde_json::Value;
-use server::absence::pages::{ANSWERED_WITHIN, LeaveRequest, OnLeave, PATH};
+use server::absence::pages::{RESPONSE_TIMEOUT, PermitRequest, PermitStatus, PATH};
 use status::NodeStatus;
 use storage::machine::PermitKind;
 
@@ -86,7 +86,7 @@ impl Departure<'_> {
         if status.may_stop.is_some() {
             return Ok(Verdict::Go);
         }
-        let asked = LeaveRequest {
+        let asked = PermitRequest {
             node: status.node.to_string(),
             seconds: self.length_of_leave(&status).as_secs(),
             anyway: kind == PermitKind::Forced,
@@ -99,7 +99,7 @@ impl Departure<'_> {
             PATH,
             &json,
             self.operator,
-            ANSWERED_WITHIN + GRACE,
+            RESPONSE_TIMEOUT + GRACE,
         )?;
         let response: Value = serde_json::from_str(&body).unwrap_or_default();
         match (code, response["reason"].as_str()) {
@@ -117,7 +117,7 @@ impl Departure<'_> {
         let page = self.page(PATH).ok().flatten().unwrap_or_default();
         let mut page: Value = serde_json::from_str(&page).unwrap_or_default();
         let leaves = page.get_mut("leaves").map(Value::take).unwrap_or_default();
-        let leaves: Vec<OnLeave> = serde_json::from_value(leaves).unwrap_or_default();
+        let leaves: Vec<PermitStatus> = serde_json::from_value(leaves).unwrap_or_default();
         let name = status.member(status.node).map_or(&status.name, |me| &me.name);
         let now = Instant::now();
         if let Some(own) = leaves.iter().find(|leave| leave.node == *name) {

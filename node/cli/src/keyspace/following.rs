@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow};
 use client::survey::live::ClusterStatus;
 use client::survey::now::Availability;
 use quorum::NodeId;
-use server::http::keyspaces::without_quorum;
+use server::http::keyspaces::no_quorum_advice;
 use status::{KeyspaceStatus, Role};
 
 use super::nodes::seen_by;
@@ -108,7 +108,7 @@ impl Hindrance {
     fn verdict(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
         match self {
             Hindrance::System => Some(changes.to_owned()),
-            Hindrance::NoLeader if lasted >= ABSENCE => Some(format!("it has no quorum. {}", without_quorum(name))),
+            Hindrance::NoLeader if lasted >= ABSENCE => Some(format!("it has no quorum. {}", no_quorum_advice(name))),
             Hindrance::Absent(learner, why) if lasted >= ABSENCE => {
                 Some(format!("{learner} must catch up in it, but {why}"))
             }

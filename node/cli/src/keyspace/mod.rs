@@ -17,7 +17,7 @@ pub(super) use following::{Following, Stuck};
 pub(super) use nodes::seen_by;
 
 use client::survey::get::AdminCredentials;
-use server::http::keyspaces::{KeyspaceRequest, Risk};
+use server::http::keyspaces::{KeyspaceRequest, DeletionRisk};
 use settings::keyspace::check_name;
 
 use super::Format;
@@ -98,7 +98,7 @@ struct DeleteArgs {
     name: String,
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
-    accept: Vec<Risk>,
+    accept: Vec<DeletionRisk>,
     #[command(flatten)]
     admin: Whom,
 }

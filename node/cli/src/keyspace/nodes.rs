@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use client::survey::get::{AdminCredentials, fetch, in_keyspace, split_keyspace, post};
 use client::survey::live::{Endpoints, ClusterStatus};
 use serde_json::Value;
-use server::http::keyspaces::{KeyspaceRequest, without_quorum};
+use server::http::keyspaces::{KeyspaceRequest, no_quorum_advice};
 use status::KeyspaceStatus;
 
 /// Timeout for the response to a change. It is longer than the node's own timeout.
@@ -107,7 +107,7 @@ impl<'a> Nodes<'a> {
             let unserved = unserved.map_or(String::new(), |reason| format!(" ({reason})"));
             bail!(
                 "{name} exists, but has no leader yet{unserved}. {}",
-                without_quorum(name)
+                no_quorum_advice(name)
             );
         };
         let mut text = format!("{name} is led from {region}, by node {leader}");

@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use client::survey::region::new_region_risk;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, NodeId, NodeSet, ChangeObstacle, Phase, QuorumSystem};
-use server::http::reconfigure::Risk;
+use server::http::reconfigure::ChangeRisk;
 
 /// A value of `--accept-risk`.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
@@ -32,11 +32,11 @@ pub(crate) enum Accepted {
 
 impl Accepted {
     /// Returns the accepted risks that the nodes check too, for the reconfiguration request.
-    pub(crate) fn to_nodes(accepted: &[Accepted]) -> Vec<Risk> {
+    pub(crate) fn to_nodes(accepted: &[Accepted]) -> Vec<ChangeRisk> {
         let risks = accepted.iter().filter_map(|accepted| match accepted {
-            Accepted::Behind => Some(Risk::Behind),
-            Accepted::OneDisk => Some(Risk::OneDisk),
-            Accepted::OneZone => Some(Risk::OneZone),
+            Accepted::Behind => Some(ChangeRisk::Behind),
+            Accepted::OneDisk => Some(ChangeRisk::OneDisk),
+            Accepted::OneZone => Some(ChangeRisk::OneZone),
             _ => None,
         });
         risks.collect()

@@ -12,7 +12,7 @@ use client::survey::get::{AdminCredentials, split_keyspace, post};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
-use server::http::reconfigure::{ChangeRequest, Said};
+use server::http::reconfigure::{ChangeRequest, ChangeResponse};
 use status::NodeStatus;
 
 use super::danger::Accepted;
@@ -214,15 +214,15 @@ impl Way<'_> {
         };
         let wish = serde_json::to_string(&wish)?;
         let response = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER) {
-            Ok((_, body)) => serde_json::from_str::<Said>(&body)
+            Ok((_, body)) => serde_json::from_str::<ChangeResponse>(&body)
                 .map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))?,
-            Err(error) => Said::Unknown {
+            Err(error) => ChangeResponse::Unknown {
                 reason: error.to_string(),
             },
         };
         let epoch = configuration.epoch();
         match response {
-            Said::Chosen { epoch, slot, from_slot } => {
+            ChangeResponse::Chosen { epoch, slot, from_slot } => {
                 told.chosen = Some(epoch);
                 told.in_force = false;
                 let facts = json!({ "epoch": epoch, "slot": slot, "from_slot": from_slot });
@@ -233,12 +233,12 @@ impl Way<'_> {
                 );
                 Ok(true)
             }
-            Said::Refused { reason, again: true } => {
+            ChangeResponse::Refused { reason, again: true } => {
                 told.waiting(&format!("epoch {epoch} has to wait: {reason}"));
                 std::thread::sleep(POLL);
                 Ok(false)
             }
-            Said::Refused { reason, again: false } => {
+            ChangeResponse::Refused { reason, again: false } => {
                 // An earlier request for the same change may have succeeded without its response arriving.
                 let live = ClusterStatus::fetch(self.whom);
                 if live.is_ok_and(|live| live.newest() == configuration) {
@@ -247,7 +247,7 @@ impl Way<'_> {
                     Err(anyhow!("epoch {epoch} is rejected: {reason}"))
                 }
             }
-            Said::Unknown { reason } => {
+            ChangeResponse::Unknown { reason } => {
                 told.waiting(&format!(
                     "it is not yet known whether epoch {epoch} is chosen: {reason}"
                 ));

@@ -8,7 +8,7 @@ use archive::{SnapshotSummary, RestoreSteps};
 use clap::Args;
 use client::survey::get::split_keyspace;
 use engine::capacity::{LogCapacity, CapacityError, KEYSPACE_BYTES};
-use server::http::copy::Terms;
+use server::http::copy::ImportInfo;
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, CopyStep};
 
@@ -75,7 +75,7 @@ impl Target {
 
 /// Checks that the remaining data fits on every disk, and that all data fits the quota. `present` describes the
 /// keyspace if it already exists.
-fn check_capacity(steps: &RestoreSteps, capacity: &LogCapacity, present: Option<Terms>) -> Result<(), CapacityError> {
+fn check_capacity(steps: &RestoreSteps, capacity: &LogCapacity, present: Option<ImportInfo>) -> Result<(), CapacityError> {
     let overhead = if present.is_some() { 0 } else { KEYSPACE_BYTES };
     let copied = present.and_then(|terms| terms.copied);
     let (all, done) = (steps.inventory.versions, copied.map_or(0, |copied| copied.versions));

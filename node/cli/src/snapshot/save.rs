@@ -11,7 +11,7 @@ use clap::{ArgGroup, Args};
 use client::reach::{LoginOptions, TlsOptions};
 use client::survey::get::{AdminCredentials, download, get, in_keyspace, split_keyspace};
 use serde_json::json;
-use server::http::BACKUP;
+use server::http::BACKUP_PATH;
 use settings::keyspace::{DEFAULT, check_name};
 use status::KeyspaceStatus;
 use time::OffsetDateTime;
@@ -136,8 +136,8 @@ impl Save {
                 archive::save_from(file, |take| download(endpoint, page, &self.operator, SILENCE, take))
             })
         };
-        fetch(BACKUP).or_else(|reason| {
-            let facts = fetch(&format!("{BACKUP}?serializable=true"))?;
+        fetch(BACKUP_PATH).or_else(|reason| {
+            let facts = fetch(&format!("{BACKUP_PATH}?serializable=true"))?;
             eprintln!(
                 "warning: the backup of {name} may lack the newest writes, because no quorum has confirmed it: {reason:#}"
             );

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use client::survey::get::get;
 use indicatif::{DecimalBytes, HumanCount};
-use server::http::copy::{ADDRESS, CHECK};
+use server::http::copy::{ADDRESS_PATH, CHECK_PATH};
 use storage::machine::{CopyProgress, MirrorRejection};
 
 use super::arguments::Risk;
@@ -80,7 +80,7 @@ impl Move<'_> {
     /// Returns whether the node at `endpoint` has a client address for the keyspace, or `None` if it does not report
     /// that (version 0.2.0).
     pub(super) fn has_address(&self, endpoint: &str) -> Option<bool> {
-        let page = get(endpoint, &format!("{ADDRESS}/{}", self.name), self.arguments.timeout());
+        let page = get(endpoint, &format!("{ADDRESS_PATH}/{}", self.name), self.arguments.timeout());
         serde_json::from_str(&page.ok()?).ok()
     }
 
@@ -177,7 +177,7 @@ impl Move<'_> {
     /// Asks the keyspace whether it would accept copy steps.
     fn rehearse_steps(&self) -> Result<(), Trouble> {
         let mut sender = Sender::new(self.name, self.admin).map_err(Trouble::fatal)?;
-        let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK, "", ANSWER))?;
+        let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK_PATH, "", ANSWER))?;
         is_usable.then_some(()).ok_or(Trouble::Refused(MirrorRejection::NotEmpty))
     }
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Result, anyhow, bail};
 use indicatif::HumanCount;
-use server::http::copy::BACK;
+use server::http::copy::ROLLBACK_PATH;
 use storage::machine::{CopyProgress, MirrorStep, MirrorRejection};
 
 use super::etcd::Etcd;
@@ -67,7 +67,7 @@ impl Move<'_> {
             bail!("there is no keyspace {name}: see `synod keyspace list`");
         }
         let mut sender = Sender::new(name, self.admin)?;
-        let revision = match until(Instant::now() + PATIENCE, || sender.post(BACK, "", ANSWER)) {
+        let revision = match until(Instant::now() + PATIENCE, || sender.post(ROLLBACK_PATH, "", ANSWER)) {
             Ok(revision) => HumanCount(revision),
             Err(Trouble::Final(reason)) => bail!(reason),
             Err(trouble) => bail!("{trouble}. {name} may still accept writes: repeat the command"),

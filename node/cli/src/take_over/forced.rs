@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use archive::AuthData;
 use indicatif::HumanCount;
-use server::http::copy::PAGE;
+use server::http::copy::PAGE_PATH;
 use status::MigrationStatus;
 use storage::machine::{CopyProgress, CopyTotals, Mirror, MirrorPage, MirrorStep, MirrorRejection};
 
@@ -157,7 +157,7 @@ impl Follower<'_> {
     /// Reads a page of the mirror's own keys, starting where its current scan continues.
     fn own_page(&mut self) -> Result<MirrorPage, Trouble> {
         let first = serde_json::to_string(&self.mirror.round.next).expect("bytes are JSON");
-        until(Instant::now() + PATIENCE, || self.sender.post(PAGE, &first, ANSWER))
+        until(Instant::now() + PATIENCE, || self.sender.post(PAGE_PATH, &first, ANSWER))
     }
 
     /// Proposes a step. If the step has already taken effect, refreshes the mirror's state instead.

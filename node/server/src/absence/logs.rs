@@ -12,43 +12,43 @@ use storage::machine::{LogAvailability, PermitRejection, MaintenancePermits};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::PATIENCE;
-use crate::calls::{Answer, Caller, KeyspaceVoters, Question};
-use crate::http::{Directory, Unserved};
+use super::LEADER_TIMEOUT;
+use crate::calls::{CallResponse, CallClient, KeyspaceVoters, CallRequest};
+use crate::http::{KeyspaceDirectory, UnservedReason};
 
 /// The timeout for a peer that queries the leaders on this node's behalf.
 const PEER_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// This node's access to every log of the cluster. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Logs {
+pub(crate) struct ClusterLogs {
     /// This node.
     pub(crate) me: NodeId,
     pub(crate) default: RequestHandle,
     /// The state of `default`, which holds the keyspace catalogue.
-    pub(crate) present: Arc<CurrentState>,
-    pub(crate) directory: Directory,
+    pub(crate) state: Arc<CurrentState>,
+    pub(crate) directory: KeyspaceDirectory,
     /// Calls other nodes about the keyspaces that this node does not serve.
-    pub(crate) caller: Caller,
+    pub(crate) caller: CallClient,
 }
 
 /// A log lacks the quorum to commit or to elect a leader.
 #[derive(Debug, thiserror::Error)]
 #[error("{log} has no quorum of {phase} without {}", .unavailable.join(", "))]
-pub(crate) struct MissingQuorum {
+pub(crate) struct MissingQuorumError {
     log: String,
     phase: Phase,
     /// The names of the members that are unavailable.
     unavailable: Vec<String>,
 }
 
-impl MissingQuorum {
+impl MissingQuorumError {
     /// V7: checks that `voters` can commit and elect a leader. `log` is the name for the error message.
-    pub(crate) fn check(log: &str, voters: &Voters) -> Result<(), MissingQuorum> {
+    pub(crate) fn check(log: &str, voters: &Voters) -> Result<(), MissingQuorumError> {
         let Some(phase) = voters.missing_quorum() else {
             return Ok(());
         };
-        Err(MissingQuorum {
+        Err(MissingQuorumError {
             log: log.to_owned(),
             phase,
             unavailable: voters.unavailable().iter().map(|member| member.name.clone()).collect(),
@@ -56,18 +56,18 @@ impl MissingQuorum {
     }
 }
 
-impl Logs {
+impl ClusterLogs {
     /// Checks that every log keeps its quorums without `node`.
-    pub(super) async fn judge(&self, leaves: &MaintenancePermits, node: NodeId) -> Result<(), PermitRejection> {
+    pub(super) async fn check_can_spare(&self, leaves: &MaintenancePermits, node: NodeId) -> Result<(), PermitRejection> {
         // Check `default` first. Most rejections come from it, and waiting nodes retry often, so this spares the
         // keyspaces those queries.
-        let mut hearings = vec![self.hear_default().await];
+        let mut hearings = vec![self.poll_default().await];
         self.count_as_running(node, &mut hearings);
         leaves.check(node, &hearings)?;
-        hearings.extend(self.hear_keyspaces().await);
+        hearings.extend(self.poll_keyspaces().await);
         self.count_as_running(node, &mut hearings);
         // A keyspace that has failed on this node cannot depend on this node.
-        let has_failed = |log: &str| matches!(self.directory.find(log), Some(Err(Unserved::Failed(_))));
+        let has_failed = |log: &str| matches!(self.directory.find(log), Some(Err(UnservedReason::Failed(_))));
         hearings.retain(|hearing| node != self.me || !has_failed(&hearing.log));
         leaves.check(node, &hearings)
     }
@@ -89,9 +89,9 @@ impl Logs {
     }
 
     /// Polls the voters of every log. The result starts with `default`.
-    pub(crate) async fn hear_all(&self) -> Vec<LogAvailability> {
-        let mut hearings = vec![self.hear_default().await];
-        hearings.extend(self.hear_keyspaces().await);
+    pub(crate) async fn poll_all(&self) -> Vec<LogAvailability> {
+        let mut hearings = vec![self.poll_default().await];
+        hearings.extend(self.poll_keyspaces().await);
         hearings
     }
 
@@ -108,7 +108,7 @@ impl Logs {
         let served = names
             .into_iter()
             .filter_map(|name| Some((self.directory.open(&name).ok()?.requests, name)));
-        let asked: JoinSet<LogAvailability> = served.map(|(requests, name)| hear(name, requests, None)).collect();
+        let asked: JoinSet<LogAvailability> = served.map(|(requests, name)| poll_voters(name, requests, None)).collect();
         let answered = asked.join_all().await.into_iter().filter_map(|hearing| {
             let configurations = hearing.configurations.iter();
             let voters = KeyspaceVoters {
@@ -120,32 +120,32 @@ impl Logs {
         answered.collect()
     }
 
-    async fn hear_default(&self) -> LogAvailability {
-        hear(DEFAULT.to_owned(), self.default.clone(), None).await
+    async fn poll_default(&self) -> LogAvailability {
+        poll_voters(DEFAULT.to_owned(), self.default.clone(), None).await
     }
 
     /// Polls the voters of all keyspaces except `default`, sorted by name.
-    async fn hear_keyspaces(&self) -> Vec<LogAvailability> {
-        let Some(known) = self.present.keyspaces() else {
+    async fn poll_keyspaces(&self) -> Vec<LogAvailability> {
+        let Some(known) = self.state.keyspaces() else {
             // Without the catalogue, any log might need any member, so report an unknown result.
-            return vec![unanswered(DEFAULT.to_owned(), configurations(&self.default))];
+            return vec![without_response(DEFAULT.to_owned(), configurations(&self.default))];
         };
         let mut asked = JoinSet::new();
         let mut hearings = Vec::new();
         for row in known.catalogue.values().filter(|row| row.deleted.is_none()) {
             match self.directory.open(&row.name) {
-                Ok(open) => _ = asked.spawn(hear(row.name.clone(), open.requests, row.newest())),
-                Err(_) => hearings.push(unanswered(row.name.clone(), Vec::from_iter(row.newest()))),
+                Ok(open) => _ = asked.spawn(poll_voters(row.name.clone(), open.requests, row.newest())),
+                Err(_) => hearings.push(without_response(row.name.clone(), Vec::from_iter(row.newest()))),
             }
         }
-        let (served, ()) = tokio::join!(asked.join_all(), self.hear_through_peers(&mut hearings));
+        let (served, ()) = tokio::join!(asked.join_all(), self.poll_through_peers(&mut hearings));
         hearings.extend(served);
         hearings.sort_by(|one, other| one.log.cmp(&other.log));
         hearings
     }
 
     /// Fills in the voters of the keyspaces that this node does not serve, by calling its peers one after another.
-    async fn hear_through_peers(&self, hearings: &mut [LogAvailability]) {
+    async fn poll_through_peers(&self, hearings: &mut [LogAvailability]) {
         let status = self.default.status();
         let members = status.newest().map_or(&[][..], |newest| &newest.configuration.members);
         let connected = members.iter().filter(|member| status.votes(member.node.0));
@@ -155,9 +155,9 @@ impl Logs {
             if names.is_empty() {
                 return;
             }
-            let question = Question::Voters(names);
-            let answer = timeout(PEER_TIMEOUT, self.caller.ask(&peer, &question)).await;
-            let Ok(Ok(Answer::Voters(mut answered))) = answer else {
+            let question = CallRequest::Voters(names);
+            let answer = timeout(PEER_TIMEOUT, self.caller.call(&peer, &question)).await;
+            let Ok(Ok(CallResponse::Voters(mut answered))) = answer else {
                 continue;
             };
             for hearing in hearings.iter_mut() {
@@ -179,14 +179,14 @@ impl Logs {
 
 /// Polls the voters of one log. `listed` is its configuration in the catalogue, which may be newer than what a lagging
 /// node knows.
-async fn hear(log: String, requests: RequestHandle, listed: Option<Configuration>) -> LogAvailability {
-    if requests.read_barrier(PATIENCE).await.is_err() {
-        return unanswered(log, configurations(&requests).into_iter().chain(listed).collect());
+async fn poll_voters(log: String, requests: RequestHandle, listed: Option<Configuration>) -> LogAvailability {
+    if requests.read_barrier(LEADER_TIMEOUT).await.is_err() {
+        return without_response(log, configurations(&requests).into_iter().chain(listed).collect());
     }
     let configurations = configurations(&requests);
     let members = configurations.iter().flat_map(Configuration::members);
     let members: Vec<NodeId> = members.map(|member| member.node).collect();
-    let heard = requests.query_voters(&members, PATIENCE).await;
+    let heard = requests.query_voters(&members, LEADER_TIMEOUT).await;
     LogAvailability {
         log,
         configurations,
@@ -194,7 +194,7 @@ async fn hear(log: String, requests: RequestHandle, listed: Option<Configuration
     }
 }
 
-fn unanswered(log: String, configurations: Vec<Configuration>) -> LogAvailability {
+fn without_response(log: String, configurations: Vec<Configuration>) -> LogAvailability {
     LogAvailability {
         log,
         configurations,

@@ -30,28 +30,28 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::MAINTENANCE_SINCE;
 
-pub(crate) use logs::{Logs, MissingQuorum};
+pub(crate) use logs::{ClusterLogs, MissingQuorumError};
 
 /// Timeout for each step that needs a leader.
-const PATIENCE: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How often a request is retried when other requests change the list of permits concurrently.
-const ATTEMPTS: usize = 5;
+const MAX_ATTEMPTS: usize = 5;
 
 /// Grants and ends the cluster's maintenance permits on this node.
-pub(crate) struct Absence {
-    logs: Logs,
+pub(crate) struct MaintenanceManager {
+    logs: ClusterLogs,
     /// The slot that marks the start of this process (V5): that of its first linearizable read, or the log's chosen
     /// prefix when it began to fetch a snapshot.
-    begun: OnceLock<Slot>,
-    times: Mutex<Sightings>,
+    start_slot: OnceLock<Slot>,
+    times: Mutex<PermitTimers>,
     /// Publishes the nodes in maintenance to every log of this node (V6).
-    on_leave: watch::Sender<BTreeSet<NodeId>>,
+    in_maintenance: watch::Sender<BTreeSet<NodeId>>,
     metrics: MaintenanceMetrics,
 }
 
 #[derive(Default)]
-struct Sightings {
+struct PermitTimers {
     /// For each permit, the slot in which it was granted and when this process learned of it.
     learned: BTreeMap<NodeId, (u64, Instant)>,
     /// The nodes whose requests this node keeps rejecting, with the times of the first and the last rejection.
@@ -62,15 +62,15 @@ struct Sightings {
 
 /// The reason why a maintenance request is rejected.
 #[derive(Debug)]
-enum Refused {
+enum PermitError {
     /// The request is invalid.
     Invalid(String),
     /// No member has that name.
-    Unknown(String),
+    UnknownNode(String),
     /// A member's build may not be able to read the list of permits.
-    Unrecordable(VersionError),
+    Unsupported(VersionError),
     /// The same request may succeed later.
-    NotNow(String),
+    Unavailable(String),
 }
 
 /// The next step in handling a request for a permit.
@@ -95,32 +95,32 @@ impl GrantStep {
     }
 }
 
-impl Absence {
-    pub(crate) fn new(logs: Logs, on_leave: watch::Sender<BTreeSet<NodeId>>, metrics: MaintenanceMetrics) -> Absence {
-        Absence {
+impl MaintenanceManager {
+    pub(crate) fn new(logs: ClusterLogs, in_maintenance: watch::Sender<BTreeSet<NodeId>>, metrics: MaintenanceMetrics) -> MaintenanceManager {
+        MaintenanceManager {
             logs,
-            begun: OnceLock::new(),
+            start_slot: OnceLock::new(),
             times: Mutex::default(),
-            on_leave,
+            in_maintenance,
             metrics,
         }
     }
 
     /// Grants or renews a permit for `node`.
-    async fn grant(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), Refused> {
-        if self.known().is_none_or(|leaves| leaves.version == 0) {
+    async fn grant(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), PermitError> {
+        if self.cached_permits().is_none_or(|leaves| leaves.version == 0) {
             builds::check(&self.logs.default.status(), MAINTENANCE_SINCE, "maintenance permits")
-                .map_err(Refused::Unrecordable)?;
+                .map_err(PermitError::Unsupported)?;
         }
-        let granted = self.judge_and_record(node, seconds, kind).await;
-        self.note_answer(node, granted.is_ok());
+        let granted = self.check_and_grant(node, seconds, kind).await;
+        self.record_outcome(node, granted.is_ok());
         granted
     }
 
-    async fn judge_and_record(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), Refused> {
-        for _ in 0..ATTEMPTS {
-            let leaves = self.current().await?;
-            let own_start = self.begun.get().copied().filter(|_| node == self.logs.me);
+    async fn check_and_grant(&self, node: NodeId, seconds: u64, kind: PermitKind) -> Result<(), PermitError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let leaves = self.read_permits().await?;
+            let own_start = self.start_slot.get().copied().filter(|_| node == self.logs.me);
             let step = GrantStep::next(&leaves, node, kind, own_start);
             if let GrantStep::EndUsedPermit(used) = step {
                 // The earlier stop is over, so its permit must not exempt this request from the quorum check.
@@ -129,7 +129,7 @@ impl Absence {
                 continue;
             }
             if step == GrantStep::CheckQuorums
-                && let Err(reason) = self.logs.judge(&leaves, node).await
+                && let Err(reason) = self.logs.check_can_spare(&leaves, node).await
             {
                 // V5: withdraw any earlier permit, because two permits that cannot be used would block each other.
                 self.end(leaves.end(node), "its renewal was rejected").await?;
@@ -138,7 +138,7 @@ impl Absence {
                 } else {
                     ""
                 };
-                return Err(Refused::NotNow(format!("{reason}{withdrawn}")));
+                return Err(PermitError::Unavailable(format!("{reason}{withdrawn}")));
             }
             if self.propose(leaves.grant(node, seconds, kind)).await? {
                 match kind {
@@ -150,17 +150,17 @@ impl Absence {
                 return Ok(());
             }
         }
-        Err(Refused::NotNow(
+        Err(PermitError::Unavailable(
             "other nodes are requesting permits at the same time".to_owned(),
         ))
     }
 
     /// Returns the command that ends this node's permit, if the permit was for a stop before this process started (V5).
-    fn used_leave(&self, leaves: &MaintenancePermits) -> Option<PermitChange> {
-        leaves.end_after_restart(self.logs.me, *self.begun.get()?)
+    fn end_used_permit(&self, leaves: &MaintenancePermits) -> Option<PermitChange> {
+        leaves.end_after_restart(self.logs.me, *self.start_slot.get()?)
     }
 
-    async fn end(&self, end: Option<PermitChange>, reason: &str) -> Result<(), Refused> {
+    async fn end(&self, end: Option<PermitChange>, reason: &str) -> Result<(), PermitError> {
         if let Some(end @ PermitChange::End { node, .. }) = end
             && self.propose(end).await?
         {
@@ -170,9 +170,9 @@ impl Absence {
     }
 
     /// Proposes a change to the permits, and returns whether it took effect.
-    async fn propose(&self, change: PermitChange) -> Result<bool, Refused> {
-        let applied = self.logs.default.propose(Command::Leave(change).encode(), PATIENCE);
-        let applied = applied.await.map_err(without_default)?;
+    async fn propose(&self, change: PermitChange) -> Result<bool, PermitError> {
+        let applied = self.logs.default.propose(Command::Leave(change).encode(), LEADER_TIMEOUT);
+        let applied = applied.await.map_err(default_unavailable)?;
         // Publish at once: a node that got its permit transfers leadership next, and must know which other nodes are in
         // maintenance.
         self.publish();
@@ -180,23 +180,23 @@ impl Absence {
     }
 
     /// Returns this node's copy of the permits, which may be stale. Returns `None` while a snapshot is being installed.
-    fn known(&self) -> Option<Arc<MaintenancePermits>> {
-        self.logs.present.permits()
+    fn cached_permits(&self) -> Option<Arc<MaintenancePermits>> {
+        self.logs.state.permits()
     }
 
     /// Returns the permits after a linearizable read, so with every acknowledged change.
-    async fn current(&self) -> Result<Arc<MaintenancePermits>, Refused> {
-        let slot = self.logs.default.read_barrier(PATIENCE).await;
-        let slot = slot.map_err(without_default)?;
-        self.begun.get_or_init(|| slot);
+    async fn read_permits(&self) -> Result<Arc<MaintenancePermits>, PermitError> {
+        let slot = self.logs.default.read_barrier(LEADER_TIMEOUT).await;
+        let slot = slot.map_err(default_unavailable)?;
+        self.start_slot.get_or_init(|| slot);
         self.publish();
-        self.known()
-            .ok_or_else(|| Refused::NotNow("this node is installing a snapshot".to_owned()))
+        self.cached_permits()
+            .ok_or_else(|| PermitError::Unavailable("this node is installing a snapshot".to_owned()))
     }
 }
 
-fn without_default(failure: engine::requests::RequestError) -> Refused {
-    Refused::NotNow(format!(
+fn default_unavailable(failure: engine::requests::RequestError) -> PermitError {
+    PermitError::Unavailable(format!(
         "the keyspace default, which stores the maintenance permits, is unavailable ({failure})"
     ))
 }

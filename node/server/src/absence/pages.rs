@@ -19,8 +19,8 @@ use status::MemberStatus;
 use storage::machine::{PermitKind, MaintenancePermits};
 use tokio::time::timeout;
 
-use super::{Absence, Refused};
-use crate::http::{Pages, drain, for_operators};
+use super::{MaintenanceManager, PermitError};
+use crate::http::{AdminState, drain, require_admin};
 
 /// The path of these routes that nodes of every version serve.
 pub const PATH: &str = "/v1/absence";
@@ -29,15 +29,15 @@ pub const PATH: &str = "/v1/absence";
 const STANDARD_PATH: &str = "/v1/maintenance";
 
 /// The time within which a node responds to a request for a permit.
-pub const ANSWERED_WITHIN: Duration = Duration::from_secs(20);
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The maximum duration of a permit in seconds, so that a forgotten permit cannot block upgrades forever.
-const LONGEST: u64 = 24 * 3600;
+const MAX_PERMIT_SECONDS: u64 = 24 * 3600;
 
 /// A request for a maintenance permit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LeaveRequest {
+pub struct PermitRequest {
     /// The name or number of the node that is to stop.
     pub node: String,
     /// How long the node may be down, in seconds.
@@ -52,7 +52,7 @@ pub struct LeaveRequest {
 
 /// An active maintenance permit.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct OnLeave {
+pub struct PermitStatus {
     /// The name of the node.
     pub node: String,
     /// The remaining time of the permit.
@@ -61,32 +61,32 @@ pub struct OnLeave {
     pub kind: PermitKind,
 }
 
-pub(crate) fn router(absence: Arc<Absence>, pages: &Arc<Pages>) -> Router {
+pub(crate) fn router(absence: Arc<MaintenanceManager>, pages: &Arc<AdminState>) -> Router {
     let routes = |path: &str| {
         let changes = Router::new()
-            .route(path, post(ask))
+            .route(path, post(request_permit))
             .route(&format!("{path}/{{node}}"), delete(end));
-        for_operators(changes, pages).route(path, get(list))
+        require_admin(changes, pages).route(path, get(list))
     };
     let leaves = routes(STANDARD_PATH).merge(routes(PATH)).with_state(absence);
     leaves.merge(drain::intent_router(pages))
 }
 
 /// Lists the permits. Without a quorum, it falls back to this node's own copy.
-async fn list(State(absence): State<Arc<Absence>>) -> Json<Value> {
-    let current = timeout(Duration::from_secs(1), absence.current()).await;
-    let leaves = current.ok().and_then(Result::ok).or_else(|| absence.known());
+async fn list(State(absence): State<Arc<MaintenanceManager>>) -> Json<Value> {
+    let current = timeout(Duration::from_secs(1), absence.read_permits()).await;
+    let leaves = current.ok().and_then(Result::ok).or_else(|| absence.cached_permits());
     let leaves = leaves.unwrap_or_default();
     let status = absence.logs.default.status();
     let shown = status.members.iter().filter_map(|member| absence.show(&leaves, member));
     Json(json!({ "leaves": Vec::from_iter(shown) }))
 }
 
-async fn ask(State(absence): State<Arc<Absence>>, Json(request): Json<LeaveRequest>) -> Result<Json<OnLeave>, Refused> {
+async fn request_permit(State(absence): State<Arc<MaintenanceManager>>, Json(request): Json<PermitRequest>) -> Result<Json<PermitStatus>, PermitError> {
     let seconds = request.seconds;
-    if !(1..=LONGEST).contains(&seconds) {
-        return Err(Refused::Invalid(format!(
-            "a maintenance permit lasts from 1 to {LONGEST} seconds, not {seconds}. Repeat the request to renew it"
+    if !(1..=MAX_PERMIT_SECONDS).contains(&seconds) {
+        return Err(PermitError::Invalid(format!(
+            "a maintenance permit lasts from 1 to {MAX_PERMIT_SECONDS} seconds, not {seconds}. Repeat the request to renew it"
         )));
     }
     let kind = match (request.anyway, request.taken) {
@@ -95,54 +95,54 @@ async fn ask(State(absence): State<Arc<Absence>>, Json(request): Json<LeaveReque
         (false, false) => PermitKind::Granted,
     };
     let member = absence.member(&request.node)?;
-    let granted = timeout(ANSWERED_WITHIN, absence.grant(NodeId(member.node), seconds, kind)).await;
-    granted.map_err(|_elapsed| Refused::NotNow("the leaders have not answered in time".to_owned()))??;
-    let shown = absence.known().and_then(|leaves| absence.show(&leaves, &member));
-    let shown = shown.ok_or_else(|| Refused::NotNow("the permit was ended right after it was granted".to_owned()))?;
+    let granted = timeout(RESPONSE_TIMEOUT, absence.grant(NodeId(member.node), seconds, kind)).await;
+    granted.map_err(|_elapsed| PermitError::Unavailable("the leaders have not answered in time".to_owned()))??;
+    let shown = absence.cached_permits().and_then(|leaves| absence.show(&leaves, &member));
+    let shown = shown.ok_or_else(|| PermitError::Unavailable("the permit was ended right after it was granted".to_owned()))?;
     Ok(Json(shown))
 }
 
-async fn end(State(absence): State<Arc<Absence>>, Path(node): Path<String>) -> Result<Json<Value>, Refused> {
+async fn end(State(absence): State<Arc<MaintenanceManager>>, Path(node): Path<String>) -> Result<Json<Value>, PermitError> {
     let node = NodeId(absence.member(&node)?.node);
-    let end = absence.current().await?.end(node);
+    let end = absence.read_permits().await?.end(node);
     absence.end(end, "ended by an administrator").await?;
     Ok(Json(json!({ "outcome": "done" })))
 }
 
-impl Absence {
+impl MaintenanceManager {
     /// Returns the member with this name or number.
-    fn member(&self, word: &str) -> Result<MemberStatus, Refused> {
+    fn member(&self, word: &str) -> Result<MemberStatus, PermitError> {
         let status = self.logs.default.status();
         if status.members.is_empty() {
-            return Err(Refused::NotNow(
+            return Err(PermitError::Unavailable(
                 "this node is starting and does not know the members yet".to_owned(),
             ));
         }
         let is_meant = |member: &&MemberStatus| member.name == word || word.parse() == Ok(member.node);
         status.members.iter().find(is_meant).cloned().ok_or_else(|| {
             let names: Vec<&str> = status.members.iter().map(|member| member.name.as_str()).collect();
-            Refused::Unknown(format!("{word} is not a member; the members are {}", names.join(", ")))
+            PermitError::UnknownNode(format!("{word} is not a member; the members are {}", names.join(", ")))
         })
     }
 
-    fn show(&self, leaves: &MaintenancePermits, member: &MemberStatus) -> Option<OnLeave> {
+    fn show(&self, leaves: &MaintenancePermits, member: &MemberStatus) -> Option<PermitStatus> {
         let node = NodeId(member.node);
         let leave = leaves.nodes.get(&node)?;
-        Some(OnLeave {
+        Some(PermitStatus {
             node: member.name.clone(),
-            seconds_left: self.left(node, leave).as_secs_f64().round() as u64,
+            seconds_left: self.remaining(node, leave).as_secs_f64().round() as u64,
             kind: leave.kind,
         })
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for PermitError {
     fn into_response(self) -> Response {
         let (code, again, reason) = match self {
-            Refused::Invalid(reason) => (StatusCode::BAD_REQUEST, false, reason),
-            Refused::Unknown(reason) => (StatusCode::NOT_FOUND, false, reason),
-            Refused::Unrecordable(reason) => (StatusCode::NOT_IMPLEMENTED, true, reason.to_string()),
-            Refused::NotNow(reason) => (StatusCode::CONFLICT, true, reason),
+            PermitError::Invalid(reason) => (StatusCode::BAD_REQUEST, false, reason),
+            PermitError::UnknownNode(reason) => (StatusCode::NOT_FOUND, false, reason),
+            PermitError::Unsupported(reason) => (StatusCode::NOT_IMPLEMENTED, true, reason.to_string()),
+            PermitError::Unavailable(reason) => (StatusCode::CONFLICT, true, reason),
         };
         let answer = json!({ "outcome": "refused", "reason": reason, "again": again });
         (code, Json(answer)).into_response()

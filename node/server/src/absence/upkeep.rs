@@ -11,29 +11,29 @@ use storage::machine::{LogAvailability, MaintenancePermit, MaintenancePermits};
 use tokio::time::sleep;
 use tracing::info;
 
-use super::{Absence, Refused, Sightings};
+use super::{MaintenanceManager, PermitError, PermitTimers};
 
 /// How often the permits are checked.
-const ROUND: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A node no longer counts as waiting for a permit after this long without a rejected request.
-const GIVEN_UP: Duration = Duration::from_secs(60);
+const WAITER_TIMEOUT: Duration = Duration::from_secs(60);
 
-impl Absence {
+impl MaintenanceManager {
     /// Runs until the runtime shuts down.
-    pub(crate) async fn keep(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>) {
         let news = async {
             loop {
                 self.note_start_before_snapshot();
                 self.publish();
-                sleep(ROUND).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         let ends = async {
             loop {
                 // A failed step is retried in the next iteration.
-                let _ = self.end_what_is_over().await;
-                sleep(ROUND).await;
+                let _ = self.end_finished_permits().await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::join!(news, ends);
@@ -44,28 +44,28 @@ impl Absence {
     fn note_start_before_snapshot(&self) {
         let status = self.logs.default.status();
         if status.catching_up.is_some() && status.has_healthy_leader() {
-            self.begun.get_or_init(|| Slot(status.known_chosen));
+            self.start_slot.get_or_init(|| Slot(status.known_chosen));
         }
     }
 
-    async fn end_what_is_over(&self) -> Result<(), Refused> {
-        if self.begun.get().is_none() {
-            return self.current().await.map(drop);
+    async fn end_finished_permits(&self) -> Result<(), PermitError> {
+        if self.start_slot.get().is_none() {
+            return self.read_permits().await.map(drop);
         }
-        let leaves = self.known().unwrap_or_default();
+        let leaves = self.cached_permits().unwrap_or_default();
         let status = self.logs.default.status();
         for (node, leave) in leaves.nodes.iter().filter(|_| status.role == Role::Leader) {
             if status.member(node.0).is_none() {
                 self.end(leaves.end(*node), "the node is no longer a member").await?;
-            } else if self.left(*node, leave).is_zero() {
+            } else if self.remaining(*node, leave).is_zero() {
                 self.end(leaves.end(*node), "the permit expired").await?;
             }
         }
-        let back = self.used_leave(&leaves);
+        let back = self.end_used_permit(&leaves);
         if back.is_none() {
             return Ok(());
         }
-        let hearings = self.logs.hear_all().await;
+        let hearings = self.logs.poll_all().await;
         match self.logs.first_without_own_vote(&hearings) {
             None => self.end(back, "the node is back").await?,
             Some(LogAvailability { log, .. }) => {
@@ -81,7 +81,7 @@ impl Absence {
     }
 
     /// Returns the remaining time of a permit, counted from when this process learned of it.
-    pub(super) fn left(&self, node: NodeId, leave: &MaintenancePermit) -> Duration {
+    pub(super) fn remaining(&self, node: NodeId, leave: &MaintenancePermit) -> Duration {
         let mut times = self.times();
         let learned = times.learned.entry(node).or_insert((0, Instant::now()));
         if learned.0 < leave.granted {
@@ -91,7 +91,7 @@ impl Absence {
     }
 
     /// Records whether a request for a permit was granted, for the wait metric.
-    pub(super) fn note_answer(&self, node: NodeId, is_granted: bool) {
+    pub(super) fn record_outcome(&self, node: NodeId, is_granted: bool) {
         let (refused, now) = (&mut self.times().refused, Instant::now());
         if is_granted {
             refused.remove(&node);
@@ -102,12 +102,12 @@ impl Absence {
 
     /// Starts the timers of new permits, and publishes the permits to the logs and the metrics.
     pub(super) fn publish(&self) {
-        let Some(leaves) = self.known() else { return };
+        let Some(leaves) = self.cached_permits() else { return };
         for (node, leave) in &leaves.nodes {
-            self.left(*node, leave);
+            self.remaining(*node, leave);
         }
         let nodes: BTreeSet<NodeId> = leaves.nodes.keys().copied().collect();
-        self.on_leave
+        self.in_maintenance
             .send_if_modified(|told| std::mem::replace(told, nodes.clone()) != nodes);
         self.metrics.update(&leaves, self.longest_wait(&leaves));
     }
@@ -117,12 +117,12 @@ impl Absence {
     fn longest_wait(&self, leaves: &MaintenancePermits) -> Duration {
         let mut times = self.times();
         times.learned.retain(|node, _| leaves.nodes.contains_key(node));
-        times.refused.retain(|_, (_, last)| last.elapsed() < GIVEN_UP);
+        times.refused.retain(|_, (_, last)| last.elapsed() < WAITER_TIMEOUT);
         let waits = times.refused.values().map(|(first, last)| *last - *first);
         waits.max().unwrap_or_default()
     }
 
-    fn times(&self) -> MutexGuard<'_, Sightings> {
+    fn times(&self) -> MutexGuard<'_, PermitTimers> {
         self.times.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -19,12 +19,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::debug;
 
 /// How long a log with local reads must have had no write before the canary runs.
-const QUIET: Duration = Duration::from_secs(30);
+const MIN_IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// Writes the canary at the interval `every` until `stop` becomes true. An interval of zero disables it.
 pub(super) async fn run(
     every: Duration,
-    patience: Duration,
+    timeout: Duration,
     ready_lag: u64,
     requests: RequestHandle,
     metrics: CanaryMetrics,
@@ -46,12 +46,12 @@ pub(super) async fn run(
         if status.applied != applied {
             (applied, since) = (status.applied, Instant::now());
         }
-        let disturbs = status.reads.everywhere && (status.role != Role::Leader || since.elapsed() < QUIET);
+        let disturbs = status.reads.everywhere && (status.role != Role::Leader || since.elapsed() < MIN_IDLE_TIME);
         let checks = ready_checks(&status, ready_lag);
         if disturbs || checks.iter().any(|(_, result)| result.is_err()) {
             continue;
         }
-        let asked = metrics.probe(requests.propose(command.clone(), patience));
+        let asked = metrics.probe(requests.propose(command.clone(), timeout));
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             result = asked => if let Err(failure) = result {

@@ -19,35 +19,35 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
 /// The maximum number of samples, so that age-based retention is accurate to a thousandth of the age.
-const MOMENTS: u32 = 1000;
+const MAX_SAMPLES: u32 = 1000;
 
 /// Decides at which revision the store may be compacted.
-struct Schedule {
+struct CompactionSchedule {
     keep: Retention,
     /// Samples of the store's revision over time, oldest first. Samples that are no longer needed are dropped.
-    moments: VecDeque<(Time, i64)>,
+    samples: VecDeque<(Time, i64)>,
 }
 
-impl Schedule {
-    fn new(keep: Retention) -> Schedule {
-        Schedule {
+impl CompactionSchedule {
+    fn new(keep: Retention) -> CompactionSchedule {
+        CompactionSchedule {
             keep,
-            moments: VecDeque::new(),
+            samples: VecDeque::new(),
         }
     }
 
     /// Records the current revision. Returns the revision at which the store may be compacted, if any.
-    fn look(&mut self, now: Time, revision: i64) -> Option<i64> {
+    fn observe(&mut self, now: Time, revision: i64) -> Option<i64> {
         let due = match self.keep {
             Retention::Everything => None,
             Retention::Revisions(count) => Some(revision.saturating_sub(count)),
             Retention::Age(age) => {
-                self.note(now, revision, age);
+                self.add_sample(now, revision, age);
                 let old = |(at, _): &(Time, i64)| *at + age <= now;
-                let count = self.moments.iter().take_while(|moment| old(moment)).count();
+                let count = self.samples.iter().take_while(|moment| old(moment)).count();
                 // The newest of the old samples has the revision from `age` ago. Earlier samples are no longer needed.
-                self.moments.drain(..count.saturating_sub(1));
-                self.moments
+                self.samples.drain(..count.saturating_sub(1));
+                self.samples
                     .front()
                     .filter(|moment| old(moment))
                     .map(|(_, revision)| *revision)
@@ -56,10 +56,10 @@ impl Schedule {
         due.filter(|revision| *revision > 0)
     }
 
-    fn note(&mut self, now: Time, revision: i64, age: Duration) {
-        let spacing = age / MOMENTS;
-        if self.moments.back().is_none_or(|(last, _)| *last + spacing <= now) {
-            self.moments.push_back((now, revision));
+    fn add_sample(&mut self, now: Time, revision: i64, age: Duration) {
+        let spacing = age / MAX_SAMPLES;
+        if self.samples.back().is_none_or(|(last, _)| *last + spacing <= now) {
+            self.samples.push_back((now, revision));
         }
     }
 }
@@ -71,13 +71,13 @@ pub(super) async fn run(
     reader: Reader<RocksTables>,
     requests: RequestHandle,
     share: KeyspaceThrottle,
-    patience: Duration,
+    timeout: Duration,
     mut stop: watch::Receiver<bool>,
 ) {
     if settings.keep == Retention::Everything {
         return;
     }
-    let mut schedule = Schedule::new(settings.keep);
+    let mut schedule = CompactionSchedule::new(settings.keep);
     let mut rounds = interval(settings.interval);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -86,7 +86,7 @@ pub(super) async fn run(
             _ = rounds.tick() => {}
         }
         let progress = reader.progress();
-        let due = schedule.look(clock.now(), progress.revision.0);
+        let due = schedule.observe(clock.now(), progress.revision.0);
         let Some(revision) = due.filter(|revision| *revision > progress.compacted) else {
             continue;
         };
@@ -95,7 +95,7 @@ pub(super) async fn run(
         }
         let command = Command::Compact(Compact { revision });
         share.count_write();
-        match requests.propose(command.encode(), patience).await {
+        match requests.propose(command.encode(), timeout).await {
             Ok(CommandResult { result: Ok(_), .. }) => info!(revision, "automatic compaction complete"),
             Ok(CommandResult {
                 result: Err(reason), ..
@@ -114,42 +114,42 @@ mod tests {
     }
 
     #[test]
-    fn so_many_revisions_are_kept() {
-        let mut schedule = Schedule::new(Retention::Revisions(100));
-        assert_eq!(schedule.look(at(0), 50), None);
-        assert_eq!(schedule.look(at(1), 100), None);
-        assert_eq!(schedule.look(at(2), 101), Some(1));
-        assert_eq!(schedule.look(at(2), 1101), Some(1001));
-        assert_eq!(Schedule::new(Retention::Everything).look(at(3), 1000), None);
+    fn retention_by_revision_count() {
+        let mut schedule = CompactionSchedule::new(Retention::Revisions(100));
+        assert_eq!(schedule.observe(at(0), 50), None);
+        assert_eq!(schedule.observe(at(1), 100), None);
+        assert_eq!(schedule.observe(at(2), 101), Some(1));
+        assert_eq!(schedule.observe(at(2), 1101), Some(1001));
+        assert_eq!(CompactionSchedule::new(Retention::Everything).observe(at(3), 1000), None);
     }
 
     #[test]
-    fn what_was_there_so_long_ago_is_kept() {
-        let mut schedule = Schedule::new(Retention::Age(Duration::from_secs(60)));
-        assert_eq!(schedule.look(at(0), 10), None);
-        assert_eq!(schedule.look(at(30), 20), None);
+    fn retention_by_age() {
+        let mut schedule = CompactionSchedule::new(Retention::Age(Duration::from_secs(60)));
+        assert_eq!(schedule.observe(at(0), 10), None);
+        assert_eq!(schedule.observe(at(30), 20), None);
         assert_eq!(
-            schedule.look(at(59), 30),
+            schedule.observe(at(59), 30),
             None,
             "it is unknown what was there a minute ago"
         );
-        assert_eq!(schedule.look(at(60), 40), Some(10));
-        assert_eq!(schedule.look(at(80), 50), Some(10));
-        assert_eq!(schedule.look(at(95), 60), Some(20));
-        assert_eq!(schedule.look(at(1000), 60), Some(60), "it was there since second 95");
+        assert_eq!(schedule.observe(at(60), 40), Some(10));
+        assert_eq!(schedule.observe(at(80), 50), Some(10));
+        assert_eq!(schedule.observe(at(95), 60), Some(20));
+        assert_eq!(schedule.observe(at(1000), 60), Some(60), "it was there since second 95");
     }
 
     #[test]
-    fn moments_are_bounded_however_often_it_looks() {
-        let mut schedule = Schedule::new(Retention::Age(Duration::from_secs(100)));
+    fn the_number_of_samples_is_bounded() {
+        let mut schedule = CompactionSchedule::new(Retention::Age(Duration::from_secs(100)));
         let mut compacted = 0;
         for round in 0..1_000_000u64 {
             let now = Time(round * 1_000_000);
-            let due = schedule.look(now, 1 + round as i64);
+            let due = schedule.observe(now, 1 + round as i64);
             assert!(
-                schedule.moments.len() <= MOMENTS as usize + 2,
+                schedule.samples.len() <= MAX_SAMPLES as usize + 2,
                 "{}",
-                schedule.moments.len()
+                schedule.samples.len()
             );
             if let Some(revision) = due {
                 compacted = revision;

@@ -64,13 +64,13 @@ pub(crate) fn open(
         // `Store::open` refuses an unfinished folder with a clear error.
         (DirectoryStatus::Something, _) | (DirectoryStatus::HalfMade, false) => {}
     }
-    let mut told = StoreSettings::default();
-    told.journal.sync_delay = settings.sync_delay;
-    told.alone = settings.introduced.is_none() && settings.genesis.members().len() == 1;
+    let mut store_settings = StoreSettings::default();
+    store_settings.journal.sync_delay = settings.sync_delay;
+    store_settings.alone = settings.introduced.is_none() && settings.genesis.members().len() == 1;
     if settings.keyspace.is_some() {
-        told.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
+        store_settings.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
-    let store = Store::open(dir, &identity, told, hooks, registry).map_err(|error| refusal(settings, &error))?;
+    let store = Store::open(dir, &identity, store_settings, hooks, registry).map_err(|error| open_failure(settings, &error))?;
     // This must come after the directory is created, so that the files in it belong to a node, and before the node
     // promises anything.
     settings
@@ -106,7 +106,7 @@ fn check_access(dir: &Path) -> Result<(), FatalError> {
 
 /// Builds the error for a store that cannot be opened. A keyspace's journal needs different recovery steps than the
 /// node's.
-fn refusal(settings: &Settings, error: &StoreError) -> FatalError {
+fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
     let found = match error {
         StoreError::Condemned { why, .. } => Some(why.as_str()),
         StoreError::Journal(OpenError::Damaged { what, .. }) => Some(what.as_str()),

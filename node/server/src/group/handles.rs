@@ -22,11 +22,11 @@ use super::state::LocalState;
 /// The handles through which the client API, the admin routes and the background threads use a group. They exist before
 /// the group runs, and stay valid when a snapshot replaces the state. Cheap to clone.
 #[derive(Clone)]
-pub struct Handles {
+pub struct GroupHandles {
     /// Submits requests to the core.
     pub requests: RequestHandle,
     /// Throttles and rate-limits client requests.
-    pub share: KeyspaceThrottle,
+    pub throttle: KeyspaceThrottle,
     /// Logs slow requests.
     pub slow_requests: Arc<SlowRequestLog>,
     /// Reads the applied state.
@@ -36,7 +36,7 @@ pub struct Handles {
     /// The watches.
     pub watches: WatchHandle,
     /// Gives access to the current state.
-    pub present: Arc<CurrentState>,
+    pub current_state: Arc<CurrentState>,
     /// Handles errors of the state.
     pub guard: StateErrorHandler,
     /// Counts the core's events, and records the last commit.
@@ -44,10 +44,10 @@ pub struct Handles {
     /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
     /// Becomes true when the state has caught up with what this node had applied before it started.
-    pub(super) restored: watch::Sender<bool>,
+    pub(super) replayed: watch::Sender<bool>,
 }
 
-impl Handles {
+impl GroupHandles {
     /// Creates the handles of a log that has `members` members. `shut` becomes true when clients must disconnect, and a
     /// message to `failed` stops the node. Must be called within the tokio runtime.
     #[must_use]
@@ -58,7 +58,7 @@ impl Handles {
         shut: watch::Receiver<bool>,
         failed: mpsc::Sender<String>,
         registry: &Registry,
-    ) -> Handles {
+    ) -> GroupHandles {
         let status = options::fixed_status(settings);
         let (requests, _inbox) = requests::open(clock, settings.limits.max_waiting_requests, status);
         let known = requests.clone();
@@ -68,11 +68,11 @@ impl Handles {
             None => members > 1,
         };
         let guard = StateErrorHandler::new(&settings.data_dir, has_peers, failed).of_keyspace(settings.keyspace_name());
-        let (present, swept) = (Arc::<CurrentState>::default(), watch::Sender::new(0));
-        let restored = watch::Sender::new(false);
+        let (current_state, swept) = (Arc::<CurrentState>::default(), watch::Sender::new(0));
+        let replayed = watch::Sender::new(false);
         let state = LocalState {
-            restored: restored.subscribe(),
-            present: present.clone(),
+            restored: replayed.subscribe(),
+            present: current_state.clone(),
             swept: swept.clone(),
             dir: settings.data_dir.clone(),
             guard: guard.clone(),
@@ -86,18 +86,18 @@ impl Handles {
             stopping: shut,
         };
         leases.table.set_status_source(requests.clone());
-        Handles {
+        GroupHandles {
             requests,
-            share: KeyspaceThrottle::new(registry),
+            throttle: KeyspaceThrottle::new(registry),
             slow_requests: Arc::new(SlowRequestLog::new(settings)),
             state: Arc::new(state),
             leases,
             watches: WatchHandle::new(WatchIntervals::new(&settings.timing)),
-            present,
+            current_state,
             guard,
             consensus: Arc::new(ConsensusMetrics::new(registry)),
             swept,
-            restored,
+            replayed,
         }
     }
 }

@@ -18,10 +18,10 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
 /// The name of the marker file in the log's directory.
-const MARK: &str = "LEASES";
+const MARKER_FILE: &str = "LEASES";
 
 /// How often the setting in the state is checked.
-const ROUND: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
     let usual = ReadLeaseOptions::default();
@@ -32,7 +32,7 @@ pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
         },
         farthest: settings.max_reader_round_trip,
         // If the file cannot be checked, assume that leases were granted.
-        has_lent: settings.data_dir.join(MARK).try_exists().unwrap_or(true),
+        has_lent: settings.data_dir.join(MARKER_FILE).try_exists().unwrap_or(true),
         ..usual
     }
 }
@@ -41,7 +41,7 @@ pub(super) fn options(settings: &Settings) -> ReadLeaseOptions {
 pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) {
     let mut told = None;
     let mut has_warned = false;
-    let mut rounds = interval(ROUND);
+    let mut rounds = interval(POLL_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
@@ -50,10 +50,10 @@ pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, co
             continue;
         }
         if told.is_none()
-            && let Err(error) = mark(&settings).await
+            && let Err(error) = write_marker(&settings).await
         {
             if !std::mem::replace(&mut has_warned, true) {
-                warn!(%error, file = MARK, "cannot write marker file, not granting read leases until it is written");
+                warn!(%error, file = MARKER_FILE, "cannot write marker file, not granting read leases until it is written");
             }
             continue;
         }
@@ -68,8 +68,8 @@ pub(super) async fn run(settings: Arc<Settings>, reader: Reader<RocksTables>, co
     }
 }
 
-async fn mark(settings: &Settings) -> std::io::Result<()> {
+async fn write_marker(settings: &Settings) -> std::io::Result<()> {
     let text = "This log has been read everywhere, so this node waits for its earlier leases when it starts. Written by the node.\n";
-    let folder = settings.data_dir.clone();
-    spawn_blocking(move || write_atomically(&folder, MARK, text)).await?
+    let directory = settings.data_dir.clone();
+    spawn_blocking(move || write_atomically(&directory, MARKER_FILE, text)).await?
 }

@@ -20,16 +20,16 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::block_in_place;
 use tracing::info;
 
-use super::run::Run;
-use super::{Handles, NodeParts, options};
+use super::run::GroupRun;
+use super::{GroupHandles, NodeParts, options};
 
 /// An open log: everything that its successive [`GroupRun`]s share.
-pub(super) struct Log {
+pub(super) struct OpenLog {
     pub(super) settings: Arc<Settings>,
     /// This node's number and the incarnation of its disk.
     pub(super) me: MemberId,
     pub(super) node: NodeParts,
-    pub(super) handles: Handles,
+    pub(super) handles: GroupHandles,
     pub(super) journal: Arc<Journal>,
     /// The channel from the journal to the current core.
     pub(super) core: CoreSender,
@@ -41,7 +41,7 @@ pub(super) struct Log {
     pub(super) space: watch::Receiver<DiskStatus>,
     /// The level of free disk space, for the core.
     pub(super) space_level: watch::Receiver<DiskSpace>,
-    pub(super) metrics: Metrics,
+    pub(super) metrics: LogMetrics,
     /// Becomes true when the group must stop.
     pub(super) halt: watch::Receiver<bool>,
     /// A message on this channel stops the node.
@@ -49,7 +49,7 @@ pub(super) struct Log {
 }
 
 /// The metrics of a log, which are registered once for all its runs.
-pub(super) struct Metrics {
+pub(super) struct LogMetrics {
     pub(super) watches: WatchMetrics,
     pub(super) sweeps: GcMetrics,
     pub(super) snapshots: SnapshotMetrics,
@@ -57,9 +57,9 @@ pub(super) struct Metrics {
     pub(super) writes: Histogram,
 }
 
-impl Metrics {
-    pub(super) fn new(registry: &Registry) -> Metrics {
-        Metrics {
+impl LogMetrics {
+    pub(super) fn new(registry: &Registry) -> LogMetrics {
+        LogMetrics {
             watches: WatchMetrics::new(registry),
             sweeps: GcMetrics::new(registry),
             snapshots: SnapshotMetrics::new(registry),
@@ -69,21 +69,21 @@ impl Metrics {
     }
 }
 
-impl Log {
+impl OpenLog {
     /// Serves the log until it must stop, and starts a new run after each snapshot installation. Flushes the state
     /// before it returns. After an error the node must stop.
-    pub(super) async fn serve(self, mut run: Run) -> Result<(), FatalError> {
+    pub(super) async fn serve(self, mut run: GroupRun) -> Result<(), FatalError> {
         loop {
-            let DriverExit { reason: ending, frames } = run.ended().await?;
+            let DriverExit { reason: ending, frames } = run.wait_for_driver().await?;
             let ExitReason::Install(slot) = ending.map_err(|error| FatalError(error.to_string()))? else {
-                return run.end(|| self.handles.present.close()).await.map(drop);
+                return run.shut_down(|| self.handles.current_state.close()).await.map(drop);
             };
             info!(%slot, "installing snapshot");
             let begun = Instant::now();
-            run.say_away();
-            let watches = run.end(|| self.handles.present.withdraw()).await?;
+            run.mark_state_unavailable();
+            let watches = run.shut_down(|| self.handles.current_state.withdraw()).await?;
             let (machine, recovered) = block_in_place(|| self.reopen())?;
-            run = Run::begin(&self, machine, recovered, frames, watches)?;
+            run = GroupRun::start(&self, machine, recovered, frames, watches)?;
             info!(took = ?begun.elapsed(), "resumed from installed snapshot");
         }
     }

@@ -34,7 +34,7 @@ mod state;
 mod sweeping;
 mod switch;
 
-pub use handles::Handles;
+pub use handles::GroupHandles;
 pub use node_parts::NodeParts;
 pub use running::Group;
-pub use switch::Switch;
+pub use switch::FrameRouter;

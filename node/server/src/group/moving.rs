@@ -16,7 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
 /// How often the home region is checked.
-const ROUND: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Updates the core's reluctance when the home region or this node's region changes. After a move, a leader outside the
 /// new home transfers leadership at once. Runs until the core stops.
@@ -28,7 +28,7 @@ pub(super) async fn run(
 ) {
     let mut home = settings.home(&reader.keyspaces().home).to_owned();
     let mut reluctance = settings.reluctance_at(&home);
-    let mut rounds = interval(ROUND);
+    let mut rounds = interval(POLL_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         rounds.tick().await;
@@ -43,9 +43,9 @@ pub(super) async fn run(
         }
         if now != home {
             now.clone_into(&mut home);
-            hand_over(&requests, &home).await;
-        } else if is_homeless(&status, &home) {
-            settle_here(&settings, &reader, &requests).await;
+            transfer_to_home(&requests, &home).await;
+        } else if home_has_no_members(&status, &home) {
+            reassign_home(&settings, &reader, &requests).await;
         }
     }
 }
@@ -56,7 +56,7 @@ fn region_of(status: &NodeStatus) -> &str {
 }
 
 /// Returns whether this node leads a log whose home region no longer has any member.
-fn is_homeless(status: &NodeStatus, home: &str) -> bool {
+fn home_has_no_members(status: &NodeStatus, home: &str) -> bool {
     let mut members = status
         .configurations
         .iter()
@@ -66,20 +66,20 @@ fn is_homeless(status: &NodeStatus, home: &str) -> bool {
 
 /// Replaces a home region that has no members. A keyspace gets the leader's region, and `default` gets none, as at the
 /// beginning. A failure is retried in the next iteration.
-async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests: &RequestHandle) {
-    let patience = settings.timing.request_timeout;
+async fn reassign_home(settings: &Settings, reader: &Reader<RocksTables>, requests: &RequestHandle) {
+    let timeout = settings.timing.request_timeout;
     // Read the latest state, because an administrator may just have moved the keyspace.
-    let is_current = requests.read_barrier(patience).await.is_ok();
+    let is_current = requests.read_barrier(timeout).await.is_ok();
     let (status, known) = (requests.status(), reader.keyspaces());
     let left = settings.home(&known.home);
-    if !is_current || !is_homeless(&status, left) {
+    if !is_current || !home_has_no_members(&status, left) {
         return;
     }
     let region = settings.keyspace.as_ref().map_or("", |_| region_of(&status));
     let change = Command::Keyspace(KeyspaceChange::Home {
         region: region.to_owned(),
     });
-    if requests.propose(change.encode(), patience).await.is_ok() {
+    if requests.propose(change.encode(), timeout).await.is_ok() {
         warn!(
             left,
             home = region,
@@ -89,7 +89,7 @@ async fn settle_here(settings: &Settings, reader: &Reader<RocksTables>, requests
 }
 
 /// If this node leads from outside `home`, transfers leadership to the nearest voter there.
-async fn hand_over(requests: &RequestHandle, home: &str) {
+async fn transfer_to_home(requests: &RequestHandle, home: &str) {
     let status = requests.status();
     if status.role != Role::Leader || region_of(&status) == home {
         return;
@@ -104,8 +104,8 @@ async fn hand_over(requests: &RequestHandle, home: &str) {
     for member in able {
         match requests.transfer_leadership(Some(NodeId(member.node)), TRANSFER_TIMEOUT).await {
             Ok(to) => return info!(%to, home, "leadership transferred to new home region"),
-            Err(stayed) => {
-                warn!(to = member.node, home, reason = %stayed, "leadership transfer to new home region failed")
+            Err(error) => {
+                warn!(to = member.node, home, reason = %error, "leadership transfer to new home region failed")
             }
         }
     }

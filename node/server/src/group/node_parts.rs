@@ -9,7 +9,7 @@ use quorum::NodeId;
 use tokio::sync::watch;
 use transport::Transport;
 
-use super::Switch;
+use super::FrameRouter;
 
 /// The parts that exist once per node and are shared by all its logs. Cheap to clone.
 #[derive(Clone)]
@@ -19,15 +19,15 @@ pub struct NodeParts {
     /// The connections to peers.
     pub transport: Transport,
     /// The peers of all logs.
-    pub neighbours: NodePeers,
+    pub peers: NodePeers,
     /// The wire versions of the peers.
-    pub builds: PeerVersions,
+    pub peer_versions: PeerVersions,
     /// Routes frames from peers to their logs.
-    pub switch: Switch,
+    pub frame_router: FrameRouter,
     /// Whether the node is being drained.
     pub draining: watch::Receiver<bool>,
     /// The nodes in maintenance.
-    pub on_leave: watch::Receiver<BTreeSet<NodeId>>,
+    pub in_maintenance: watch::Receiver<BTreeSet<NodeId>>,
     /// Becomes true when clients must disconnect.
     pub shut: watch::Receiver<bool>,
     /// Becomes true when the node is about to stop.

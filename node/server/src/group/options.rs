@@ -18,7 +18,7 @@ const BACKLOG_BYTES: (usize, usize) = (128 << 20, 512 << 20);
 const TRIM_BYTES: u64 = 4 << 20;
 
 /// Returns a random number, which for all practical purposes is unique among processes.
-pub(crate) fn draw() -> u64 {
+pub(crate) fn random_u64() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::space::suffices;
+use super::space::has_enough_space;
 
 /// How often a node with a full disk checks whether a quorum needs it.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -33,7 +33,7 @@ pub(super) async fn run(
         let is_full = measured == DiskSpace::Exhausted;
         let used_reserve = uses_reserve;
         uses_reserve = is_full
-            && suffices(disk.free_bytes, disk.reserve_bytes / 2, used_reserve)
+            && has_enough_space(disk.free_bytes, disk.reserve_bytes / 2, used_reserve)
             && is_needed(&requests.status(), used_reserve);
         match (used_reserve, uses_reserve) {
             (false, true) => warn!(

@@ -12,16 +12,16 @@ use paxos::{RecoveredState, Slot};
 use storage::journal::last_without_gap;
 use tokio::time::{sleep, timeout};
 
-use super::Handles;
+use super::GroupHandles;
 
 /// How often the applied slot is checked.
-const NAP: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The delay before retrying after a leader has failed to confirm the state.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Signals on `handles` when the state has been replayed from `recovered`. Waits for a leader for at most `leader_timeout`.
-pub(super) fn run(handles: Handles, recovered: &RecoveredState, patience: Duration) -> impl Future<Output = ()> + use<> {
+pub(super) fn run(handles: GroupHandles, recovered: &RecoveredState, leader_timeout: Duration) -> impl Future<Output = ()> + use<> {
     // A lost state must be fetched as a snapshot, which takes long. Reads are rejected meanwhile, and other calls need
     // not wait.
     let is_lost = recovered.applied < recovered.trimmed;
@@ -29,25 +29,25 @@ pub(super) fn run(handles: Handles, recovered: &RecoveredState, patience: Durati
     async move {
         if let Some((chosen, voted)) = slots {
             let confirmed = async {
-                while handles.requests.read_barrier(patience).await.is_err() {
-                    sleep(AGAIN).await;
+                while handles.requests.read_barrier(leader_timeout).await.is_err() {
+                    sleep(RETRY_DELAY).await;
                 }
             };
             if voted > chosen {
                 tokio::select! {
-                    () = applied(&handles.present, voted) => {}
-                    _ = timeout(patience, confirmed) => {}
+                    () = wait_until_applied(&handles.current_state, voted) => {}
+                    _ = timeout(leader_timeout, confirmed) => {}
                 }
             }
-            applied(&handles.present, chosen).await;
+            wait_until_applied(&handles.current_state, chosen).await;
         }
         handles.requests.wait_for_status(|status| status.recovered).await;
-        handles.restored.send_replace(true);
+        handles.replayed.send_replace(true);
     }
 }
 
-async fn applied(present: &CurrentState, slot: Slot) {
+async fn wait_until_applied(present: &CurrentState, slot: Slot) {
     while present.applied() < slot {
-        sleep(NAP).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

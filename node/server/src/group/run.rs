@@ -25,41 +25,41 @@ use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tracing::{Instrument, info, warn};
 use transport::InboundFrames;
 
-use super::janitor::Janitor;
-use super::log::Log;
-use super::sweeping::Sweeping;
+use super::janitor::StateFlusher;
+use super::log::OpenLog;
+use super::sweeping::GcHandle;
 use super::{canary, clock_difference, compacting, janitor, lending, moving, options, reserve, restoring, sweeping};
 
 /// The capacity of the channel from the helper threads to the core. They block when it is full.
-const NEWS: usize = 4096;
+const CORE_CHANNEL_CAPACITY: usize = 4096;
 
 /// Timeout for readers to release the state. Normally they do so within milliseconds.
-const STRAGGLERS: Duration = Duration::from_secs(30);
+const READER_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct Run {
+pub(super) struct GroupRun {
     driver: JoinHandle<DriverExit>,
     /// The background tasks of this run.
-    errands: JoinSet<()>,
+    tasks: JoinSet<()>,
     waiters: Arc<PendingRequests>,
     status: watch::Sender<Arc<NodeStatus>>,
-    janitor: Janitor,
-    sweeping: Sweeping,
+    state_flusher: StateFlusher,
+    gc: GcHandle,
     dispatcher: WatchDispatcher,
     /// The last handle to the state.
     reader: Reader<RocksTables>,
 }
 
-impl Run {
+impl GroupRun {
     /// Starts a run. `frames` delivers the frames from peers, including those that arrived earlier. `watches` are the
     /// watches that the previous run left open.
-    pub(super) fn begin(
-        log: &Log,
+    pub(super) fn start(
+        log: &OpenLog,
         mut machine: StateMachine<RocksTables>,
         mut recovered: RecoveredState,
         frames: mpsc::Receiver<InboundFrames>,
         watches: OpenWatches,
-    ) -> Result<Run, FatalError> {
-        let Log {
+    ) -> Result<GroupRun, FatalError> {
+        let OpenLog {
             settings,
             node,
             handles,
@@ -74,7 +74,7 @@ impl Run {
         let sweeper = machine.garbage_collector();
         let sweeper =
             sweeper.map_err(|error| FatalError(handles.guard.condemn_if_damaged("cannot start garbage collection", &error)))?;
-        handles.present.set(reader.clone(), recovered.chosen);
+        handles.current_state.set(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.table.reset(machine.leases());
         let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
@@ -82,14 +82,14 @@ impl Run {
         let mut replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
             recovered,
-            options::draw(),
+            options::random_u64(),
             clock.now(),
         );
         if let Some(parts) = clock_difference::load(settings) {
             replica.assume_clock_difference(parts);
         }
         let (clock_difference, differences) = watch::channel(replica.clock_difference());
-        let (core, news) = mpsc::channel::<Input>(NEWS);
+        let (core, news) = mpsc::channel::<Input>(CORE_CHANNEL_CAPACITY);
         log.core.connect(core.clone());
         let RequestInbox {
             inputs,
@@ -112,20 +112,20 @@ impl Run {
             },
         )
         .map_err(during("cannot start the applier"))?;
-        let janitor = janitor::start(me.node, reader.clone(), flusher, core.clone(), handles.guard.clone())?;
+        let state_flusher = janitor::start(me.node, reader.clone(), flusher, core.clone(), handles.guard.clone())?;
         let sweeps = log.metrics.sweeps.clone();
-        let sweeping = sweeping::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
-        let (snapshots, progress) = copies(log, boot, reader.clone(), core.clone())?;
-        let mut errands = errands(log, reader.clone(), core.clone());
-        errands.spawn(restoring);
-        errands.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
+        let gc = sweeping::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
+        let (snapshots, progress) = start_snapshots(log, boot, reader.clone(), core.clone())?;
+        let mut tasks = tasks(log, reader.clone(), core.clone());
+        tasks.spawn(restoring);
+        tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
             peers: LogPeers::new(
                 settings.cluster_id(),
                 me,
                 settings.dial.clone(),
-                node.neighbours.clone(),
+                node.peers.clone(),
             ),
             replica,
             journal: log.journal.clone(),
@@ -137,7 +137,7 @@ impl Run {
             internal_inputs: news,
             core,
             requests: inputs,
-            throttle: handles.share.clone(),
+            throttle: handles.throttle.clone(),
             waiters: waiters.clone(),
             leases: handles.leases.table.clone(),
             vote_checks: VoteChecks::default(),
@@ -151,8 +151,8 @@ impl Run {
                 scrub: log.scrub.clone(),
                 space: log.space.clone(),
                 draining: node.draining.clone(),
-                in_maintenance: node.on_leave.clone(),
-                peer_versions: node.builds.clone(),
+                in_maintenance: node.in_maintenance.clone(),
+                peer_versions: node.peer_versions.clone(),
                 settings: settings.clone(),
             },
             metrics: handles.consensus.clone(),
@@ -163,27 +163,27 @@ impl Run {
             snapshots,
         };
         driver.peers.sync_with_core(&driver.replica, &node.transport);
-        Ok(Run {
+        Ok(GroupRun {
             driver: tokio::spawn(driver.run(log.halt.clone()).in_current_span()),
-            errands,
+            tasks,
             waiters,
             status,
-            janitor,
-            sweeping,
+            state_flusher,
+            gc,
             dispatcher,
             reader,
         })
     }
 
     /// Resolves when the driver has exited.
-    pub(super) async fn ended(&mut self) -> Result<DriverExit, FatalError> {
+    pub(super) async fn wait_for_driver(&mut self) -> Result<DriverExit, FatalError> {
         (&mut self.driver)
             .await
             .map_err(during("the driver exited unexpectedly"))
     }
 
     /// Marks the status as not recovered while the state is being replaced.
-    pub(super) fn say_away(&self) {
+    pub(super) fn mark_state_unavailable(&self) {
         self.status.send_modify(|status| {
             let status = Arc::make_mut(status);
             status.recovered = false;
@@ -193,13 +193,13 @@ impl Run {
 
     /// Stops the remaining parts after the driver has exited. Calls `withdraw_state` to stop client reads, then closes
     /// the state. Returns the watches, which stay open.
-    pub(super) async fn end(mut self, part: impl FnOnce()) -> Result<OpenWatches, FatalError> {
-        self.errands.shutdown().await;
+    pub(super) async fn shut_down(mut self, withdraw_state: impl FnOnce()) -> Result<OpenWatches, FatalError> {
+        self.tasks.shutdown().await;
         self.waiters.close();
         block_in_place(|| {
-            drop((self.janitor, self.sweeping));
+            drop((self.state_flusher, self.gc));
             let watches = self.dispatcher.detach();
-            part();
+            withdraw_state();
             close(self.reader)?;
             Ok(watches)
         })
@@ -209,7 +209,7 @@ impl Run {
 /// Starts a new process on the store, and updates `recovered` with what the previous process had applied. Returns the
 /// new process number and its applied mark.
 fn begin_process(
-    log: &Log,
+    log: &OpenLog,
     machine: &StateMachine<RocksTables>,
     recovered: &mut RecoveredState,
 ) -> Result<(u64, Option<AppliedMark>), FatalError> {
@@ -229,7 +229,7 @@ fn begin_process(
 fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
     let begun = Instant::now();
     while !reader.is_last() {
-        if begun.elapsed() > STRAGGLERS {
+        if begun.elapsed() > READER_RELEASE_TIMEOUT {
             return Err(FatalError(
                 "a reader does not release the state, so a peer's snapshot cannot replace it: restart the node, which then installs the snapshot"
                     .to_owned(),
@@ -242,7 +242,7 @@ fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
 }
 
 /// Starts the thread that sends events to watches.
-fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<WatchDispatcher, FatalError> {
+fn dispatcher(log: &OpenLog, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<WatchDispatcher, FatalError> {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.report("cannot read events for watches", error);
@@ -251,8 +251,8 @@ fn dispatcher(log: &Log, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -
 }
 
 /// Starts the threads that serve and fetch snapshots. Also returns the progress of incoming snapshots.
-fn copies(
-    log: &Log,
+fn start_snapshots(
+    log: &OpenLog,
     boot: u64,
     reader: Reader<RocksTables>,
     driver: mpsc::Sender<Input>,
@@ -281,53 +281,53 @@ fn copies(
 }
 
 /// Starts the group's background tasks, such as automatic compaction, lease expiry and the canary.
-fn errands(log: &Log, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) -> JoinSet<()> {
-    let Log { node, handles, .. } = log;
+fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) -> JoinSet<()> {
+    let OpenLog { node, handles, .. } = log;
     let (settings, requests, stopping) = (&log.settings, &handles.requests, &node.stopping);
-    let patience = settings.timing.request_timeout;
-    let mut errands = JoinSet::new();
+    let timeout = settings.timing.request_timeout;
+    let mut tasks = JoinSet::new();
     let reserve = reserve::run(
         log.space_level.clone(),
         log.space.clone(),
         requests.clone(),
         core.clone(),
     );
-    errands.spawn(reserve.in_current_span());
-    errands.spawn(tell_leaves(node.on_leave.clone(), core.clone()));
-    errands.spawn(lending::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
+    tasks.spawn(reserve.in_current_span());
+    tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
+    tasks.spawn(lending::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
     let moving = moving::run(settings.clone(), reader.clone(), requests.clone(), core);
-    errands.spawn(moving.in_current_span());
+    tasks.spawn(moving.in_current_span());
     let compacting = compacting::run(
         settings.compaction,
         node.clock,
         reader,
         requests.clone(),
-        handles.share.clone(),
-        patience,
+        handles.throttle.clone(),
+        timeout,
         stopping.clone(),
     );
-    errands.spawn(compacting.in_current_span());
+    tasks.spawn(compacting.in_current_span());
     let expiring = leases::expire(
         handles.leases.table.clone(),
         requests.clone(),
-        patience,
+        timeout,
         stopping.clone(),
     );
-    errands.spawn(expiring.in_current_span());
+    tasks.spawn(expiring.in_current_span());
     let canary = canary::run(
         settings.canary,
-        patience,
+        timeout,
         settings.limits.ready_lag,
         requests.clone(),
         log.metrics.canary.clone(),
         stopping.clone(),
     );
-    errands.spawn(canary.in_current_span());
-    errands
+    tasks.spawn(canary.in_current_span());
+    tasks
 }
 
 /// V6: keeps the core informed of the nodes in maintenance.
-async fn tell_leaves(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc::Sender<Input>) {
+async fn forward_maintenance(mut on_leave: watch::Receiver<BTreeSet<NodeId>>, core: mpsc::Sender<Input>) {
     loop {
         let nodes = on_leave.borrow_and_update().iter().copied().collect();
         if core.send(Input::OnLeave(nodes)).await.is_err() || on_leave.changed().await.is_err() {

@@ -19,30 +19,30 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, block_in_place};
 use tracing::{Instrument, warn};
 
-use super::log::{Log, Metrics};
-use super::run::Run;
-use super::space::{self, Watchman};
-use super::{Handles, NodeParts, Switch, disk};
+use super::log::{OpenLog, LogMetrics};
+use super::run::GroupRun;
+use super::space::{self, SpaceMonitor};
+use super::{GroupHandles, NodeParts, FrameRouter, disk};
 
 /// How long a stopping group may take to flush its state. Whatever is not flushed is replayed at the next start.
-const CLOSING: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running log. It runs until it is stopped or fails.
 pub struct Group {
     /// The handles for the client API and the admin routes.
-    pub handles: Handles,
+    pub handles: GroupHandles,
     log: ClusterId,
-    switch: Switch,
+    switch: FrameRouter,
     runs: JoinHandle<Result<(), FatalError>>,
     halt: watch::Sender<bool>,
     failures: mpsc::Receiver<String>,
     /// The threads that check the disk. They are stopped after the last run.
-    caretakers: (ScrubHandle, Watchman),
+    disk_checkers: (ScrubHandle, SpaceMonitor),
 }
 
 impl Group {
     /// Starts the group on the store that `open` returns. Must be called within the tokio runtime.
-    pub fn begin(
+    pub fn start(
         node: NodeParts,
         settings: Arc<Settings>,
         me: MemberId,
@@ -59,19 +59,19 @@ impl Group {
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
         let members = newest.unwrap_or(&settings.genesis).members().len();
         let shut = node.shut.clone();
-        let handles = Handles::new(&settings, node.clock, members, shut, failed.clone(), registry);
+        let handles = GroupHandles::new(&settings, node.clock, members, shut, failed.clone(), registry);
         if settings.limits.fair_scheduling {
-            node.neighbours.shares.join(settings.cluster_id(), &handles.share);
+            node.peers.shares.join(settings.cluster_id(), &handles.throttle);
         }
         let (sender, space) = watch::channel(DiskStatus::default());
         let (levels, space_level) = watch::channel(DiskSpace::Ample);
-        let watchman = watchman(&settings, &handles, sender, levels)?;
+        let space_monitor = space_monitor(&settings, &handles, sender, levels)?;
         let journal = Arc::new(store.journal);
         let journal_guard =
             JournalErrorHandler::new(me.node, &settings.data_dir, failed.clone()).of_keyspace(settings.keyspace_name());
         let scrubbed = Arc::<ScrubProgress>::default();
         let (halt, halting) = watch::channel(false);
-        let log = Log {
+        let log = OpenLog {
             settings: settings.clone(),
             me,
             node: node.clone(),
@@ -82,19 +82,19 @@ impl Group {
             scrub: scrubbed.clone(),
             space,
             space_level,
-            metrics: Metrics::new(registry),
+            metrics: LogMetrics::new(registry),
             halt: halting,
             failed,
         };
         let id = settings.cluster_id();
-        let frames = node.switch.connect(id);
-        let run = Run::begin(&log, store.machine, store.recovered, frames, OpenWatches::default())?;
+        let frames = node.frame_router.connect(id);
+        let run = GroupRun::start(&log, store.machine, store.recovered, frames, OpenWatches::default())?;
         let scrub_metrics = ScrubMetrics::new(registry);
         let faults = scrub_metrics.faults.with_label_values(&["state"]);
         faults.inc_by(u64::from(was_damaged));
         let scrub = ScrubHandle::start(scrub::ScrubContext {
             journal,
-            state: handles.present.clone(),
+            state: handles.current_state.clone(),
             journal_guard,
             guard: handles.guard.clone(),
             settings: settings.scrub.clone(),
@@ -105,11 +105,11 @@ impl Group {
         Ok(Group {
             handles,
             log: id,
-            switch: node.switch,
+            switch: node.frame_router,
             runs: tokio::spawn(log.serve(run).in_current_span()),
             halt,
             failures,
-            caretakers: (scrub, watchman),
+            disk_checkers: (scrub, space_monitor),
         })
     }
 
@@ -120,10 +120,10 @@ impl Group {
     }
 
     /// Resolves when the group stops on its own, with an error if it has failed.
-    pub async fn ended(&mut self) -> Result<(), FatalError> {
+    pub async fn wait(&mut self) -> Result<(), FatalError> {
         tokio::select! {
             Some(reason) = self.failures.recv() => Err(FatalError(reason)),
-            ended = &mut self.runs => match ended {
+            wait = &mut self.runs => match wait {
                 Ok(Ok(())) => Ok(()),
                 Ok(Err(failure)) => Err(self.failures.try_recv().map_or(failure, FatalError)),
                 Err(panic) => Err(FatalError(format!("the group exited unexpectedly: {panic}"))),
@@ -132,27 +132,27 @@ impl Group {
     }
 
     /// Stops the log and waits until its state is flushed. A failed log is not waited for (A5).
-    pub async fn end(self, failed: bool) {
+    pub async fn stop(self, failed: bool) {
         self.halt.send_replace(true);
         if !failed && !self.runs.is_finished() {
-            match tokio::time::timeout(CLOSING, self.runs).await {
+            match tokio::time::timeout(CLOSE_TIMEOUT, self.runs).await {
                 Ok(Ok(Err(failure))) => warn!(%failure, "failed to close the state cleanly"),
                 Ok(_) => {}
                 Err(_elapsed) => warn!("timed out flushing the state, stopping anyway"),
             }
         }
         self.switch.disconnect(self.log);
-        block_in_place(|| drop(self.caretakers));
+        block_in_place(|| drop(self.disk_checkers));
     }
 }
 
-fn watchman(
+fn space_monitor(
     settings: &Settings,
-    handles: &Handles,
+    handles: &GroupHandles,
     space: watch::Sender<DiskStatus>,
     levels: watch::Sender<DiskSpace>,
-) -> Result<Watchman, FatalError> {
-    let (present, guard) = (handles.present.clone(), handles.guard.clone());
+) -> Result<SpaceMonitor, FatalError> {
+    let (present, guard) = (handles.current_state.clone(), handles.guard.clone());
     let sound = move || {
         let sound = present.check_health();
         let sound = sound.inspect_err(|error| guard.report("a background write of the state failed", error));

@@ -21,16 +21,16 @@ use tokio::sync::watch;
 use tracing::{error, info, warn};
 
 /// How often the free space is checked while there is plenty.
-const CALM: Duration = Duration::from_secs(1);
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How often it is checked when space is low. A busy node writes several hundred megabytes per second.
-const TENSE: Duration = Duration::from_millis(50);
+const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The free space, in multiples of the reserve, above which the slow interval applies.
-const CALM_RESERVES: u64 = 4;
+const SLOW_POLL_RESERVES: u64 = 4;
 /// The free space, in multiples of the reserve, above which log entries may be retained for other nodes.
 const AMPLE_RESERVES: u64 = 2;
 
 /// The handle of the monitor thread. Dropping it stops the thread.
-pub(super) struct Watchman {
+pub(super) struct SpaceMonitor {
     _worker: Worker,
 }
 
@@ -41,50 +41,50 @@ pub(super) fn start(
     dir: &Path,
     reserve: u64,
     space: watch::Sender<DiskStatus>,
-    told: impl Fn(DiskSpace) -> bool + Send + 'static,
-    sound: impl Fn() -> bool + Send + 'static,
-) -> Result<Watchman, FatalError> {
-    let mut watch = Watch {
+    on_change: impl Fn(DiskSpace) -> bool + Send + 'static,
+    is_healthy: impl Fn() -> bool + Send + 'static,
+) -> Result<SpaceMonitor, FatalError> {
+    let mut watch = SpaceChecker {
         dir: dir.to_owned(),
         reserve,
         space,
         unreadable: false,
     };
-    let mut level = watch.look(DiskSpace::Ample);
+    let mut level = watch.check(DiskSpace::Ample);
     let work = move |stopped: &Receiver<()>| {
-        if level != DiskSpace::Ample && !told(level) {
+        if level != DiskSpace::Ample && !on_change(level) {
             return;
         }
-        while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(watch.pause()) {
-            let now = watch.look(level);
-            if (now != level && !told(now)) || !sound() {
+        while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(watch.poll_interval()) {
+            let now = watch.check(level);
+            if (now != level && !on_change(now)) || !is_healthy() {
                 return;
             }
             level = now;
         }
     };
     let worker = Worker::start("space", work).map_err(during("cannot start the disk space monitor"))?;
-    Ok(Watchman { _worker: worker })
+    Ok(SpaceMonitor { _worker: worker })
 }
 
-struct Watch {
+struct SpaceChecker {
     dir: PathBuf,
     reserve: u64,
     space: watch::Sender<DiskStatus>,
     unreadable: bool,
 }
 
-impl Watch {
-    fn pause(&self) -> Duration {
-        if self.space.borrow().free_bytes > self.reserve.saturating_mul(CALM_RESERVES) {
-            CALM
+impl SpaceChecker {
+    fn poll_interval(&self) -> Duration {
+        if self.space.borrow().free_bytes > self.reserve.saturating_mul(SLOW_POLL_RESERVES) {
+            SLOW_POLL_INTERVAL
         } else {
-            TENSE
+            FAST_POLL_INTERVAL
         }
     }
 
     /// Reads the free space, publishes it, and returns its level. The previous level `before` provides hysteresis.
-    fn look(&mut self, before: DiskSpace) -> DiskSpace {
+    fn check(&mut self, before: DiskSpace) -> DiskSpace {
         let (free, total) = match free_and_total(&self.dir) {
             Ok(bytes) => bytes,
             Err(reason) => {
@@ -96,7 +96,7 @@ impl Watch {
             }
         };
         self.unreadable = false;
-        let now = judge(free, self.reserve, before);
+        let now = classify(free, self.reserve, before);
         let (enough, enough_before) = (now != DiskSpace::Exhausted, before != DiskSpace::Exhausted);
         self.space.send_replace(DiskStatus {
             free_bytes: free,
@@ -118,10 +118,10 @@ impl Watch {
 }
 
 /// Returns the level of free space: exhausted below the reserve, and scarce below [`AMPLE_RESERVES`] times the reserve.
-fn judge(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
-    if !suffices(free, reserve, before != DiskSpace::Exhausted) {
+fn classify(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
+    if !has_enough_space(free, reserve, before != DiskSpace::Exhausted) {
         DiskSpace::Exhausted
-    } else if !suffices(free, reserve.saturating_mul(AMPLE_RESERVES), before == DiskSpace::Ample) {
+    } else if !has_enough_space(free, reserve.saturating_mul(AMPLE_RESERVES), before == DiskSpace::Ample) {
         DiskSpace::Scarce
     } else {
         DiskSpace::Ample
@@ -130,7 +130,7 @@ fn judge(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
 
 /// Returns whether at least `least` bytes are free. If they were not `before`, an eighth more is required, so that the
 /// result does not flap.
-pub(super) fn suffices(free: u64, least: u64, before: bool) -> bool {
+pub(super) fn has_enough_space(free: u64, least: u64, before: bool) -> bool {
     free >= if before { least } else { least.saturating_add(least / 8) }
 }
 
@@ -142,12 +142,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_there_is_does_not_flutter() {
+    fn the_level_has_hysteresis() {
         use DiskSpace::{Ample, Exhausted, Scarce};
         let free = [2000, 1600, 1599, 1799, 1800, 800, 799, 800, 899, 900, 799, 1800];
         let mut level = Ample;
         let seen = free.map(|free| {
-            level = judge(free, 800, level);
+            level = classify(free, 800, level);
             level
         });
         assert_eq!(
@@ -159,18 +159,18 @@ mod tests {
     }
 
     #[test]
-    fn a_real_disk_is_asked_at_once() {
+    fn the_disk_is_checked_at_the_start() {
         let dir = tempfile::tempdir().expect("a folder");
         for (reserve, enough) in [(1, true), (1 << 60, false)] {
             let (sender, space) = watch::channel(DiskStatus::default());
             let said = Arc::new(AtomicU64::new(0));
             let count = Arc::clone(&said);
-            let told = move |level: DiskSpace| {
+            let on_change = move |level: DiskSpace| {
                 assert_eq!(level, DiskSpace::Exhausted);
                 count.fetch_add(1, Ordering::Relaxed);
                 true
             };
-            drop(start(dir.path(), reserve, sender, told, || true).expect("a thread"));
+            drop(start(dir.path(), reserve, sender, on_change, || true).expect("a thread"));
             let seen = *space.borrow();
             assert_eq!(seen.enough, enough, "{seen:?}");
             assert!(seen.free_bytes > 1 && seen.total_bytes >= seen.free_bytes, "{seen:?}");

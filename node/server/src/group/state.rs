@@ -20,7 +20,7 @@ use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 
 /// How often a backup piece is offered again to a slow client.
-const NAP: Duration = Duration::from_millis(2);
+const SEND_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
 pub(super) struct LocalState {
@@ -53,12 +53,12 @@ impl LocalState {
                 Err(ReadError::Refused(error)) => Err(StateReadError::InvalidRevision(error)),
                 Err(ReadError::Failed(TablesError::Unwanted)) => Ok(None),
                 Err(ReadError::Failed(TablesError::Closing)) => continue,
-                Err(ReadError::Failed(error)) => Err(self.unread(&error)),
+                Err(ReadError::Failed(error)) => Err(self.handle_read_error(&error)),
             };
         }
     }
 
-    fn unread(&self, error: &TablesError) -> StateReadError {
+    fn handle_read_error(&self, error: &TablesError) -> StateReadError {
         if *error != TablesError::Closing {
             self.guard.report("cannot read the state for a client", error);
         }
@@ -85,7 +85,7 @@ impl LocalState {
                     return Err(TablesError::Closing);
                 }
                 offer = again;
-                std::thread::sleep(NAP);
+                std::thread::sleep(SEND_RETRY_INTERVAL);
             }
             number += 1;
         }
@@ -157,13 +157,13 @@ impl AppliedState for LocalState {
             work.join()
         });
         match read {
-            Ok(read) => read.map_err(|error| self.unread(&error)),
+            Ok(read) => read.map_err(|error| self.handle_read_error(&error)),
             // A panic has already aborted the process.
             Err(_panic) => Err(StateReadError::Stopping),
         }
     }
 
-    fn folder(&self) -> &Path {
+    fn directory(&self) -> &Path {
         &self.dir
     }
 

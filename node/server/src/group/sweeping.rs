@@ -16,21 +16,21 @@ use tokio::sync::watch;
 use tracing::{debug, info};
 
 /// The bounds of the interval at which the collector checks for work. The interval grows while there is none.
-const ROUND: Duration = Duration::from_millis(100);
-const LONGEST_ROUND: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after a step, as a multiple of the step's duration. Applying and reading have priority.
-const REST: u32 = 2;
+const PAUSE_FACTOR: u32 = 2;
 
 /// The handle of the collector thread. Dropping it lets the thread finish its step; the next start resumes from there.
-pub(super) struct Sweeping {
+pub(super) struct GcHandle {
     _worker: Worker,
     /// The thread that counts keys.
-    _surveyor: Worker,
+    _key_counter: Worker,
 }
 
 /// The state of the collector thread.
-struct SweepThread {
+struct GcThread {
     sweeper: GarbageCollector<RocksTables>,
     /// Publishes the revision up to which the collection is complete.
     swept: watch::Sender<i64>,
@@ -44,21 +44,21 @@ pub(super) fn start(
     swept: watch::Sender<i64>,
     metrics: GcMetrics,
     guard: StateErrorHandler,
-) -> Result<Sweeping, FatalError> {
+) -> Result<GcHandle, FatalError> {
     let surveyor = surveying::start(sweeper.key_counter(), guard.clone())?;
-    let mut work = SweepThread {
+    let mut work = GcThread {
         sweeper,
         swept,
         metrics,
         begun: None,
     };
     let run = move |stopped: &Receiver<()>| {
-        let mut rest = ROUND;
+        let mut rest = MIN_POLL_INTERVAL;
         while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
             let begin = Instant::now();
-            rest = match work.stride() {
-                Ok(true) => begin.elapsed() * REST,
-                Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
+            rest = match work.run_step() {
+                Ok(true) => begin.elapsed() * PAUSE_FACTOR,
+                Ok(false) => (rest * 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL),
                 Err(error) => {
                     guard.report("garbage collection failed", &error);
                     return;
@@ -67,15 +67,15 @@ pub(super) fn start(
         }
     };
     let worker = Worker::start("sweeper", run).map_err(during("cannot start the garbage collector"))?;
-    Ok(Sweeping {
+    Ok(GcHandle {
         _worker: worker,
-        _surveyor: surveyor,
+        _key_counter: surveyor,
     })
 }
 
-impl SweepThread {
+impl GcThread {
     /// Runs one step, and returns whether there was any work.
-    fn stride(&mut self) -> Result<bool, TablesError> {
+    fn run_step(&mut self) -> Result<bool, TablesError> {
         let collected = self.sweeper.collect()?;
         let Some(swept) = self.sweeper.step(GcLimits::default())? else {
             return Ok(collected);

@@ -12,21 +12,21 @@ use tracing::debug;
 use transport::{InboundFrames, FrameSink};
 
 /// The maximum number of frame batches queued for one core.
-const FRAMES: usize = 4096;
+const QUEUE_CAPACITY: usize = 4096;
 
 /// How long the frames of all logs wait for a log whose queue is full. After that, this log's frames are dropped. Peers
 /// retransmit values and promises (N2, N3), but the outcome of a forwarded command becomes unknown.
-const PATIENCE: Duration = Duration::from_millis(100);
+const QUEUE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Routes incoming frames to the logs of this node. Clones share the same routes.
 #[derive(Clone, Default)]
-pub struct Switch(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>>>);
+pub struct FrameRouter(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>>>);
 
-impl Switch {
+impl FrameRouter {
     /// Registers a log, and returns the receiver of its frames.
     #[must_use]
     pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<InboundFrames> {
-        let (sender, frames) = mpsc::channel(FRAMES);
+        let (sender, frames) = mpsc::channel(QUEUE_CAPACITY);
         self.logs_mut().insert(log, sender);
         frames
     }
@@ -52,7 +52,7 @@ impl Switch {
     }
 }
 
-impl FrameSink for Switch {
+impl FrameSink for FrameRouter {
     async fn deliver(&self, inbound: InboundFrames) -> bool {
         if let Some(only) = self.only() {
             // Apply backpressure to the peers while the queue is full, because no other log can be delayed by it.
@@ -68,7 +68,7 @@ impl FrameSink for Switch {
         for (log, frames) in sorted {
             let Some(sender) = self.log(log) else { continue };
             let inbound = InboundFrames { from, class, frames };
-            if timeout(PATIENCE, sender.send(inbound)).await.is_err() {
+            if timeout(QUEUE_TIMEOUT, sender.send(inbound)).await.is_err() {
                 debug!(peer = %from, log = log.0, "inbound queue of log is full, dropping frames from peer");
             }
         }
@@ -101,8 +101,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_log_gets_what_is_about_it() {
-        let switch = Switch::default();
+    async fn each_log_gets_its_own_frames() {
+        let switch = FrameRouter::default();
         let mut one = switch.connect(ClusterId(1));
         assert!(switch.deliver(inbound(&[1, 9])).await);
         assert_eq!(taken(&mut one), 2, "a single log gets all frames");
@@ -115,10 +115,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_log_without_room_holds_up_no_other() {
-        let switch = Switch::default();
+    async fn a_full_queue_does_not_block_other_logs() {
+        let switch = FrameRouter::default();
         let (mut one, _busy) = (switch.connect(ClusterId(1)), switch.connect(ClusterId(2)));
-        for _ in 0..=FRAMES {
+        for _ in 0..=QUEUE_CAPACITY {
             assert!(switch.deliver(inbound(&[2])).await);
         }
         assert!(switch.deliver(inbound(&[1, 2])).await);

@@ -30,30 +30,30 @@ use tracing::info;
 use transport::frames::MAX_FRAME;
 use transport::wire::LOG_RESTORE_SINCE;
 
-use super::{Pages, for_operators};
+use super::{AdminState, require_admin};
 
 /// The path for the steps of an import, in each keyspace.
 pub const PATH: &str = "/v1/copy";
 
 /// A `POST` here rolls a migration back: it fences the keyspace, which sends its clients to their other endpoints.
-pub const BACK: &str = "/v1/copy/back";
+pub const ROLLBACK_PATH: &str = "/v1/copy/back";
 
 /// A `POST` here is a dry run, which fails if steps would fail. It returns whether an import has begun or could begin.
-pub const CHECK: &str = "/v1/copy/check";
+pub const CHECK_PATH: &str = "/v1/copy/check";
 
 /// A `POST` of a key returns the [`MirrorPage`] that starts at that key, while the keyspace is being migrated.
-pub const PAGE: &str = "/v1/copy/page";
+pub const PAGE_PATH: &str = "/v1/copy/page";
 
 /// A `GET` of this path plus `/NAME` in `default` returns whether clients could reach a keyspace with that name on this
 /// node.
-pub const ADDRESS: &str = "/v1/copy/address";
+pub const ADDRESS_PATH: &str = "/v1/copy/address";
 
 /// The maximum size of a request body. A larger step would not fit into a frame to a peer.
-const LONGEST: usize = MAX_FRAME / 3 * 4;
+const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
 
 /// What a sender must know before the first step.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Terms {
+pub struct ImportInfo {
     /// The maximum size of a key together with its value.
     pub max_request_bytes: usize,
     /// The progress of the import on this node, if one has begun.
@@ -68,36 +68,36 @@ pub struct Terms {
 /// The request for one step of an import.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Proposed {
+pub struct StepRequest {
     /// The command for the log, in base64.
     command: String,
 }
 
-impl Proposed {
+impl StepRequest {
     /// Creates the request for this step.
     #[must_use]
-    pub fn of(change: CopyChange) -> Proposed {
+    pub fn of(change: CopyChange) -> StepRequest {
         let command = STANDARD.encode(Command::Copy(change).encode());
-        Proposed { command }
+        StepRequest { command }
     }
 }
 
 /// The progress of the import after a step, or the reason why a migration step had no effect.
-pub type Reached = Result<CopyProgress, MirrorRejection>;
+pub type StepResponse = Result<CopyProgress, MirrorRejection>;
 
-type Refused = (StatusCode, String);
+type ErrorResponse = (StatusCode, String);
 
 /// Returns the routes under `/v1/migration`, and the same under their old names, which the CLI keeps calling because nodes of every
 /// version serve them.
-pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
+pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
     let routes = |[steps, rollback, precheck, read_page, address]: [&str; 5]| {
         let changes = Router::new()
-            .route(steps, post(propose).layer(DefaultBodyLimit::max(LONGEST)))
-            .route(rollback, post(hand_back))
+            .route(steps, post(propose).layer(DefaultBodyLimit::max(MAX_BODY_BYTES)))
+            .route(rollback, post(roll_back))
             .route(precheck, post(check))
             .route(read_page, post(page));
-        for_operators(changes, pages)
-            .route(steps, get(terms))
+        require_admin(changes, pages)
+            .route(steps, get(import_info))
             .route(&format!("{address}/{{name}}"), get(has_address))
     };
     let standard = [
@@ -107,42 +107,42 @@ pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
         "/v1/migration/page",
         "/v1/migration/address",
     ];
-    routes(standard).merge(routes([PATH, BACK, CHECK, PAGE, ADDRESS]))
+    routes(standard).merge(routes([PATH, ROLLBACK_PATH, CHECK_PATH, PAGE_PATH, ADDRESS_PATH]))
 }
 
-async fn terms(State(pages): State<Arc<Pages>>) -> Result<Json<Terms>, Refused> {
-    check_builds(&pages)?;
-    Ok(Json(Terms {
+async fn import_info(State(pages): State<Arc<AdminState>>) -> Result<Json<ImportInfo>, ErrorResponse> {
+    check_versions(&pages)?;
+    Ok(Json(ImportInfo {
         max_request_bytes: pages.largest_request,
-        copied: pages.present.import_progress().as_deref().cloned(),
+        copied: pages.state.import_progress().as_deref().cloned(),
         callers: pages.callers.addresses(),
         capacity: LogCapacity::of(&pages.requests.status()),
     }))
 }
 
-async fn propose(State(pages): State<Arc<Pages>>, Json(proposed): Json<Proposed>) -> Result<Json<Reached>, Refused> {
+async fn propose(State(pages): State<Arc<AdminState>>, Json(proposed): Json<StepRequest>) -> Result<Json<StepResponse>, ErrorResponse> {
     let payload = STANDARD.decode(proposed.command).unwrap_or_default().into();
     let Ok(Command::Copy(CopyChange { source, step })) = Command::decode(&payload) else {
         let reason = "this node does not know this import step: use the CLI of the node's version";
         return Err((StatusCode::BAD_REQUEST, reason.to_owned()));
     };
-    check_builds(&pages)?;
+    check_versions(&pages)?;
     if carries_versions(&step) {
-        admit_bulk_write(&pages.requests.status(), payload.len() as u64).map_err(of_capacity)?;
+        admit_bulk_write(&pages.requests.status(), payload.len() as u64).map_err(capacity_response)?;
     }
     let turn = match cost(&step, payload.len()) {
         Some(cost) => Some(
             pages
-                .share
+                .throttle
                 .admit(cost, pages.request_timeout)
                 .await
-                .map_err(of_failure)?,
+                .map_err(request_error_response)?,
         ),
         None => None,
     };
     let left = turn.as_ref().map_or(pages.request_timeout, |turn| turn.remaining);
     let answer = pages.requests.propose(payload, left).await;
-    let copied = match answer.map_err(of_failure)?.result.map_err(of_error)? {
+    let copied = match answer.map_err(request_error_response)?.result.map_err(kv_error_response)? {
         Reply::Copy(copied) => *copied,
         Reply::Objection(objection) => return Ok(Json(Err(objection))),
         other => unreachable!("{other:?} is not a reply to an import step"),
@@ -153,7 +153,7 @@ async fn propose(State(pages): State<Arc<Pages>>, Json(proposed): Json<Proposed>
     Ok(Json(Ok(copied)))
 }
 
-async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Path<String>) -> Json<bool> {
+async fn has_address(State(pages): State<Arc<AdminState>>, Path(name): Path<String>) -> Json<bool> {
     Json(
         pages
             .others
@@ -162,19 +162,19 @@ async fn has_address(State(pages): State<Arc<Pages>>, Path(name): Path<String>) 
     )
 }
 
-async fn check(State(pages): State<Arc<Pages>>) -> Result<Json<bool>, Refused> {
-    check_builds(&pages)?;
+async fn check(State(pages): State<Arc<AdminState>>) -> Result<Json<bool>, ErrorResponse> {
+    check_versions(&pages)?;
     let is_usable = read_current(&pages, |reader| Ok(reader.copy_progress().is_some() || reader.is_blank()?)).await?;
-    let alarms = pages.present.alarms();
+    let alarms = pages.state.alarms();
     for (alarm, error) in [(Alarm::Corrupt, KvError::Corrupt), (Alarm::NoSpace, KvError::NoSpace)] {
         if is_usable && alarms.has(alarm) {
-            return Err(of_error(error));
+            return Err(kv_error_response(error));
         }
     }
     Ok(Json(is_usable))
 }
 
-async fn page(State(pages): State<Arc<Pages>>, Json(first): Json<Bytes>) -> Result<Json<MirrorPage>, Refused> {
+async fn page(State(pages): State<Arc<AdminState>>, Json(first): Json<Bytes>) -> Result<Json<MirrorPage>, ErrorResponse> {
     let page = read_current(&pages, |reader| {
         let follows = reader
             .copy_progress()
@@ -192,13 +192,13 @@ async fn page(State(pages): State<Arc<Pages>>, Json(first): Json<Bytes>) -> Resu
 
 /// Runs a linearizable read on the state.
 async fn read_current<T: Send + 'static>(
-    pages: &Pages,
+    pages: &AdminState,
     read: impl FnOnce(&Reader<RocksTables>) -> Result<T, TablesError> + Send + 'static,
-) -> Result<T, Refused> {
+) -> Result<T, ErrorResponse> {
     let unavailable = |reason: String| (StatusCode::SERVICE_UNAVAILABLE, reason);
     let barrier = pages.requests.read_barrier(pages.request_timeout).await;
-    barrier.map_err(of_failure)?;
-    let reader = pages.present.reader(&|| false);
+    barrier.map_err(request_error_response)?;
+    let reader = pages.state.reader(&|| false);
     let reader = reader.map_err(|_| unavailable("this node is installing a snapshot, or is stopping".to_owned()))?;
     let read = tokio::task::spawn_blocking(move || read(&reader)).await;
     let read = read.map_err(|error| unavailable(error.to_string()))?;
@@ -206,7 +206,7 @@ async fn read_current<T: Send + 'static>(
 }
 
 /// Rolls the migration back, and returns the keyspace's last revision.
-async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused> {
+async fn roll_back(State(pages): State<Arc<AdminState>>) -> Result<Json<i64>, ErrorResponse> {
     let (copied, auth) = read_current(&pages, |reader| Ok((reader.copy_progress(), reader.auth().revision))).await?;
     let Some(fence) = copied.and_then(|copied| copied.fence()) else {
         let reason = "the keyspace has not completed a migration from an etcd. Before the switch, use --abort instead";
@@ -217,8 +217,8 @@ async fn hand_back(State(pages): State<Arc<Pages>>) -> Result<Json<i64>, Refused
     let payload = Command::Alarm(fence).encode();
     let command = Command::Guarded(GuardedCommand { auth, payload }).encode();
     let answer = pages.requests.propose(command, pages.request_timeout);
-    let CommandResult { revision, result } = answer.await.map_err(of_failure)?;
-    result.map_err(of_error)?;
+    let CommandResult { revision, result } = answer.await.map_err(request_error_response)?;
+    result.map_err(kv_error_response)?;
     info!(revision = revision.0, "migration rolled back, keyspace fenced");
     Ok(Json(revision.0))
 }
@@ -233,7 +233,7 @@ fn carries_versions(step: &CopyStep) -> bool {
     }
 }
 
-fn of_capacity(error: CapacityError) -> Refused {
+fn capacity_response(error: CapacityError) -> ErrorResponse {
     if error == CapacityError::Unmeasured {
         return (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
     }
@@ -275,7 +275,7 @@ fn event(step: &CopyStep) -> Option<&'static str> {
     }
 }
 
-fn check_builds(pages: &Pages) -> Result<(), Refused> {
+fn check_versions(pages: &AdminState) -> Result<(), ErrorResponse> {
     let known = builds::check(
         &pages.requests.status(),
         LOG_RESTORE_SINCE,
@@ -284,7 +284,7 @@ fn check_builds(pages: &Pages) -> Result<(), Refused> {
     known.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
-fn of_failure(failure: RequestError) -> Refused {
+fn request_error_response(failure: RequestError) -> ErrorResponse {
     if failure == RequestError::Refused(RejectionReason::TooLarge) {
         let reason = format!("{failure}. Give every node the same [limits], and repeat the command");
         return (StatusCode::CONFLICT, reason);
@@ -292,7 +292,7 @@ fn of_failure(failure: RequestError) -> Refused {
     (StatusCode::SERVICE_UNAVAILABLE, failure.to_string())
 }
 
-fn of_error(error: KvError) -> Refused {
+fn kv_error_response(error: KvError) -> ErrorResponse {
     let anew = "Restore under another name, or first remove this keyspace with `synod keyspace delete NAME` and `synod keyspace purge NAME`";
     let reason = match error {
         KvError::TooLate | KvError::AuthMoved => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
@@ -318,7 +318,7 @@ mod tests {
     use crate::http::tests::test_state;
 
     /// Returns the error for a migration step on a node with this disk headroom and quota.
-    async fn error_for(step: MirrorStep, headroom: u64, quota: u64) -> Refused {
+    async fn error_for(step: MirrorStep, headroom: u64, quota: u64) -> ErrorResponse {
         let member = MemberStatus {
             headroom_bytes: Some(headroom),
             ..MemberStatus::default()
@@ -337,7 +337,7 @@ mod tests {
             }
             .into(),
         );
-        let request = Proposed::of(CopyChange { source: 1, step });
+        let request = StepRequest::of(CopyChange { source: 1, step });
         propose(State(state), Json(request))
             .await
             .expect_err("there is no core")
@@ -357,7 +357,7 @@ mod tests {
             more: false,
         };
         // A step that passes the checks fails later, at the missing core.
-        let proposed = of_failure(RequestError::Stopping);
+        let proposed = request_error_response(RequestError::Stopping);
         for step in [MirrorStep::Page(extent, Vec::new()), changes] {
             for (headroom, quota, setting) in [(1, 0, "storage.reserve_bytes"), (1 << 30, 1, "storage.quota_bytes")] {
                 let (code, message) = error_for(step.clone(), headroom, quota).await;

@@ -10,24 +10,24 @@ use engine::probes::StartingKeyspaces;
 use engine::requests::RequestHandle;
 use tracing::error;
 
-use super::Pages;
+use super::AdminState;
 
 /// A keyspace that this node serves. Cheap to clone.
 #[derive(Clone)]
-pub struct Open {
+pub struct OpenKeyspace {
     /// Submits requests to the keyspace's core.
     pub requests: RequestHandle,
     /// The services for clients.
     pub clients: Arc<KeyspaceServices>,
     /// The routes for the admin port.
-    pub pages: Router,
+    pub admin_routes: Router,
     /// The state behind those routes.
-    pub shown: Arc<Pages>,
+    pub admin_state: Arc<AdminState>,
 }
 
 /// The reason why this node does not serve a keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unserved {
+pub enum UnservedReason {
     /// The keyspace will be served in a moment.
     #[error("it is being opened")]
     Opening,
@@ -39,15 +39,15 @@ pub enum Unserved {
     Deleted,
     /// This node is not a member; other nodes serve the keyspace.
     #[error("this node is not among its members")]
-    Outside,
+    NotMember,
     /// The keyspace has failed on this node. The message tells the administrator what to do.
     #[error("{0}")]
     Failed(String),
 }
 
-impl From<FatalError> for Unserved {
-    fn from(failure: FatalError) -> Unserved {
-        Unserved::Failed(failure.to_string())
+impl From<FatalError> for UnservedReason {
+    fn from(failure: FatalError) -> UnservedReason {
+        UnservedReason::Failed(failure.to_string())
     }
 }
 
@@ -56,11 +56,11 @@ impl From<FatalError> for Unserved {
 pub enum LookupError {
     /// The keyspace exists, but this node does not serve it.
     #[error("this node does not serve the keyspace {name}: {reason}")]
-    Unserved {
+    UnservedReason {
         /// The name of the keyspace.
         name: String,
         /// The reason why it is not served.
-        reason: Unserved,
+        reason: UnservedReason,
     },
     /// This node knows no keyspace with this name.
     #[error("there is no keyspace \"{0}\" in this cluster")]
@@ -68,37 +68,37 @@ pub enum LookupError {
 }
 
 /// The state of a keyspace on this node: open, or the reason why it is not served.
-pub type Entry = Result<Open, Unserved>;
+pub type KeyspaceEntry = Result<OpenKeyspace, UnservedReason>;
 
 /// All keyspaces of the cluster except `default`, by name. Clones share the same map.
 #[derive(Clone, Default)]
-pub struct Directory {
-    entries: Arc<RwLock<BTreeMap<String, Entry>>>,
+pub struct KeyspaceDirectory {
+    entries: Arc<RwLock<BTreeMap<String, KeyspaceEntry>>>,
     awaited: StartingKeyspaces,
 }
 
-impl Directory {
+impl KeyspaceDirectory {
     /// Returns the keyspace with this name, or `None` if this node does not know it.
     #[must_use]
-    pub fn find(&self, name: &str) -> Option<Entry> {
+    pub fn find(&self, name: &str) -> Option<KeyspaceEntry> {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         entries.get(name).cloned()
     }
 
     /// Returns all keyspaces that this node knows.
     #[must_use]
-    pub fn all(&self) -> BTreeMap<String, Entry> {
+    pub fn all(&self) -> BTreeMap<String, KeyspaceEntry> {
         self.entries.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the open keyspace with this name.
     ///
     /// # Errors
-    /// Returns [`LookupError::Unserved`] or [`LookupError::NotFound`] if it is not open on this node.
-    pub fn open(&self, name: &str) -> Result<Open, LookupError> {
+    /// Returns [`LookupError::UnservedReason`] or [`LookupError::NotFound`] if it is not open on this node.
+    pub fn open(&self, name: &str) -> Result<OpenKeyspace, LookupError> {
         match self.find(name) {
             Some(Ok(open)) => Ok(open),
-            Some(Err(reason)) => Err(LookupError::Unserved {
+            Some(Err(reason)) => Err(LookupError::UnservedReason {
                 name: name.to_owned(),
                 reason,
             }),
@@ -112,19 +112,19 @@ impl Directory {
     }
 
     /// Records why this node does not serve a keyspace, and logs a new failure.
-    pub(crate) fn refuse(&self, name: &str, reason: Unserved) {
+    pub(crate) fn set_unserved(&self, name: &str, reason: UnservedReason) {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let is_known = matches!(entries.get(name), Some(Err(known)) if *known == reason);
         drop(entries);
         if !is_known {
-            if let Unserved::Failed(reason) = &reason {
+            if let UnservedReason::Failed(reason) = &reason {
                 error!(keyspace = name, %reason, "keyspace failed on this node, will retry");
             }
             self.put(name, Err(reason));
         }
     }
 
-    pub(crate) fn put(&self, name: &str, entry: Entry) {
+    pub(crate) fn put(&self, name: &str, entry: KeyspaceEntry) {
         let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
         entries.insert(name.to_owned(), entry);
     }

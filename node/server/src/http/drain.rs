@@ -17,10 +17,10 @@ use axum::{Json, Router};
 use engine::drain::DrainTimeouts;
 use serde::{Deserialize, Serialize};
 
-use super::{Pages, for_operators};
+use super::{AdminState, require_admin};
 
 /// Maximum timeout of a drain: proxies close connections that are silent for longer.
-const LONGEST: Duration = Duration::from_secs(600);
+const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The request of `/v1/drain`. Both times are in milliseconds.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,15 +32,15 @@ pub struct DrainRequest {
     pub timeout_ms: u64,
 }
 
-pub(super) async fn drain(State(pages): State<Arc<Pages>>, Json(wish): Json<DrainRequest>) -> Response {
+pub(super) async fn drain(State(pages): State<Arc<AdminState>>, Json(request): Json<DrainRequest>) -> Response {
     let (linger, timeout) = (
-        Duration::from_millis(wish.linger_ms),
-        Duration::from_millis(wish.timeout_ms),
+        Duration::from_millis(request.linger_ms),
+        Duration::from_millis(request.timeout_ms),
     );
-    if timeout > LONGEST || linger > timeout {
+    if timeout > MAX_TIMEOUT || linger > timeout {
         let reason = format!(
             "timeout_ms must be at least linger_ms and at most {}\n",
-            LONGEST.as_millis()
+            MAX_TIMEOUT.as_millis()
         );
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
@@ -92,9 +92,9 @@ impl IntentCell {
     }
 }
 
-pub(crate) fn intent_router(pages: &Arc<Pages>) -> Router {
+pub(crate) fn intent_router(pages: &Arc<AdminState>) -> Router {
     let announce = Router::new().route(INTENT_PATH, post(announce_intent));
-    let routes = for_operators(announce, pages).route(INTENT_PATH, get(show_intent));
+    let routes = require_admin(announce, pages).route(INTENT_PATH, get(show_intent));
     routes.with_state(Arc::default())
 }
 

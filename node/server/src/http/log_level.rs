@@ -27,9 +27,9 @@ pub struct LogLevel {
     pub configured: String,
 }
 
-type Answer = Result<Json<LogLevel>, (StatusCode, String)>;
+type LogLevelResult = Result<Json<LogLevel>, (StatusCode, String)>;
 
-pub(super) async fn show() -> Answer {
+pub(super) async fn show() -> LogLevelResult {
     let levels = log_filter::current_and_configured();
     let (level, configured) = levels.ok_or((
         StatusCode::NOT_IMPLEMENTED,
@@ -38,7 +38,7 @@ pub(super) async fn show() -> Answer {
     Ok(Json(LogLevel { level, configured }))
 }
 
-pub(super) async fn change(Json(request): Json<LogLevelRequest>) -> Answer {
+pub(super) async fn change(Json(request): Json<LogLevelRequest>) -> LogLevelResult {
     let directives = request.level.as_deref().map(parse_log_level).transpose();
     let directives = directives.map_err(|fault| (StatusCode::BAD_REQUEST, format!("level: {fault}\n")))?;
     // Log this before the change, which may hide warnings.

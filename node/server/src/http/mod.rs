@@ -32,11 +32,11 @@ pub mod reconfigure;
 mod reference_tests;
 mod visit;
 
-pub use console::Console;
-pub use directory::{Directory, Entry, LookupError, Open, Unserved};
-pub use keyspaces::Catalogue;
-pub use namesakes::is_called;
-pub use others::Others;
+pub use console::ConsoleState;
+pub use directory::{KeyspaceDirectory, KeyspaceEntry, LookupError, OpenKeyspace, UnservedReason};
+pub use keyspaces::KeyspaceSources;
+pub use namesakes::has_host_name;
+pub use others::OtherKeyspaces;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -64,10 +64,10 @@ use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
 /// The path of the backup route, in each keyspace.
-pub const BACKUP: &str = "/v1/backup";
+pub const BACKUP_PATH: &str = "/v1/backup";
 
 /// The shared state of the admin routes of one log.
-pub struct Pages {
+pub struct AdminState {
     /// Provides the status, and submits requests to the core.
     pub requests: RequestHandle,
     /// The registry of the log's metrics.
@@ -91,27 +91,27 @@ pub struct Pages {
     /// The node's listen addresses, for the error about a request to the wrong port.
     pub listen: ListenAddresses,
     /// The file with the admin token. With `None`, every client on this machine is an administrator.
-    pub operator_token: Option<PathBuf>,
+    pub admin_token_file: Option<PathBuf>,
     /// The voters of the last commit.
     pub commits: CommitTracker,
     /// The route that sends a backup.
     pub backup: MethodRouter,
     /// The log's state on this node.
-    pub present: Arc<engine::present::CurrentState>,
+    pub state: Arc<engine::present::CurrentState>,
     /// The clients that call while the keyspace is being migrated.
     pub callers: api::RecentClients,
     /// The maximum size of a client request.
     pub largest_request: usize,
     /// Throttles the pages of a restore or migration.
-    pub share: KeyspaceThrottle,
+    pub throttle: KeyspaceThrottle,
     /// The state of the console.
-    pub console: Console,
+    pub console: ConsoleState,
     /// The other keyspaces; set only for `default`.
-    pub others: Option<Others>,
+    pub others: Option<OtherKeyspaces>,
 }
 
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
-pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: Port, stop: watch::Receiver<bool>) {
+pub async fn serve(pages: Arc<AdminState>, keyspaces: KeyspaceSources, more: Router, port: Port, stop: watch::Receiver<bool>) {
     let directory = keyspaces.directory.clone();
     let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
     let router = visit::router(own.merge(more), directory, port.resolver.clone());
@@ -130,12 +130,12 @@ pub async fn serve(pages: Arc<Pages>, keyspaces: Catalogue, more: Router, port: 
             }
         }
     };
-    tokio::spawn(remember(pages, stop.clone()));
+    tokio::spawn(run_stats_sampler(pages, stop.clone()));
     listen::accept(port, stop, serve).await;
 }
 
 /// Samples the statistics of the last minute until `stop` becomes true.
-pub async fn remember(pages: Arc<Pages>, stop: watch::Receiver<bool>) {
+pub async fn run_stats_sampler(pages: Arc<AdminState>, stop: watch::Receiver<bool>) {
     tokio::select! {
         () = pages.recent.run_sampler() => {}
         () = listen::stopped(stop) => {}
@@ -143,40 +143,40 @@ pub async fn remember(pages: Arc<Pages>, stop: watch::Receiver<bool>) {
 }
 
 /// Returns the HTTP routes of the client port, except the health routes, which the API serves itself.
-pub fn for_clients(pages: Arc<Pages>) -> Router {
+pub fn client_port_routes(pages: Arc<AdminState>) -> Router {
     let elsewhere = format!(
         "This is the client port (listen.clients): the etcd API, /health, /livez, /readyz, /version, /metrics. Everything else is at listen.http, {}\n",
         pages.listen.http
     );
     Router::new()
         .route("/version", get(version))
-        .route("/metrics", get(metrics_with_etcds))
+        .route("/metrics", get(metrics_with_etcd_names))
         .with_state(pages)
         .fallback(async move || (StatusCode::NOT_FOUND, elsewhere.clone()))
 }
 
 /// Restricts these routes to administrators.
-pub(crate) fn for_operators<S: Clone + Send + Sync + 'static>(routes: Router<S>, pages: &Arc<Pages>) -> Router<S> {
-    routes.route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit))
+pub(crate) fn require_admin<S: Clone + Send + Sync + 'static>(routes: Router<S>, pages: &Arc<AdminState>) -> Router<S> {
+    routes.route_layer(middleware::from_fn_with_state(pages.clone(), operators::authenticate))
 }
 
-fn router(pages: Arc<Pages>) -> Router {
-    let drain = for_operators(
+fn router(pages: Arc<AdminState>) -> Router {
+    let drain = require_admin(
         Router::new()
             .route("/v1/drain", post(drain::drain))
             .route(log_level::PATH, get(log_level::show).post(log_level::change)),
         &pages,
     );
     let of_the_node = drain.merge(console::router(&pages)).with_state(pages.clone());
-    of_a_log(pages).merge(of_the_node)
+    log_routes(pages).merge(of_the_node)
 }
 
 /// Returns the routes that every log has.
-pub fn of_a_log(pages: Arc<Pages>) -> Router {
+pub fn log_routes(pages: Arc<AdminState>) -> Router {
     let changes = Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
-        .route_service(BACKUP, pages.backup.clone())
-        .route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit));
+        .route_service(BACKUP_PATH, pages.backup.clone())
+        .route_layer(middleware::from_fn_with_state(pages.clone(), operators::authenticate));
     Router::new()
         .merge(changes)
         .route("/livez", get(livez))
@@ -194,7 +194,7 @@ pub fn of_a_log(pages: Arc<Pages>) -> Router {
 
 /// The response of `/v1/status`: the node's status, and the statistics of the last minute.
 #[derive(Serialize)]
-struct StatusPage<'a> {
+struct StatusResponse<'a> {
     #[serde(flatten)]
     node: &'a NodeStatus,
     #[serde(flatten)]
@@ -205,10 +205,10 @@ struct StatusPage<'a> {
     last_commit: Option<LastCommit>,
 }
 
-async fn status(State(pages): State<Arc<Pages>>) -> Response {
-    aside(move || {
+async fn status(State(pages): State<Arc<AdminState>>) -> Response {
+    run_blocking(move || {
         let node = pages.requests.status();
-        Json(StatusPage {
+        Json(StatusResponse {
             node: &node,
             recent: pages.recent.summary(),
             outlook: pages.quorums.health(&node),
@@ -219,23 +219,23 @@ async fn status(State(pages): State<Arc<Pages>>) -> Response {
     .await
 }
 
-async fn metrics(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Response {
+async fn metrics(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
-    aside(move || exposition(&pages.with_others(gathered(&pages, true)), open)).await
+    run_blocking(move || exposition(&pages.with_others(gather_metrics(&pages, true)), open)).await
 }
 
 /// Serves the metrics together with their etcd names.
-async fn metrics_with_etcds(State(pages): State<Arc<Pages>>, headers: HeaderMap) -> Response {
+async fn metrics_with_etcd_names(State(pages): State<Arc<AdminState>>, headers: HeaderMap) -> Response {
     let open = wants_openmetrics(&headers);
     let all = move || {
-        let own = gathered(&pages, true);
+        let own = gather_metrics(&pages, true);
         // Only `default` gets etcd's names, because an etcd has a single keyspace.
         let renamed = etcd::with_etcd_names(&own);
         let mut families = pages.with_others(own);
         families.extend(renamed);
         exposition(&families, open)
     };
-    aside(all).await
+    run_blocking(all).await
 }
 
 fn wants_openmetrics(headers: &HeaderMap) -> bool {
@@ -244,7 +244,7 @@ fn wants_openmetrics(headers: &HeaderMap) -> bool {
 }
 
 /// Runs `work` on a blocking thread, because the first analysis of a large quorum system is slow.
-async fn aside(work: impl FnOnce() -> Response + Send + 'static) -> Response {
+async fn run_blocking(work: impl FnOnce() -> Response + Send + 'static) -> Response {
     match tokio::task::spawn_blocking(work).await {
         Ok(response) => response,
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("internal error: {error}\n")).into_response(),
@@ -252,7 +252,7 @@ async fn aside(work: impl FnOnce() -> Response + Send + 'static) -> Response {
 }
 
 /// Gathers the log's own metrics. If `quorums` is false, the quorum metrics keep their previous values.
-fn gathered(pages: &Pages, quorums: bool) -> Vec<MetricFamily> {
+fn gather_metrics(pages: &AdminState, quorums: bool) -> Vec<MetricFamily> {
     let status = pages.requests.status();
     pages.gauges.update(&status);
     if quorums {
@@ -284,11 +284,11 @@ async fn version() -> Response {
     Json(json!({ "etcdserver": ETCD_VERSION, "etcdcluster": "3.5.0", "synod": synod })).into_response()
 }
 
-async fn livez(State(pages): State<Arc<Pages>>, only: CheckNameParam, query: UrlQuery) -> Response {
+async fn livez(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
     ProbeRequest::new(only, query).respond(live_checks(&pages.requests.status()))
 }
 
-async fn readyz(State(pages): State<Arc<Pages>>, only: CheckNameParam, query: UrlQuery) -> Response {
+async fn readyz(State(pages): State<Arc<AdminState>>, only: CheckNameParam, query: UrlQuery) -> Response {
     let status = pages.requests.status();
     let mut checks = live_checks(&status);
     checks.extend(ready_checks(&status, pages.ready_lag));
@@ -301,7 +301,7 @@ struct HealthQuery {
     serializable: Option<String>,
 }
 
-async fn health(State(pages): State<Arc<Pages>>, Query(query): Query<HealthQuery>) -> Response {
+async fn health(State(pages): State<Arc<AdminState>>, Query(query): Query<HealthQuery>) -> Response {
     let status = pages.requests.status();
     let serializable = query.serializable.is_some_and(|value| value == "true");
     let errors = if serializable { Vec::new() } else { status.errors() };
@@ -337,7 +337,7 @@ mod tests {
     }
 
     /// Returns the admin state of a node with this status. Its core is gone, so nothing is ever committed.
-    pub(super) fn test_state(status: NodeStatus) -> Arc<Pages> {
+    pub(super) fn test_state(status: NodeStatus) -> Arc<AdminState> {
         let (requests, _inbox) = engine::requests::open(base::clock::Clock::start(), 1, status);
         let registry = Registry::new();
         let metrics = engine::metrics::ApiMetrics::new(&registry);
@@ -347,7 +347,7 @@ mod tests {
         let (drain, signs) = DrainHandle::new();
         signs.empty.send_replace(true);
         let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], 0));
-        Arc::new(Pages {
+        Arc::new(AdminState {
             requests,
             registry,
             gauges,
@@ -363,16 +363,16 @@ mod tests {
                 clients: nowhere,
                 http: nowhere,
             },
-            operator_token: None,
+            admin_token_file: None,
             commits: CommitTracker::default(),
             backup: get(async || "keys"),
-            present: Arc::default(),
+            state: Arc::default(),
             callers: api::RecentClients::default(),
             largest_request: 1 << 20,
-            share: KeyspaceThrottle::new(&Registry::new()),
-            console: Console::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
-            others: Some(Others {
-                directory: Directory::default(),
+            throttle: KeyspaceThrottle::new(&Registry::new()),
+            console: ConsoleState::new(Router::new().route("/v3/kv/range", post(async || "keys")), true),
+            others: Some(OtherKeyspaces {
+                directory: KeyspaceDirectory::default(),
                 present: Arc::default(),
                 node: quorum::NodeId(3),
                 names: Arc::new(api::DefaultKeyspaceResolver),
@@ -392,8 +392,8 @@ mod tests {
         let listener = listen::bind(pages.listen.http).expect("loopback has ports");
         let address = listener.local_addr().expect("it is bound");
         let (stop, stopped) = watch::channel(false);
-        let catalogue = Catalogue {
-            directory: Directory::default(),
+        let catalogue = KeyspaceSources {
+            directory: KeyspaceDirectory::default(),
             present: Arc::default(),
         };
         let server = tokio::spawn(serve(pages, catalogue, Router::new(), listener.into(), stopped));

@@ -10,17 +10,17 @@ use prometheus::proto::MetricFamily;
 use quorum::{Member, NodeId};
 use storage::machine::Keyspace;
 
-use super::{Directory, Entry, Pages, Unserved, gathered, is_called};
+use super::{KeyspaceDirectory, KeyspaceEntry, AdminState, UnservedReason, gather_metrics, has_host_name};
 
 /// The time budget of one scrape for computing fault tolerance, which is slow for large quorum systems. Results are
 /// cached, so the next scrape continues with the remaining keyspaces.
-const COUNTING: Duration = Duration::from_millis(500);
+const ANALYSIS_BUDGET: Duration = Duration::from_millis(500);
 
 /// Access to the keyspaces of a node other than `default`.
 #[derive(Clone)]
-pub struct Others {
+pub struct OtherKeyspaces {
     /// The keyspaces that run on this node.
-    pub directory: Directory,
+    pub directory: KeyspaceDirectory,
     /// The state of `default`, which holds the keyspace catalogue.
     pub present: Arc<CurrentState>,
     /// This node.
@@ -30,11 +30,11 @@ pub struct Others {
 }
 
 /// The state of one keyspace on this node.
-pub(super) struct Other {
+pub(super) struct LocalKeyspace {
     /// The keyspace's number; `u64::MAX` if the catalogue does not have it, so that it sorts last.
     number: u64,
     pub(super) name: String,
-    pub(super) entry: Entry,
+    pub(super) entry: KeyspaceEntry,
     /// Whether this node is a member, as far as it knows.
     pub(super) is_member: bool,
 }
@@ -44,7 +44,7 @@ pub(super) struct Other {
 #[error("{0} is the host name of a node, and selects the keyspace default: choose another name")]
 pub(super) struct HostNameError(String);
 
-impl Others {
+impl OtherKeyspaces {
     /// Checks that the host name of a new keyspace does not belong to a node, because clients of `default` would end up
     /// in that keyspace.
     pub(super) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
@@ -55,11 +55,11 @@ impl Others {
     }
 
     /// The reverse check: returns an error message if one of `members` would get the host name of a keyspace.
-    pub(crate) fn namesake(&self, members: &[Member]) -> Option<String> {
+    pub(crate) fn host_name_conflict(&self, members: &[Member]) -> Option<String> {
         let domain = self.names.domain()?;
         self.directory.all().keys().find_map(|name| {
             let host = format!("{name}.{domain}");
-            let member = members.iter().find(|member| is_called(member, &host, Some(domain)))?;
+            let member = members.iter().find(|member| has_host_name(member, &host, Some(domain)))?;
             (!self.names.is_node(&host)).then(|| {
                 format!(
                     "{host} is the host name of the keyspace {name}, so clients of node {} would be routed there: give the node another name, address or URL",
@@ -70,12 +70,12 @@ impl Others {
     }
 
     /// Returns all keyspaces that are not deleted, ordered by number.
-    pub(super) fn list(&self) -> Vec<Other> {
+    pub(super) fn list(&self) -> Vec<LocalKeyspace> {
         let known = self.present.keyspaces().unwrap_or_default();
         let mut entries = self.directory.all();
         for name in known.catalogue.keys() {
             let entry = entries.entry(name.clone());
-            entry.or_insert(Err(Unserved::Opening));
+            entry.or_insert(Err(UnservedReason::Opening));
         }
         let others = entries.into_iter().filter_map(|(name, entry)| {
             let row = known.catalogue.get(&name);
@@ -83,14 +83,14 @@ impl Others {
                 return None;
             }
             let has_this_node = |row: &Keyspace| row.newest().is_some_and(|newest| newest.member(self.node).is_some());
-            Some(Other {
+            Some(LocalKeyspace {
                 number: row.map_or(u64::MAX, |row| row.number),
                 is_member: entry.is_ok() || row.is_some_and(has_this_node),
                 name,
                 entry,
             })
         });
-        let mut others: Vec<Other> = others.collect();
+        let mut others: Vec<LocalKeyspace> = others.collect();
         others.sort_by_key(|other| other.number);
         others
     }
@@ -103,14 +103,14 @@ impl Others {
         let left_out = others.len().saturating_sub(MAX_KEYSPACES);
         let told = others.into_iter().take(MAX_KEYSPACES).map(|other| {
             let own = other.entry.ok();
-            let own = own.map(|open| gathered(&open.shown, begun.elapsed() < COUNTING));
+            let own = own.map(|open| gather_metrics(&open.admin_state, begun.elapsed() < ANALYSIS_BUDGET));
             (other.name, own)
         });
         add(page, told, left_out);
     }
 }
 
-impl Pages {
+impl AdminState {
     /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.
     pub(super) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
         if let Some(others) = &self.others {

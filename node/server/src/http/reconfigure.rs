@@ -21,7 +21,7 @@ use settings::spelling::normalize_member;
 use status::{ConfigurationStatus, NodeStatus};
 use tracing::info;
 
-use super::Pages;
+use super::AdminState;
 
 /// The requested configuration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ pub struct ChangeRequest {
     pub configuration: Proposal,
     /// The accepted risks; all others are refused.
     #[serde(default)]
-    pub accept: Vec<Risk>,
+    pub accept: Vec<ChangeRisk>,
 }
 
 fn deserialize_trimmed<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D::Error> {
@@ -45,7 +45,7 @@ fn deserialize_trimmed<'de, D: Deserializer<'de>>(text: D) -> Result<Proposal, D
 /// The risks of a configuration change that an administrator may accept (R5, R7).
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-pub enum Risk {
+pub enum ChangeRisk {
     /// Too few new members have caught up, so commits may wait until they have
     Behind,
     /// The loss of one disk can lose acknowledged writes
@@ -57,7 +57,7 @@ pub enum Risk {
 /// The result of a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "snake_case")]
-pub enum Said {
+pub enum ChangeResponse {
     /// The change was chosen and takes effect.
     Chosen {
         /// The epoch of the new configuration.
@@ -84,38 +84,38 @@ pub enum Said {
 /// Converts the accepted risks for the core. Accepting the loss of writes with one disk implies accepting it with that
 /// disk's zone.
 #[must_use]
-pub fn waivers(accept: &[Risk]) -> RiskWaivers {
+pub fn waivers(accept: &[ChangeRisk]) -> RiskWaivers {
     let accepts = |risk| accept.contains(&risk);
     RiskWaivers {
-        behind: accepts(Risk::Behind),
-        one_disk: accepts(Risk::OneDisk),
-        one_zone: accepts(Risk::OneZone) || accepts(Risk::OneDisk),
+        behind: accepts(ChangeRisk::Behind),
+        one_disk: accepts(ChangeRisk::OneDisk),
+        one_zone: accepts(ChangeRisk::OneZone) || accepts(ChangeRisk::OneDisk),
     }
 }
 
-impl Said {
+impl ChangeResponse {
     /// Converts the result of the core into a response.
     #[must_use]
-    pub fn of(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) -> Said {
+    pub fn of(answer: Result<ConfigChange, RequestError>, status: &NodeStatus) -> ChangeResponse {
         match answer {
-            Ok(done) => Said::Chosen {
+            Ok(done) => ChangeResponse::Chosen {
                 epoch: done.epoch.0,
                 slot: done.slot.0,
                 from_slot: done.from.0,
             },
-            Err(failure @ RequestError::Refused(refusal)) => Said::Refused {
+            Err(failure @ RequestError::Refused(refusal)) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
-                again: passes(refusal),
+                again: is_temporary(refusal),
             },
-            Err(failure @ RequestError::MemberNotReady(_)) => Said::Refused {
+            Err(failure @ RequestError::MemberNotReady(_)) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
                 again: true,
             },
-            Err(failure @ RequestError::FollowsCluster(_)) => Said::Refused {
+            Err(failure @ RequestError::FollowsCluster(_)) => ChangeResponse::Refused {
                 reason: failure.with_advice(status),
                 again: false,
             },
-            Err(failure) => Said::Unknown {
+            Err(failure) => ChangeResponse::Unknown {
                 reason: failure.with_advice(status),
             },
         }
@@ -123,15 +123,15 @@ impl Said {
 
     fn code(&self) -> StatusCode {
         match self {
-            Said::Chosen { .. } => StatusCode::OK,
-            Said::Refused { again: false, .. } => StatusCode::CONFLICT,
-            Said::Refused { again: true, .. } | Said::Unknown { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            ChangeResponse::Chosen { .. } => StatusCode::OK,
+            ChangeResponse::Refused { again: false, .. } => StatusCode::CONFLICT,
+            ChangeResponse::Refused { again: true, .. } | ChangeResponse::Unknown { .. } => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 }
 
 /// Returns whether a rejection is temporary.
-fn passes(refusal: RejectionReason) -> bool {
+fn is_temporary(refusal: RejectionReason) -> bool {
     match refusal {
         RejectionReason::NoLeader | RejectionReason::NoQuorum | RejectionReason::NotLeader | RejectionReason::Overloaded => true,
         RejectionReason::Change(objection) => matches!(
@@ -143,11 +143,11 @@ fn passes(refusal: RejectionReason) -> bool {
 }
 
 /// The first wire version that supports every kind of quorum system. Older builds support only the basic kinds.
-const KNOWS_ALL_SYSTEMS: u16 = 6;
+const ALL_SYSTEMS_SINCE: u16 = 6;
 
 /// Returns an error message if a member's build is too old, or unknown, to read this configuration from the log. This
 /// is checked in advance, because a member stops permanently at an entry that it cannot read.
-fn unread(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
+fn unsupported_reason(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
     // If the log already has such a system, the check protects nobody, and it would keep a dead member from being
     // replaced.
     let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_legacy_compatible();
@@ -155,35 +155,35 @@ fn unread(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
         return None;
     }
     let what = format!("systems such as \"{}\"", wanted.spec());
-    let reason = builds::check(status, KNOWS_ALL_SYSTEMS, &what).err()?;
+    let reason = builds::check(status, ALL_SYSTEMS_SINCE, &what).err()?;
     Some(format!(
         "{reason}. All builds support majority, counts, zones and grids"
     ))
 }
 
-pub(super) async fn reconfigure(State(pages): State<Arc<Pages>>, Json(wish): Json<ChangeRequest>) -> Response {
-    let namesake = |wanted: &Configuration| pages.others.as_ref()?.namesake(wanted.members());
-    let said = match Configuration::new(wish.configuration) {
-        Ok(configuration) if let Some(reason) = namesake(&configuration) => Said::Refused { reason, again: false },
-        Ok(configuration) if let Some(reason) = unread(&pages.requests.status(), &configuration) => {
-            Said::Refused { reason, again: false }
+pub(super) async fn reconfigure(State(pages): State<Arc<AdminState>>, Json(request): Json<ChangeRequest>) -> Response {
+    let namesake = |wanted: &Configuration| pages.others.as_ref()?.host_name_conflict(wanted.members());
+    let response = match Configuration::new(request.configuration) {
+        Ok(configuration) if let Some(reason) = namesake(&configuration) => ChangeResponse::Refused { reason, again: false },
+        Ok(configuration) if let Some(reason) = unsupported_reason(&pages.requests.status(), &configuration) => {
+            ChangeResponse::Refused { reason, again: false }
         }
         Ok(configuration) => {
-            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?wish.accept, "configuration change requested");
+            info!(epoch = %configuration.epoch(), system = %configuration.spec(), accept = ?request.accept, "configuration change requested");
             let asked = pages
                 .requests
-                .reconfigure(configuration, waivers(&wish.accept), pages.request_timeout);
-            Said::of(asked.await, &pages.requests.status())
+                .reconfigure(configuration, waivers(&request.accept), pages.request_timeout);
+            ChangeResponse::of(asked.await, &pages.requests.status())
         }
-        Err(faults) => Said::Refused {
+        Err(faults) => ChangeResponse::Refused {
             reason: format!(
                 "{faults}. Correct the configuration; `synod quorum check FILE` tests one without a cluster"
             ),
             again: false,
         },
     };
-    info!(outcome = ?said, "configuration change request finished");
-    (said.code(), Json(said)).into_response()
+    info!(outcome = ?response, "configuration change request finished");
+    (response.code(), Json(response)).into_response()
 }
 
 #[cfg(test)]
@@ -195,25 +195,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_passes_may_be_asked_again_and_what_does_not_may_not() {
-        let said = |answer| Said::of(answer, &NodeStatus::default());
-        let refused = |refusal| said(Err(RequestError::Refused(refusal)));
+    fn only_temporary_rejections_are_retryable() {
+        let response = |answer| ChangeResponse::of(answer, &NodeStatus::default());
+        let refused = |refusal| response(Err(RequestError::Refused(refusal)));
         let unsettled = refused(RejectionReason::Change(ChangeRejection::Unsettled { newest: Epoch(3) }));
-        assert!(matches!(unsettled, Said::Refused { again: true, .. }), "{unsettled:?}");
+        assert!(matches!(unsettled, ChangeResponse::Refused { again: true, .. }), "{unsettled:?}");
         let zone = refused(RejectionReason::Change(ChangeRejection::OneZone {
             node: quorum::NodeId(1),
         }));
-        assert!(matches!(zone, Said::Refused { again: false, .. }), "{zone:?}");
+        assert!(matches!(zone, ChangeResponse::Refused { again: false, .. }), "{zone:?}");
         assert!(matches!(
-            said(Err(RequestError::Unknown(UnknownOutcome::TimedOut))),
-            Said::Unknown { .. }
+            response(Err(RequestError::Unknown(UnknownOutcome::TimedOut))),
+            ChangeResponse::Unknown { .. }
         ));
         let done = ConfigChange {
             epoch: Epoch(2),
             slot: Slot(7),
             from: Slot(23),
         };
-        let text = serde_json::to_string(&said(Ok(done))).expect("plain data");
+        let text = serde_json::to_string(&response(Ok(done))).expect("plain data");
         assert_eq!(text, r#"{"outcome":"chosen","epoch":2,"slot":7,"from_slot":23}"#);
     }
 
@@ -242,21 +242,21 @@ mod tests {
             members: vec![member(1, None), member(2, Some(5)), member(3, None)],
             ..NodeStatus::default()
         };
-        assert_eq!(unread(&status, &configuration("counts 2/2")), None);
+        assert_eq!(unsupported_reason(&status, &configuration("counts 2/2")), None);
         let weighted = configuration("weighted 2 of (1, 2, 3)");
-        let reason = unread(&status, &weighted).expect("two could not");
+        let reason = unsupported_reason(&status, &weighted).expect("two could not");
         assert!(reason.contains("n2 speaks wire version 5"), "{reason}");
-        status.members[1].spoke = Some(KNOWS_ALL_SYSTEMS);
-        assert!(unread(&status, &weighted).is_some_and(|reason| reason.contains("never reached n3")));
-        status.members[2].spoke = Some(KNOWS_ALL_SYSTEMS);
-        assert_eq!(unread(&status, &weighted), None);
+        status.members[1].spoke = Some(ALL_SYSTEMS_SINCE);
+        assert!(unsupported_reason(&status, &weighted).is_some_and(|reason| reason.contains("never reached n3")));
+        status.members[2].spoke = Some(ALL_SYSTEMS_SINCE);
+        assert_eq!(unsupported_reason(&status, &weighted), None);
     }
 
     #[test]
     fn a_dead_member_is_no_obstacle_if_the_log_has_such_a_system_already() {
         let status = |system: &str| NodeStatus {
             node: 1,
-            members: vec![member(1, None), member(2, Some(KNOWS_ALL_SYSTEMS)), member(3, None)],
+            members: vec![member(1, None), member(2, Some(ALL_SYSTEMS_SINCE)), member(3, None)],
             configurations: vec![ConfigurationStatus {
                 from_slot: 1,
                 configuration: configuration(system).proposal().clone(),
@@ -264,17 +264,17 @@ mod tests {
             ..NodeStatus::default()
         };
         let wanted = configuration("2 of (1, 2, 3)");
-        assert_eq!(unread(&status("weighted 2 of (1, 2, 3)"), &wanted), None);
-        assert!(unread(&status("majority"), &wanted).is_some());
+        assert_eq!(unsupported_reason(&status("weighted 2 of (1, 2, 3)"), &wanted), None);
+        assert!(unsupported_reason(&status("majority"), &wanted).is_some());
     }
 
     #[test]
     fn a_blank_behind_a_region_makes_no_other_region() {
         let member = |node: u64, region: &str| serde_json::json!({ "node": node, "name": format!("n{node}"), "region": region, "address": format!(" http://h:{node}/") });
         let members = [member(1, "eu"), member(2, "eu "), member(3, "\u{a0}eu")];
-        let wish = serde_json::json!({ "configuration": { "member": members } });
-        let wish: ChangeRequest = serde_json::from_value(wish).expect("a valid request");
-        let members = wish.configuration.members;
+        let request = serde_json::json!({ "configuration": { "member": members } });
+        let request: ChangeRequest = serde_json::from_value(request).expect("a valid request");
+        let members = request.configuration.members;
         assert!(
             members
                 .iter()
@@ -286,10 +286,10 @@ mod tests {
     #[test]
     fn nothing_is_accepted_that_was_not_named() {
         assert_eq!(waivers(&[]), RiskWaivers::NONE);
-        let disk = waivers(&[Risk::OneDisk]);
+        let disk = waivers(&[ChangeRisk::OneDisk]);
         assert!(disk.one_disk && disk.one_zone && !disk.behind);
-        let wish: Result<ChangeRequest, _> =
+        let request: Result<ChangeRequest, _> =
             serde_json::from_str(r#"{"configuration":{"member":[]},"accept":["one-planet"]}"#);
-        assert!(wish.is_err());
+        assert!(request.is_err());
     }
 }

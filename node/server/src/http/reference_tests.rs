@@ -8,7 +8,7 @@ use quorum::Proposal;
 use serde_json::Value;
 use status::{SnapshotTransferStatus, ConfigurationStatus, KeyspaceStatus, MemberStatus, NodeStatus, LatencyQuantiles, RequestSummary, MigrationStatus};
 
-use super::StatusPage;
+use super::StatusResponse;
 
 const REFERENCE: &str = include_str!("../../../../docs/reference/http-api.md");
 
@@ -90,7 +90,7 @@ fn every_status_field_is_documented() {
         take_over: Some(MigrationStatus::default()),
         ..NodeStatus::default()
     };
-    let response = StatusPage {
+    let response = StatusResponse {
         node: &node,
         recent: RequestSummary {
             consensus_latency_ms: Some(LatencyQuantiles { p50: 1.0, p99: 2.0 }),

@@ -14,41 +14,41 @@ use axum::response::Response;
 use settings::keyspace::DEFAULT;
 use tonic::codegen::Service as _;
 
-use super::Directory;
+use super::KeyspaceDirectory;
 
 /// The routes for probes and scrapers, for which the host name alone selects a keyspace.
-const PROBES: [&str; 4] = ["livez", "readyz", "health", "metrics"];
+const HOST_ROUTED_PATHS: [&str; 4] = ["livez", "readyz", "health", "metrics"];
 
 /// The routes through which the CLI reads and changes a log. The CLI does not keep the host name when it sends a
 /// change, so these routes must select the keyspace by path.
-const COMMANDS: [&str; 2] = ["/v1/status", "/v1/reconfigure"];
+const CLI_PATHS: [&str; 2] = ["/v1/status", "/v1/reconfigure"];
 
-const NO_CALLS: &str = "this is the admin port (listen.http); the API is at listen.clients, where a host name (listen.domain) \
+const WRONG_PORT_MESSAGE: &str = "this is the admin port (listen.http); the API is at listen.clients, where a host name (listen.domain) \
     names the keyspace, and at the ports of listen.keyspaces";
 
-struct Guide {
+struct KeyspaceDispatcher {
     /// The routes of the node and of `default`.
     own: Router,
-    directory: Directory,
+    directory: KeyspaceDirectory,
     names: Arc<dyn KeyspaceResolver>,
 }
 
 /// Returns a router that serves the node's `own` routes and those of its keyspaces.
-pub(super) fn router(own: Router, directory: Directory, names: Arc<dyn KeyspaceResolver>) -> Router {
-    let guide = Guide { own, directory, names };
-    Router::new().fallback(visit).with_state(Arc::new(guide))
+pub(super) fn router(own: Router, directory: KeyspaceDirectory, names: Arc<dyn KeyspaceResolver>) -> Router {
+    let dispatcher = KeyspaceDispatcher { own, directory, names };
+    Router::new().fallback(dispatch).with_state(Arc::new(dispatcher))
 }
 
-async fn visit(State(guide): State<Arc<Guide>>, mut request: Request) -> Response {
+async fn dispatch(State(dispatcher): State<Arc<KeyspaceDispatcher>>, mut request: Request) -> Response {
     let pages = match by_path(request.uri()) {
         Some((name, page)) => {
             *request.uri_mut() = page;
-            guide.pages_of(&name)
+            dispatcher.routes_of(&name)
         }
-        None => guide.by_host(&request),
+        None => dispatcher.by_host(&request),
     };
     match pages {
-        Ok(_) if request.uri().path().starts_with("/v3") => RequestRejection::not_found(NO_CALLS).respond(request).await,
+        Ok(_) if request.uri().path().starts_with("/v3") => RequestRejection::not_found(WRONG_PORT_MESSAGE).respond(request).await,
         Ok(mut pages) => pages.call(request).await.unwrap_or_else(|never| match never {}),
         Err(refusal) => refusal.respond(request).await,
     }
@@ -62,13 +62,13 @@ fn by_path(uri: &Uri) -> Option<(String, Uri)> {
     Some((name.to_owned(), format!("{page}{query}").parse().ok()?))
 }
 
-impl Guide {
-    fn pages_of(&self, name: &str) -> Result<Router, RequestRejection> {
+impl KeyspaceDispatcher {
+    fn routes_of(&self, name: &str) -> Result<Router, RequestRejection> {
         if name == DEFAULT {
             return Ok(self.own.clone());
         }
         let open = self.directory.find(name).and_then(Result::ok);
-        open.map(|open| open.pages).ok_or_else(|| self.names.rejection(name))
+        open.map(|open| open.admin_routes).ok_or_else(|| self.names.rejection(name))
     }
 
     /// Selects the routes for a path that names no keyspace. Any host name that does not belong to a keyspace selects
@@ -80,8 +80,8 @@ impl Guide {
         };
         let path = request.uri().path();
         match hosts(request).map(Host::parse).find_map(keyspace) {
-            Some(name) if path.split('/').nth(1).is_some_and(|page| PROBES.contains(&page)) => self.pages_of(&name),
-            Some(name) if COMMANDS.contains(&path) => Err(RequestRejection::misdirected(&format!(
+            Some(name) if path.split('/').nth(1).is_some_and(|page| HOST_ROUTED_PATHS.contains(&page)) => self.routes_of(&name),
+            Some(name) if CLI_PATHS.contains(&path) => Err(RequestRejection::misdirected(&format!(
                 "the host name is that of the keyspace {name}, and {path} is about default: \
                  add --keyspace {name} (/keyspaces/{name}{path}), or use the name of a node"
             ))),

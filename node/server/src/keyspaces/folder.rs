@@ -14,20 +14,20 @@ use storage::machine::{KeyspaceDiskState, Keyspace, Participation};
 use storage::{DirectoryStatus, Store};
 use tracing::{info, warn};
 
-use super::Roster;
+use super::KeyspaceRoster;
 use crate::group::options::identity;
-use crate::http::Unserved;
+use crate::http::UnservedReason;
 
 /// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
 /// `default`, and `trusted` is whether its disk has passed the watermark check there (A10). The error is the reason why
 /// this node does not serve the keyspace.
 pub(super) fn find(
     settings: &Settings,
-    roster: &mut Roster,
+    roster: &mut KeyspaceRoster,
     keyspace: &Keyspace,
     disk: MemberId,
     trusted: bool,
-) -> Result<KeyspaceRecord, Unserved> {
+) -> Result<KeyspaceRecord, UnservedReason> {
     let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
     let dir = KeyspaceRecord::dir(data_dir, keyspace.number);
     let enrolled = roster.member(keyspace.number);
@@ -43,53 +43,53 @@ pub(super) fn find(
             }),
             Err(_) if enrolled.is_some() => None,
             Err(error) => {
-                return Err(Unserved::Failed(format!(
+                return Err(UnservedReason::Failed(format!(
                     "the folder {} has no readable owner ({error}). Run {}, and only then remove that folder",
                     dir.display(),
-                    readmission(node, name)
+                    rejoin_command(node, name)
                 )));
             }
         },
         _ => None,
     };
     let begun = enrolled.max(recorded).max(owner);
-    let folder = owner.is_some() && owner == begun;
-    match keyspace.participation(disk, trusted, KeyspaceDiskState { begun, folder }) {
+    let directory = owner.is_some() && owner == begun;
+    match keyspace.participation(disk, trusted, KeyspaceDiskState { begun, folder: directory }) {
         Participation::Continues => match record {
             Some(record) => Ok(record),
             None => {
                 warn!(keyspace = %name, "keyspace record missing or damaged, rewriting it");
-                Ok(write_down(settings, roster, record_of(keyspace, node, begun)?)?)
+                Ok(record_membership(settings, roster, record_of(keyspace, node, begun)?)?)
             }
         },
         Participation::Begins(member) => {
             let record = record_of(keyspace, node, Some(member))?;
-            make(settings, &record, &dir, member)?;
-            let record = write_down(settings, roster, record)?;
+            create(settings, &record, &dir, member)?;
+            let record = record_membership(settings, roster, record)?;
             info!(keyspace = %name, number = keyspace.number, "joined keyspace");
             Ok(record)
         }
-        Participation::Outside => Err(Unserved::Outside),
-        Participation::FolderLost => Err(Unserved::Failed(missing(&dir, node, name))),
-        Participation::DiskReplaced => Err(Unserved::Failed(format!(
+        Participation::Outside => Err(UnservedReason::NotMember),
+        Participation::FolderLost => Err(UnservedReason::Failed(missing_directory_message(&dir, node, name))),
+        Participation::DiskReplaced => Err(UnservedReason::Failed(format!(
             "this node's disk was replaced since it became a member, so it must rejoin under a new incarnation: {}",
-            readmission(node, name)
+            rejoin_command(node, name)
         ))),
-        Participation::Unproven => Err(Unserved::Opening),
+        Participation::Unproven => Err(UnservedReason::Opening),
     }
 }
 
 /// S2: returns the error message for a missing directory, which the node must not recreate empty.
-pub(super) fn missing(dir: &Path, node: NodeId, name: &str) -> String {
+pub(super) fn missing_directory_message(dir: &Path, node: NodeId, name: &str) -> String {
     format!(
         "its folder {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the folder is \
          lost, rejoin the node under a new incarnation: {}",
         dir.display(),
-        readmission(node, name)
+        rejoin_command(node, name)
     )
 }
 
-fn readmission(node: NodeId, name: &str) -> String {
+fn rejoin_command(node: NodeId, name: &str) -> String {
     format!("synod member replace {node} --keyspace {name}")
 }
 
@@ -100,9 +100,9 @@ fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Res
 }
 
 /// S2: durably records that this disk has joined the keyspace.
-fn write_down(settings: &Settings, roster: &mut Roster, record: KeyspaceRecord) -> Result<KeyspaceRecord, FatalError> {
+fn record_membership(settings: &Settings, roster: &mut KeyspaceRoster, record: KeyspaceRecord) -> Result<KeyspaceRecord, FatalError> {
     let member = record.member(settings.node);
-    let enrolled = member.map_or(Ok(()), |member| roster.enrol(record.number(), member));
+    let enrolled = member.map_or(Ok(()), |member| roster.add(record.number(), member));
     enrolled
         .and_then(|()| record.save(&settings.data_dir))
         .map_err(during(format!(
@@ -113,7 +113,7 @@ fn write_down(settings: &Settings, roster: &mut Roster, record: KeyspaceRecord) 
 }
 
 /// Creates an empty directory, replacing anything that an earlier incarnation of this node left there.
-fn make(settings: &Settings, record: &KeyspaceRecord, dir: &Path, member: MemberId) -> Result<(), FatalError> {
+fn create(settings: &Settings, record: &KeyspaceRecord, dir: &Path, member: MemberId) -> Result<(), FatalError> {
     let own = settings
         .for_keyspace(record)
         .map_err(|error| FatalError(error.to_string()))?;
@@ -157,21 +157,21 @@ mod tests {
     }
 
     /// A node that has joined a keyspace.
-    struct Node {
+    struct TestNode {
         _dir: tempfile::TempDir,
         settings: Settings,
-        roster: Roster,
+        roster: KeyspaceRoster,
         keyspace: Keyspace,
     }
 
-    impl Node {
-        fn new() -> Node {
+    impl TestNode {
+        fn new() -> TestNode {
             let dir = tempfile::tempdir().expect("a folder");
             let layers = SettingsLayers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
             let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
-            let mut node = Node {
+            let mut node = TestNode {
                 _dir: dir,
-                roster: Roster::empty(&settings.data_dir, settings.node),
+                roster: KeyspaceRoster::empty(&settings.data_dir, settings.node),
                 keyspace: created(&settings.genesis),
                 settings,
             };
@@ -179,7 +179,7 @@ mod tests {
             node
         }
 
-        fn find(&mut self) -> Result<KeyspaceRecord, Unserved> {
+        fn find(&mut self) -> Result<KeyspaceRecord, UnservedReason> {
             let me = self.settings.member().map(MemberId::of).expect("it is a member");
             find(&self.settings, &mut self.roster, &self.keyspace, me, true)
         }
@@ -188,15 +188,15 @@ mod tests {
             self.settings.data_dir.join(name)
         }
 
-        fn misses_its_folder(&mut self) -> bool {
-            matches!(self.find(), Err(Unserved::Failed(reason)) if reason.contains("is missing"))
+        fn misses_its_directory(&mut self) -> bool {
+            matches!(self.find(), Err(UnservedReason::Failed(reason)) if reason.contains("is missing"))
         }
     }
 
     /// S2: the directory still has the node's promises.
     #[test]
-    fn a_node_that_has_lost_only_the_record_goes_on_with_its_folder() {
-        let mut node = Node::new();
+    fn a_node_that_has_lost_only_the_record_goes_on_with_its_directory() {
+        let mut node = TestNode::new();
         let (record, mark) = (node.find(), node.path("keyspaces/1/mark"));
         std::fs::write(&mark, "").expect("it is writable");
         std::fs::remove_file(node.path("keyspaces/1.toml")).expect("it was written");
@@ -207,10 +207,10 @@ mod tests {
 
     #[test]
     fn a_node_without_its_keyspaces_waits_until_they_are_back() {
-        let mut node = Node::new();
+        let mut node = TestNode::new();
         let (there, away) = (node.path("keyspaces"), node.path("away"));
         std::fs::rename(&there, &away).expect("it was made");
-        assert!(node.misses_its_folder());
+        assert!(node.misses_its_directory());
         assert!(!there.exists(), "the directory was recreated");
         std::fs::rename(&away, &there).expect("it is put back");
         assert!(node.find().is_ok());
@@ -218,13 +218,13 @@ mod tests {
 
     /// A volume that was thought lost is mounted again, over the directory of the later incarnation.
     #[test]
-    fn the_folder_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
-        let mut node = Node::new();
+    fn the_directory_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
+        let mut node = TestNode::new();
         let later = MemberId {
             node: node.settings.node,
             incarnation: quorum::Incarnation(7),
         };
-        node.roster.enrol(1, later).expect("it is writable");
-        assert!(node.misses_its_folder());
+        node.roster.add(1, later).expect("it is writable");
+        assert!(node.misses_its_directory());
     }
 }

@@ -21,31 +21,31 @@ use tokio::task::{JoinHandle, block_in_place};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tracing::{Instrument, debug, error, info, info_span, warn};
 
-use super::serving::{AGAIN, Offer, SharedParts, serve};
-use super::{Roster, folder};
-use crate::group::{Handles, NodeParts};
-use crate::http::{Directory, Unserved};
+use super::serving::{RESTART_DELAY, ServiceFactory, KeyspaceContext, serve};
+use super::{KeyspaceRoster, folder};
+use crate::group::{GroupHandles, NodeParts};
+use crate::http::{KeyspaceDirectory, UnservedReason};
 
 /// How often the supervisor checks the catalogue.
-const ROUND: Duration = Duration::from_millis(200);
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often the supervisor checks whether `default` has replayed its journal.
-const NAP: Duration = Duration::from_millis(5);
+const REPLAY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long a deleted keyspace can be undeleted.
-const KEPT: Duration = Duration::from_secs(24 * 3600);
+const DELETION_GRACE_PERIOD: Duration = Duration::from_secs(24 * 3600);
 
 /// Starts, stops and erases the keyspaces of a node.
-pub struct Keeper {
-    shared: Arc<SharedParts>,
-    roster: Roster,
+pub struct KeyspaceSupervisor {
+    shared: Arc<KeyspaceContext>,
+    roster: KeyspaceRoster,
     /// The keyspaces that are running or being closed, by number.
-    tasks: BTreeMap<u64, Task>,
+    tasks: BTreeMap<u64, KeyspaceTask>,
     /// The keyspaces that are no longer served but still have a directory.
     closed: BTreeMap<u64, KeyspaceRecord>,
     /// The keyspaces that this node has not joined, by number, each with its catalogue entry at the last check and the
     /// time of that check.
-    without: BTreeMap<u64, (Keyspace, Instant)>,
+    not_joined: BTreeMap<u64, (Keyspace, Instant)>,
     /// The last catalogue that was seen. The next field has this node's identity in each of its keyspaces.
     known: Arc<Keyspaces>,
     members: BTreeMap<u64, MemberId>,
@@ -55,7 +55,7 @@ pub struct Keeper {
 }
 
 /// The task that serves a keyspace until `halt` becomes true, or until its log no longer needs this node.
-struct Task {
+struct KeyspaceTask {
     record: KeyspaceRecord,
     halt: watch::Sender<bool>,
     /// Whether this node is missing from the keyspace's newest configuration in the catalogue.
@@ -63,45 +63,45 @@ struct Task {
     handle: JoinHandle<()>,
 }
 
-impl Keeper {
+impl KeyspaceSupervisor {
     /// Starts opening the keyspaces that have a directory. `default` has the handles of that log, and `disk` is this
     /// node's identity in it. Must be called within the tokio runtime.
     #[must_use]
     pub fn new(
         settings: Arc<Settings>,
         disk: MemberId,
-        roster: Roster,
+        roster: KeyspaceRoster,
         node: NodeParts,
-        default: Handles,
-        directory: Directory,
-        offer: Box<Offer>,
-    ) -> Keeper {
-        let shared = SharedParts {
+        default: GroupHandles,
+        directory: KeyspaceDirectory,
+        offer: Box<ServiceFactory>,
+    ) -> KeyspaceSupervisor {
+        let shared = KeyspaceContext {
             settings,
             node,
             default,
             disk,
             directory,
-            offer,
+            build_services: offer,
             openings: Semaphore::new(MAX_CONCURRENT_OPENS),
         };
-        let mut keeper = Keeper {
+        let mut keeper = KeyspaceSupervisor {
             shared: Arc::new(shared),
             roster,
             tasks: BTreeMap::new(),
             closed: BTreeMap::new(),
-            without: BTreeMap::new(),
+            not_joined: BTreeMap::new(),
             known: Arc::default(),
             members: BTreeMap::new(),
             deleted: BTreeMap::new(),
             purging: None,
         };
-        keeper.open_folders();
+        keeper.open_directories();
         keeper
     }
 
-    fn open_folders(&mut self) {
-        let known = self.shared.default.present.keyspaces().unwrap_or_default();
+    fn open_directories(&mut self) {
+        let known = self.shared.default.current_state.keyspaces().unwrap_or_default();
         for record in KeyspaceRecord::load_all(&self.shared.settings.data_dir) {
             let record = match record {
                 Ok(record) => record,
@@ -117,7 +117,7 @@ impl Keeper {
                 self.closed.insert(number, record);
             } else {
                 self.shared.directory.awaited().add(record.name());
-                self.begin(record);
+                self.start_keyspace(record);
             }
         }
     }
@@ -126,7 +126,7 @@ impl Keeper {
     pub async fn run(mut self, mut halt: watch::Receiver<bool>) {
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => {}
-            () = self.keep() => {}
+            () = self.supervise() => {}
         }
         for task in self.tasks.values() {
             task.halt.send_replace(true);
@@ -138,34 +138,34 @@ impl Keeper {
     }
 
     /// Reconciles the running keyspaces with the catalogue, forever.
-    async fn keep(&mut self) {
+    async fn supervise(&mut self) {
         self.complete_roster().await;
-        let mut rounds = interval(ROUND);
+        let mut rounds = interval(RECONCILE_INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             rounds.tick().await;
             // While the state of `default` is being replaced there is no catalogue, so nothing changes.
-            if let Some(known) = self.shared.default.present.keyspaces() {
-                self.follow(known);
+            if let Some(known) = self.shared.default.current_state.keyspaces() {
+                self.reconcile(known);
             }
-            self.await_the_rest();
+            self.update_readiness();
         }
     }
 
     /// S2: makes sure that the roster lists every keyspace being served, whichever build created its directory.
     async fn complete_roster(&mut self) {
-        let present = self.shared.default.present.clone();
+        let present = self.shared.default.current_state.clone();
         while !self.roster.is_known() {
-            sleep(NAP).await;
-            self.await_the_rest();
+            sleep(REPLAY_POLL_INTERVAL).await;
+            self.update_readiness();
             let applied = present.applied();
             if let Some(known) = present.keyspaces() {
-                self.roster.assume_the_worst(applied, &known);
+                self.roster.rebuild(applied, &known);
             }
         }
         for (number, task) in &self.tasks {
             if let Some(member) = task.record.member(self.shared.disk.node)
-                && let Err(error) = block_in_place(|| self.roster.enrol(*number, member))
+                && let Err(error) = block_in_place(|| self.roster.add(*number, member))
             {
                 warn!(keyspace = task.record.name(), %error, "failed to write keyspace roster");
             }
@@ -173,17 +173,17 @@ impl Keeper {
     }
 
     /// Makes readiness wait only for the keyspaces that are still starting on this node.
-    fn await_the_rest(&self) {
+    fn update_readiness(&self) {
         let (directory, tolerated) = (&self.shared.directory, self.shared.settings.limits.ready_lag);
         directory.awaited().retain(|name| match directory.find(name) {
             Some(Ok(open)) => !has_started(&open.requests.status(), tolerated),
-            Some(Err(reason)) => reason == Unserved::Opening,
+            Some(Err(reason)) => reason == UnservedReason::Opening,
             None => false,
         });
     }
 
     /// Brings the running keyspaces in line with the catalogue. Slow steps are finished in a later iteration.
-    fn follow(&mut self, known: Arc<Keyspaces>) {
+    fn reconcile(&mut self, known: Arc<Keyspaces>) {
         if !Arc::ptr_eq(&self.known, &known) {
             let node = self.shared.disk.node;
             let member = |keyspace: &Keyspace| keyspace.newest()?.member(node).map(MemberId::of);
@@ -196,8 +196,8 @@ impl Keeper {
         self.erase_purged(&known);
         for keyspace in known.catalogue.values() {
             if let Some(at) = keyspace.deleted {
-                if self.end(keyspace.number) {
-                    self.shared.directory.refuse(&keyspace.name, Unserved::Deleted);
+                if self.stop_keyspace(keyspace.number) {
+                    self.shared.directory.set_unserved(&keyspace.name, UnservedReason::Deleted);
                 }
                 self.purge(keyspace.number, at);
                 continue;
@@ -207,8 +207,8 @@ impl Keeper {
                 let is_left_out = !self.members.contains_key(&keyspace.number);
                 (task.left_out).send_if_modified(|was| std::mem::replace(was, is_left_out) != is_left_out);
             }
-            if !self.is_served(keyspace.number) && self.end(keyspace.number) && !self.has_namesake(keyspace) {
-                self.settle(keyspace);
+            if !self.is_served(keyspace.number) && self.stop_keyspace(keyspace.number) && !self.is_name_in_use(keyspace) {
+                self.join_keyspace(keyspace);
             }
         }
     }
@@ -222,7 +222,7 @@ impl Keeper {
         for number in gone.collect::<BTreeSet<_>>() {
             self.erase(number);
         }
-        self.without.retain(|number, _| there.contains(number));
+        self.not_joined.retain(|number, _| there.contains(number));
         self.deleted.retain(|number, _| there.contains(number));
         let is_served = |name: &str| self.tasks.values().any(|task| task.record.name() == name);
         let directory = &self.shared.directory;
@@ -232,7 +232,7 @@ impl Keeper {
     /// Returns whether the keyspace's replica is running and the catalogue has no later incarnation of this node. A
     /// replica that was removed from the configuration stops on its own.
     fn is_served(&self, number: u64) -> bool {
-        let is_running = |task: &&Task| !*task.halt.borrow() && !task.handle.is_finished();
+        let is_running = |task: &&KeyspaceTask| !*task.halt.borrow() && !task.handle.is_finished();
         let Some(task) = self.tasks.get(&number).filter(is_running) else {
             return false;
         };
@@ -243,30 +243,30 @@ impl Keeper {
 
     /// Returns whether an earlier keyspace with the same name is still being closed, and so still owns the name's
     /// entry.
-    fn has_namesake(&self, keyspace: &Keyspace) -> bool {
+    fn is_name_in_use(&self, keyspace: &Keyspace) -> bool {
         let mut served = self.tasks.values().map(|task| &task.record);
         served.any(|record| record.name() == keyspace.name && record.number() != keyspace.number)
     }
 
     /// Finds or creates the directory of a keyspace that is not running on this node, and starts it.
-    fn settle(&mut self, keyspace: &Keyspace) {
-        let looked = self.without.get(&keyspace.number);
-        if looked.is_some_and(|(row, at)| row == keyspace && at.elapsed() < AGAIN) {
+    fn join_keyspace(&mut self, keyspace: &Keyspace) {
+        let looked = self.not_joined.get(&keyspace.number);
+        if looked.is_some_and(|(row, at)| row == keyspace && at.elapsed() < RESTART_DELAY) {
             return;
         }
         let trusted = self.shared.default.requests.status().trusted;
         let (settings, disk) = (&self.shared.settings, self.shared.disk);
         match block_in_place(|| folder::find(settings, &mut self.roster, keyspace, disk, trusted)) {
             Ok(record) => {
-                self.without.remove(&keyspace.number);
-                self.begin(record);
+                self.not_joined.remove(&keyspace.number);
+                self.start_keyspace(record);
             }
             Err(reason) => {
                 // The disk is verified within seconds of a start. Until then, check again in every iteration.
                 if trusted {
-                    self.without.insert(keyspace.number, (keyspace.clone(), Instant::now()));
+                    self.not_joined.insert(keyspace.number, (keyspace.clone(), Instant::now()));
                 }
-                self.shared.directory.refuse(&keyspace.name, reason);
+                self.shared.directory.set_unserved(&keyspace.name, reason);
             }
         }
     }
@@ -280,23 +280,23 @@ impl Keeper {
         let default = &self.shared.default.requests;
         let busy = self.purging.as_ref().is_some_and(|purging| !purging.is_finished());
         if busy
-            || known < KEPT
-            || unix_time() < Duration::from_secs(deleted) + KEPT
+            || known < DELETION_GRACE_PERIOD
+            || unix_time() < Duration::from_secs(deleted) + DELETION_GRACE_PERIOD
             || default.status().role != Role::Leader
         {
             return;
         }
         let command = Command::Keyspace(KeyspaceChange::Purge { number }).encode();
-        let (default, patience) = (default.clone(), self.shared.settings.timing.request_timeout);
+        let (default, timeout) = (default.clone(), self.shared.settings.timing.request_timeout);
         self.purging = Some(tokio::spawn(async move {
-            if let Err(failure) = default.propose(command, patience).await {
+            if let Err(failure) = default.propose(command, timeout).await {
                 debug!(%failure, number, "failed to purge deleted keyspace, will retry");
             }
         }));
     }
 
-    fn begin(&mut self, record: KeyspaceRecord) {
-        self.shared.directory.refuse(record.name(), Unserved::Opening);
+    fn start_keyspace(&mut self, record: KeyspaceRecord) {
+        self.shared.directory.set_unserved(record.name(), UnservedReason::Opening);
         let (halt, halting) = watch::channel(false);
         let (left_out, is_left_out) = watch::channel(false);
         // The span adds the keyspace's name to every log line.
@@ -304,7 +304,7 @@ impl Keeper {
         let handle = tokio::spawn(serve(self.shared.clone(), record.clone(), halting, is_left_out).instrument(span));
         let (number, task) = (
             record.number(),
-            Task {
+            KeyspaceTask {
                 record,
                 halt,
                 left_out,
@@ -316,7 +316,7 @@ impl Keeper {
     }
 
     /// Tells a keyspace to stop if it is running. Returns whether it has stopped.
-    fn end(&mut self, number: u64) -> bool {
+    fn stop_keyspace(&mut self, number: u64) -> bool {
         let Some(task) = self.tasks.get(&number) else {
             return true;
         };
@@ -332,7 +332,7 @@ impl Keeper {
 
     /// Erases the data of a keyspace that is no longer in the catalogue.
     fn erase(&mut self, number: u64) {
-        if !self.end(number) {
+        if !self.stop_keyspace(number) {
             return;
         }
         self.closed.remove(&number);
@@ -340,7 +340,7 @@ impl Keeper {
         let erased = block_in_place(|| {
             // Update the roster first, so that a failed removal is retried at the next start instead of in every
             // iteration.
-            self.roster.strike(number)?;
+            self.roster.remove(number)?;
             KeyspaceRecord::remove(data_dir, number)
         });
         match erased {

@@ -13,22 +13,22 @@ use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::absence::MissingQuorum;
-use crate::group::Handles;
+use crate::absence::MissingQuorumError;
+use crate::group::GroupHandles;
 
 /// How often the leader checks. Each check makes at most one change, and learners may have to catch up before the next.
-const ROUND: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The task that keeps the members of one keyspace in sync with those of the cluster.
-pub(super) struct Follower {
+pub(super) struct MemberSync {
     /// The number of the keyspace.
     pub(super) number: u64,
     pub(super) requests: RequestHandle,
     /// The keyspace `default`, whose members are those of the cluster.
-    pub(super) default: Handles,
+    pub(super) default: GroupHandles,
     /// This node's identity in `default`.
     pub(super) disk: MemberId,
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// The reason why the next membership change of a keyspace cannot be made now.
@@ -48,17 +48,17 @@ enum MemberSyncError {
     #[error("this node is no longer the leader")]
     NotLeader,
     #[error("after the change, {0}")]
-    NoQuorum(#[from] MissingQuorum),
+    NoQuorum(#[from] MissingQuorumError),
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error(transparent)]
     Rejected(#[from] KvError),
 }
 
-impl Follower {
+impl MemberSync {
     /// Makes this node reject a manual change that the keyspace's leader would undo.
     pub(super) fn filter_manual_changes(&self) {
-        let (number, present, default) = (self.number, self.default.present.clone(), self.default.requests.clone());
+        let (number, present, default) = (self.number, self.default.current_state.clone(), self.default.requests.clone());
         self.requests.filter_changes(Box::new(move |newest, next| {
             let (known, cluster) = (present.keyspaces()?, default.status().active_configurations().pop()?);
             let row = known.catalogue.values().find(|row| row.number == number)?;
@@ -68,10 +68,10 @@ impl Follower {
 
     /// Runs forever.
     pub(super) async fn run(self) {
-        let mut rounds = interval(ROUND);
+        let mut rounds = interval(SYNC_INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The epochs at which there was nothing to change, and the last error that was logged.
-        let (mut settled, mut told) = (None, String::new());
+        let (mut settled, mut last_error) = (None, String::new());
         loop {
             rounds.tick().await;
             let (own, cluster) = (self.requests.status(), self.default.requests.status());
@@ -82,10 +82,10 @@ impl Follower {
             }
             match self.step(&own, &cluster).await {
                 Ok(done) => settled = epochs.filter(|_| done),
-                Err(reason) if reason.to_string() == told => {}
+                Err(reason) if reason.to_string() == last_error => {}
                 Err(reason) => {
                     warn!(%reason, "cannot sync keyspace members with the cluster yet");
-                    told = reason.to_string();
+                    last_error = reason.to_string();
                 }
             }
         }
@@ -100,7 +100,7 @@ impl Follower {
             give_up_leadership(&self.requests).await;
             return Ok(false);
         }
-        let known = self.default.present.keyspaces().unwrap_or_default();
+        let known = self.default.current_state.keyspaces().unwrap_or_default();
         let row = known.catalogue.values().find(|row| row.number == self.number);
         let (Some(present), Some(cluster), Some(row)) = (newest(own), newest(cluster), row) else {
             return Ok(false);
@@ -132,7 +132,7 @@ impl Follower {
         // S4: this must come after reading the current configuration.
         let (waivers, cluster) = (RiskWaivers::required_by(&cluster), cluster.epoch());
         self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
-        self.requests.reconfigure(next, waivers, self.patience).await?;
+        self.requests.reconfigure(next, waivers, self.timeout).await?;
         info!(%epoch, members, %cluster, "keyspace members changed to match the cluster");
         Ok(false)
     }
@@ -146,7 +146,7 @@ impl Follower {
         next: &Configuration,
     ) -> Result<(), MemberSyncError> {
         let members: Vec<NodeId> = present.members().iter().map(|member| member.node).collect();
-        let voting = self.requests.query_voters(&members, self.patience).await;
+        let voting = self.requests.query_voters(&members, self.timeout).await;
         let voting = voting.ok_or(MemberSyncError::NotLeader)?;
         let cluster = self.default.requests.status();
         let is_known = |member: &Member| present.index_of(member.node, member.incarnation).is_some();
@@ -159,11 +159,11 @@ impl Follower {
                         .is_some_and(|member| member.started == Some(true))
             }
         });
-        Ok(MissingQuorum::check(name, &voters)?)
+        Ok(MissingQuorumError::check(name, &voters)?)
     }
 
     async fn propose(&self, log: &RequestHandle, change: KeyspaceChange) -> Result<(), MemberSyncError> {
-        let applied = log.propose(Command::Keyspace(change).encode(), self.patience).await?;
+        let applied = log.propose(Command::Keyspace(change).encode(), self.timeout).await?;
         Ok(applied.result.map(drop)?)
     }
 }

@@ -26,6 +26,6 @@ mod names;
 mod roster;
 mod serving;
 
-pub use keeper::Keeper;
-pub use names::Lookup;
-pub use roster::Roster;
+pub use keeper::KeyspaceSupervisor;
+pub use names::KeyspaceResolver;
+pub use roster::KeyspaceRoster;

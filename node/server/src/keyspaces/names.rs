@@ -8,25 +8,25 @@ use engine::present::CurrentState;
 use engine::requests::RequestHandle;
 use settings::Settings;
 
-use crate::http::{Directory, Unserved, is_called};
+use crate::http::{KeyspaceDirectory, UnservedReason, has_host_name};
 
 /// Resolves names using the keyspaces and nodes that this node knows.
-pub struct Lookup {
+pub struct KeyspaceResolver {
     domain: Option<String>,
     ports: Vec<(String, u16)>,
-    directory: Directory,
+    directory: KeyspaceDirectory,
     /// The state of `default`, which holds the keyspace catalogue.
     present: Arc<CurrentState>,
     /// The log of `default`, whose status has the members.
     requests: RequestHandle,
 }
 
-impl Lookup {
+impl KeyspaceResolver {
     /// Creates the resolver. `present` and `requests` belong to `default`.
     #[must_use]
-    pub fn new(settings: &Settings, directory: Directory, present: Arc<CurrentState>, requests: RequestHandle) -> Lookup {
+    pub fn new(settings: &Settings, directory: KeyspaceDirectory, present: Arc<CurrentState>, requests: RequestHandle) -> KeyspaceResolver {
         let ports = settings.keyspace_ports.iter();
-        Lookup {
+        KeyspaceResolver {
             domain: settings.domain.clone(),
             ports: ports.map(|(name, at)| (name.clone(), at.port())).collect(),
             directory,
@@ -43,7 +43,7 @@ impl Lookup {
     }
 }
 
-impl KeyspaceResolver for Lookup {
+impl KeyspaceResolver for KeyspaceResolver {
     fn domain(&self) -> Option<&str> {
         self.domain.as_deref()
     }
@@ -73,7 +73,7 @@ impl KeyspaceResolver for Lookup {
         let status = self.requests.status();
         let configurations = status.configurations.iter().map(|one| &one.configuration);
         let mut members = configurations.chain(&status.genesis).flat_map(|one| &one.members);
-        members.any(|member| is_called(member, word, self.domain()))
+        members.any(|member| has_host_name(member, word, self.domain()))
     }
 
     fn services(&self, name: &str) -> Option<Arc<KeyspaceServices>> {
@@ -82,12 +82,12 @@ impl KeyspaceResolver for Lookup {
     }
 
     fn is_starting(&self, name: &str) -> bool {
-        self.directory.awaited().has(name) && matches!(self.directory.find(name), Some(Err(Unserved::Opening)))
+        self.directory.awaited().has(name) && matches!(self.directory.find(name), Some(Err(UnservedReason::Opening)))
     }
 
     fn rejection(&self, name: &str) -> RequestRejection {
         match self.directory.find(name) {
-            Some(Err(Unserved::Deleted)) => RequestRejection::not_found(&format!(
+            Some(Err(UnservedReason::Deleted)) => RequestRejection::not_found(&format!(
                 "the keyspace {name} is deleted; until it is erased, synod keyspace undelete {name} restores it"
             )),
             Some(Err(reason)) => RequestRejection::unavailable(&format!(

@@ -23,40 +23,40 @@ use storage::journal::last_without_gap;
 use storage::machine::Keyspaces;
 use tracing::warn;
 
-const FOLDER: &str = "journal";
+const DIRECTORY: &str = "journal";
 const FILE: &str = "KEYSPACES";
 
 /// The incarnation of this node in each keyspace, by its number.
-type Begun = BTreeMap<u64, Incarnation>;
+type Incarnations = BTreeMap<u64, Incarnation>;
 
 /// The roster of a data folder.
-pub struct Roster {
-    folder: PathBuf,
+pub struct KeyspaceRoster {
+    directory: PathBuf,
     node: NodeId,
     /// `None` until a missing roster has been [rebuilt](KeyspaceRoster::rebuild).
-    begun: Option<Begun>,
+    joined: Option<Incarnations>,
     /// The last slot of `default` that the node may have applied before it stopped.
     last: Slot,
 }
 
-impl Roster {
+impl KeyspaceRoster {
     /// Reads the roster of `node`. `store` is its store of `default`, which is open but not running yet.
     #[must_use]
-    pub fn open(data_dir: &Path, node: NodeId, store: &Store) -> Roster {
-        let folder = data_dir.join(FOLDER);
-        let begun = read(data_dir).unwrap_or_else(|reason| {
+    pub fn open(data_dir: &Path, node: NodeId, store: &Store) -> KeyspaceRoster {
+        let directory = data_dir.join(DIRECTORY);
+        let joined = read(data_dir).unwrap_or_else(|reason| {
             warn!(%reason, "keyspace roster unusable, rebuilding it");
             None
         });
         let recovered = &store.recovered;
         let last = last_without_gap(recovered);
-        let mut roster = Roster {
-            folder,
+        let mut roster = KeyspaceRoster {
+            directory,
             node,
-            begun,
+            joined,
             last,
         };
-        roster.assume_the_worst(recovered.applied, &store.machine.reader().keyspaces());
+        roster.rebuild(recovered.applied, &store.machine.reader().keyspaces());
         roster
     }
 
@@ -67,82 +67,82 @@ impl Roster {
         read(data_dir)
             .into_iter()
             .flatten()
-            .flat_map(Begun::into_keys)
+            .flat_map(Incarnations::into_keys)
             .collect()
     }
 
     /// Returns whether the roster was read or rebuilt. Until then the node must not join any keyspace.
     pub(super) fn is_known(&self) -> bool {
-        self.begun.is_some()
+        self.joined.is_some()
     }
 
     /// Rebuilds a missing roster from the catalogue as of the slot `applied`, provided that it includes everything that
     /// the node knew when it stopped.
-    pub(super) fn assume_the_worst(&mut self, applied: Slot, known: &Keyspaces) {
+    pub(super) fn rebuild(&mut self, applied: Slot, known: &Keyspaces) {
         if self.is_known() || applied < self.last {
             return;
         }
-        let begun = known.catalogue.values().filter_map(|keyspace| {
+        let joined = known.catalogue.values().filter_map(|keyspace| {
             let incarnation = keyspace.newest()?.member(self.node)?.incarnation;
             Some((keyspace.number, incarnation))
         });
-        let begun: Begun = begun.collect();
-        if let Err(error) = self.write(&begun) {
+        let joined: Incarnations = joined.collect();
+        if let Err(error) = self.write(&joined) {
             // The next start will rebuild the roster again.
             warn!(%error, "failed to write keyspace roster");
         }
-        self.begun = Some(begun);
+        self.joined = Some(joined);
     }
 
     /// Returns the newest identity under which this disk has joined a keyspace.
     pub(super) fn member(&self, number: u64) -> Option<MemberId> {
-        let (node, incarnation) = (self.node, *self.begun.as_ref()?.get(&number)?);
+        let (node, incarnation) = (self.node, *self.joined.as_ref()?.get(&number)?);
         Some(MemberId { node, incarnation })
     }
 
     pub(super) fn numbers(&self) -> impl Iterator<Item = u64> {
-        self.begun.iter().flat_map(|begun| begun.keys().copied())
+        self.joined.iter().flat_map(|joined| joined.keys().copied())
     }
 
     /// Durably records that this disk joins a keyspace.
-    pub(super) fn enrol(&mut self, number: u64, member: MemberId) -> io::Result<()> {
+    pub(super) fn add(&mut self, number: u64, member: MemberId) -> io::Result<()> {
         if self.member(number) >= Some(member) {
             return Ok(());
         }
-        self.change(|begun| begun.insert(number, member.incarnation))
+        self.change(|joined| joined.insert(number, member.incarnation))
     }
 
     /// Removes a purged keyspace. Its number is never reused.
-    pub(super) fn strike(&mut self, number: u64) -> io::Result<()> {
-        self.change(|begun| begun.remove(&number))
+    pub(super) fn remove(&mut self, number: u64) -> io::Result<()> {
+        self.change(|joined| joined.remove(&number))
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Begun) -> Option<Incarnation>) -> io::Result<()> {
-        let mut begun = self
-            .begun
+    fn change(&mut self, change: impl FnOnce(&mut Incarnations) -> Option<Incarnation>) -> io::Result<()> {
+        let mut joined = self
+            .joined
             .clone()
             .expect("the supervisor waits until the roster is known");
-        change(&mut begun);
-        self.write(&begun)?;
-        self.begun = Some(begun);
+        change(&mut joined);
+        self.write(&joined)?;
+        self.joined = Some(joined);
         Ok(())
     }
 
-    fn write(&self, begun: &Begun) -> io::Result<()> {
-        write_atomically(&self.folder, FILE, &encode(begun))
+    fn write(&self, joined: &Incarnations) -> io::Result<()> {
+        write_atomically(&self.directory, FILE, &encode(joined))
     }
 }
 
 #[cfg(test)]
-impl Roster {
+impl KeyspaceRoster {
     /// Returns the roster of a new node.
-    pub(super) fn empty(data_dir: &Path, node: NodeId) -> Roster {
-        let (folder, begun) = (data_dir.join(FOLDER), Some(Begun::new()));
-        std::fs::create_dir_all(&folder).expect("it is writable");
-        Roster {
-            folder,
+    pub(super) fn empty(data_dir: &Path, node: NodeId) -> KeyspaceRoster {
+        let (directory, joined) = (data_dir.join(DIRECTORY), Some(Incarnations::new()));
+        std::fs::create_dir_all(&directory).expect("it is writable");
+        KeyspaceRoster {
+            directory,
             node,
-            begun,
+            joined,
             last: Slot::ZERO,
         }
     }
@@ -157,8 +157,8 @@ enum RosterError {
     Unreadable(PathBuf, io::Error),
 }
 
-fn read(data_dir: &Path) -> Result<Option<Begun>, RosterError> {
-    let path = data_dir.join(FOLDER).join(FILE);
+fn read(data_dir: &Path) -> Result<Option<Incarnations>, RosterError> {
+    let path = data_dir.join(DIRECTORY).join(FILE);
     match std::fs::read_to_string(&path) {
         Ok(text) => decode(&text).map(Some).ok_or(RosterError::Damaged(path)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
@@ -166,13 +166,13 @@ fn read(data_dir: &Path) -> Result<Option<Begun>, RosterError> {
     }
 }
 
-fn encode(begun: &Begun) -> String {
+fn encode(begun: &Incarnations) -> String {
     let line = |(number, incarnation): (&u64, &Incarnation)| format!("{number} {}\n", incarnation.0);
     let lines: String = begun.iter().map(line).collect();
     format!("{lines}crc32c {:08x}\n", crc32c::crc32c(lines.as_bytes()))
 }
 
-fn decode(text: &str) -> Option<Begun> {
+fn decode(text: &str) -> Option<Incarnations> {
     let pair = |line: &str| {
         let (number, incarnation) = line.split_once(' ')?;
         Some((number.parse().ok()?, Incarnation(incarnation.parse().ok()?)))
@@ -187,11 +187,11 @@ mod tests {
 
     #[test]
     fn a_roster_that_is_cut_or_has_a_flipped_bit_is_none() {
-        let begun = Begun::from([(1, Incarnation(1)), (12, Incarnation(3))]);
+        let begun = Incarnations::from([(1, Incarnation(1)), (12, Incarnation(3))]);
         let text = encode(&begun);
         assert!(text.starts_with("1 1\n12 3\ncrc32c "), "{text}");
         assert_eq!(decode(&text), Some(begun));
-        assert_eq!(decode("crc32c 00000000\n"), Some(Begun::new()));
+        assert_eq!(decode("crc32c 00000000\n"), Some(Incarnations::new()));
         for at in 0..text.len() {
             assert_eq!(decode(&text[..at]), None, "cut at {at}");
             for bit in 0..7 {

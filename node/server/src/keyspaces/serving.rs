@@ -19,30 +19,30 @@ use tokio::time::sleep;
 use tracing::info;
 
 use super::folder;
-use super::members::Follower;
-use crate::group::{Group, Handles, NodeParts, disk};
-use crate::http::{Directory, Open, Unserved};
+use super::members::MemberSync;
+use crate::group::{Group, GroupHandles, NodeParts, disk};
+use crate::http::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
 
 /// The delay before restarting a keyspace that has failed or could not start.
-pub(super) const AGAIN: Duration = Duration::from_secs(5);
+pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);
 
 /// How often a keyspace checks whether this node was removed from the cluster.
-const LOOK: Duration = Duration::from_secs(1);
+const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Builds the client and admin services of a log. The channel becomes true when the log is about to stop.
-pub(super) type Offer = dyn Fn(&Settings, Handles, Registry, &watch::Receiver<bool>) -> Open + Send + Sync;
+pub(super) type ServiceFactory = dyn Fn(&Settings, GroupHandles, Registry, &watch::Receiver<bool>) -> OpenKeyspace + Send + Sync;
 
 /// The parts that all keyspaces of this node share.
-pub(super) struct SharedParts {
+pub(super) struct KeyspaceContext {
     /// The node's settings.
     pub(super) settings: Arc<Settings>,
     pub(super) node: NodeParts,
     /// The handles of the keyspace `default`.
-    pub(super) default: Handles,
+    pub(super) default: GroupHandles,
     /// This node's identity in `default`.
     pub(super) disk: MemberId,
-    pub(super) directory: Directory,
-    pub(super) offer: Box<Offer>,
+    pub(super) directory: KeyspaceDirectory,
+    pub(super) build_services: Box<ServiceFactory>,
     /// Limits how many keyspaces are opened concurrently.
     pub(super) openings: Semaphore,
 }
@@ -50,7 +50,7 @@ pub(super) struct SharedParts {
 /// Serves one keyspace, and restarts it after failures. Returns when `halt` becomes true, or when the log no longer
 /// needs this node. `left_out` tells whether this node is missing from the newest configuration in the catalogue.
 pub(super) async fn serve(
-    shared: Arc<SharedParts>,
+    shared: Arc<KeyspaceContext>,
     record: KeyspaceRecord,
     mut halt: watch::Receiver<bool>,
     left_out: watch::Receiver<bool>,
@@ -65,21 +65,21 @@ pub(super) async fn serve(
         drop(turn);
         let reason = match opened {
             Ok(mut serving) => {
-                let follower = shared.follower(record.number(), &serving.open);
-                follower.filter_manual_changes();
-                let retirement = offer_until_retired(&shared.directory, name, serving.open.clone(), left_out.clone());
-                let dismissal = shared.dismiss_clients_once_removed(serving.shut.clone());
+                let member_sync = shared.member_sync(record.number(), &serving.open);
+                member_sync.filter_manual_changes();
+                let retirement = serve_until_retired(&shared.directory, name, serving.open.clone(), left_out.clone());
+                let dismissal = shared.disconnect_clients_once_removed(serving.shut.clone());
                 let ended = tokio::select! {
                     ended = serving.run(&mut halt) => ended,
-                    () = follower.run() => Ok(()),
+                    () = member_sync.run() => Ok(()),
                     () = dismissal => Ok(()),
                     () = retirement => Ok(()),
                 };
                 let reason = match &ended {
-                    Ok(()) => Unserved::Closing,
-                    Err(failure) => Unserved::Failed(failure.to_string()),
+                    Ok(()) => UnservedReason::Closing,
+                    Err(failure) => UnservedReason::Failed(failure.to_string()),
                 };
-                shared.directory.refuse(name, reason.clone());
+                shared.directory.set_unserved(name, reason.clone());
                 serving.close(ended.is_err()).await;
                 reason
             }
@@ -88,10 +88,10 @@ pub(super) async fn serve(
         if *halt.borrow() || *left_out.borrow() {
             return;
         }
-        shared.directory.refuse(name, reason);
+        shared.directory.set_unserved(name, reason);
         tokio::select! {
             _ = halt.wait_for(|halt| *halt) => return,
-            () = sleep(AGAIN) => {}
+            () = sleep(RESTART_DELAY) => {}
         }
     }
 }
@@ -101,8 +101,8 @@ pub(super) async fn serve(
 ///
 /// R6: the catalogue learns of a change as soon as it is chosen. But until the previous configuration is retired, its
 /// members are needed for elections.
-async fn offer_until_retired(directory: &Directory, name: &str, open: Open, left_out: watch::Receiver<bool>) {
-    let set_served = |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(Unserved::Outside));
+async fn serve_until_retired(directory: &KeyspaceDirectory, name: &str, open: OpenKeyspace, left_out: watch::Receiver<bool>) {
+    let set_served = |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(UnservedReason::NotMember));
     wait_until_retired(&open.requests, left_out, set_served).await;
 }
 
@@ -119,31 +119,31 @@ async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<b
     }
 }
 
-impl SharedParts {
+impl KeyspaceContext {
     /// Disconnects the current clients once this node is removed from the cluster;
     /// [`KeyspaceResolver`](super::KeyspaceResolver) rejects new ones. Never resolves.
-    async fn dismiss_clients_once_removed(&self, shut: watch::Sender<bool>) {
+    async fn disconnect_clients_once_removed(&self, shut: watch::Sender<bool>) {
         while self.default.requests.status().may_stop.is_none() {
-            sleep(LOOK).await;
+            sleep(REMOVAL_CHECK_INTERVAL).await;
         }
         shut.send_replace(true);
         std::future::pending().await
     }
 
     /// Creates the task that keeps a keyspace's members in sync with those of the cluster.
-    fn follower(&self, number: u64, open: &Open) -> Follower {
-        Follower {
+    fn member_sync(&self, number: u64, open: &OpenKeyspace) -> MemberSync {
+        MemberSync {
             number,
             requests: open.requests.clone(),
             default: self.default.clone(),
             disk: self.disk,
-            patience: self.settings.timing.request_timeout,
+            timeout: self.settings.timing.request_timeout,
         }
     }
 }
 
-struct Serving {
-    open: Open,
+struct RunningKeyspace {
+    open: OpenKeyspace,
     group: Group,
     node: NodeParts,
     /// Set to true when the keyspace's clients must disconnect.
@@ -152,7 +152,7 @@ struct Serving {
     stop: watch::Sender<bool>,
 }
 
-fn open(shared: &SharedParts, record: &KeyspaceRecord) -> Result<Serving, FatalError> {
+fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeyspace, FatalError> {
     let settings = Arc::new(
         shared
             .settings
@@ -162,7 +162,7 @@ fn open(shared: &SharedParts, record: &KeyspaceRecord) -> Result<Serving, FatalE
     let me = settings.member().map(MemberId::of);
     let me = me.ok_or_else(|| FatalError("this node is not among its members".to_owned()))?;
     if Store::directory_status(&settings.data_dir) != DirectoryStatus::Something {
-        return Err(FatalError(folder::missing(&settings.data_dir, me.node, record.name())));
+        return Err(FatalError(folder::missing_directory_message(&settings.data_dir, me.node, record.name())));
     }
     let opening = MAX_CONCURRENT_OPENS - shared.openings.available_permits();
     check_keyspace_limits(opening, count_entries(&settings.data_dir.join("state"))).map_err(|error| FatalError(error.to_string()))?;
@@ -175,10 +175,10 @@ fn open(shared: &SharedParts, record: &KeyspaceRecord) -> Result<Serving, FatalE
     };
     let registry = Registry::new();
     let found = |hooks| disk::open(&settings, me, false, hooks, &registry);
-    let group = Group::begin(node, settings.clone(), me, &registry, found)?;
-    let open = (shared.offer)(&settings, group.handles.clone(), registry, &stopping);
+    let group = Group::start(node, settings.clone(), me, &registry, found)?;
+    let open = (shared.build_services)(&settings, group.handles.clone(), registry, &stopping);
     info!(number = record.number(), "keyspace opened");
-    Ok(Serving {
+    Ok(RunningKeyspace {
         open,
         group,
         node: shared.node.clone(),
@@ -187,7 +187,7 @@ fn open(shared: &SharedParts, record: &KeyspaceRecord) -> Result<Serving, FatalE
     })
 }
 
-impl Serving {
+impl RunningKeyspace {
     /// Resolves when the keyspace fails, or after `halt` has become true and leadership was transferred.
     async fn run(&mut self, halt: &mut watch::Receiver<bool>) -> Result<(), FatalError> {
         let (requests, mut draining) = (self.open.requests.clone(), self.node.draining.clone());
@@ -206,7 +206,7 @@ impl Serving {
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            ended = self.group.ended() => return ended,
+            ended = self.group.wait() => return ended,
             () = drained => {}
             () = emptied => {}
             _ = halt.wait_for(|halt| *halt) => {}
@@ -220,8 +220,8 @@ impl Serving {
         self.shut.send_replace(true);
         self.stop.send_replace(true);
         self.open.requests.close();
-        self.group.end(failed).await;
-        self.node.neighbours.forget(log, &self.node.transport);
+        self.group.stop(failed).await;
+        self.node.peers.forget(log, &self.node.transport);
     }
 }
 

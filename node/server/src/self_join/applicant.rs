@@ -17,8 +17,8 @@ use tracing::{info, warn};
 use transport::Transport;
 
 use super::{bootstrap, promotion};
-use crate::calls::{Admission, Answer, Caller, Question};
-use crate::group::Switch;
+use crate::calls::{JoinGrant, CallResponse, CallClient, CallRequest};
+use crate::group::FrameRouter;
 use crate::group::options::identity;
 use crate::{options, peer_port};
 
@@ -62,7 +62,7 @@ enum DirectoryError {
 
 /// Gets an identity and creates the data directory, if the disk is empty and self-join is enabled. `may_bootstrap` is
 /// whether the node may start as an initial member; the result is whether it still may.
-pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
+pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
     let is_empty = matches!(Store::directory_status(&settings.data_dir), DirectoryStatus::Nothing | DirectoryStatus::HalfMade);
     let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
         return Ok(may_bootstrap);
@@ -80,11 +80,11 @@ pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(during("cannot start the runtime"))?;
     let admission = runtime.block_on(async {
-        let transport = peer_port::bind(settings, Switch::default(), &Registry::new(), |options| {
+        let transport = peer_port::bind(settings, FrameRouter::default(), &Registry::new(), |options| {
             options.calls_only = true
         })
         .await?;
-        let admission = ask_peers(settings, &transport, self_join.newcomer, may_bootstrap).await;
+        let admission = join_or_bootstrap(settings, &transport, self_join.newcomer, may_bootstrap).await;
         let _ = timeout(CLOSE_TIMEOUT, transport.shutdown()).await;
         admission
     });
@@ -100,13 +100,13 @@ pub(crate) fn enter(settings: &mut Settings, may_bootstrap: bool) -> Result<bool
 
 /// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the
 /// node if it is not an initial member.
-async fn ask_peers(
+async fn join_or_bootstrap(
     settings: &Settings,
     transport: &Transport,
     newcomer: Option<Member>,
     may_bootstrap: bool,
-) -> Result<Option<Admission>, FatalError> {
-    let (caller, initial) = (Caller::new(settings, transport.clone()), settings.member().cloned());
+) -> Result<Option<JoinGrant>, FatalError> {
+    let (caller, initial) = (CallClient::new(settings, transport.clone()), settings.member().cloned());
     if initial.is_some() && may_bootstrap {
         let calls = transport.accept_calls();
         // A transport accepts connections once it knows its peers.
@@ -117,7 +117,7 @@ async fn ask_peers(
     }
     let me = initial.or(newcomer).expect("a node is an initial member or a new one");
     info!(node = %me.node, "data directory is empty, requesting a new identity from peers");
-    let admission = ask_for_admission(&caller, &settings.genesis, me).await;
+    let admission = request_admission(&caller, &settings.genesis, me).await;
     admission.map(Some).map_err(during(format!(
         "there is no data in {}, and the cluster does not admit this node",
         settings.data_dir.display()
@@ -157,23 +157,23 @@ fn check_writable(dir: &Path) -> Result<(), DirectoryError> {
     access(&nearest, Access::WRITE_OK).map_err(|error| DirectoryError::Unwritable(nearest, error.into()))
 }
 
-async fn ask_for_admission(caller: &Caller, genesis: &Configuration, me: Member) -> Result<Admission, AdmissionError> {
+async fn request_admission(caller: &CallClient, genesis: &Configuration, me: Member) -> Result<JoinGrant, AdmissionError> {
     let (begun, node, peers) = (Instant::now(), me.node, caller.peers(genesis.members()));
-    let question = Question::Admit(me);
+    let question = CallRequest::Admit(me);
     let mut reasons: BTreeMap<NodeId, String> = BTreeMap::new();
     while begun.elapsed() < ADMISSION_TIMEOUT && !peers.is_empty() {
         // The first request finds the peers that respond, nearest first. The admission request goes to one at a time,
         // because two peers must never work on it at once.
-        let mut found = caller.ask_all(&peers, &Question::HasRun);
+        let mut found = caller.call_all(&peers, &CallRequest::HasRun);
         while let Some(Ok((peer, first))) = found.join_next().await {
             let answer = match first {
-                Ok(_) => caller.ask(&peer, &question).await,
+                Ok(_) => caller.call(&peer, &question).await,
                 silent => silent,
             };
             let reason = match answer {
-                Ok(Answer::Admitted(admission)) => return Ok(*admission),
-                Ok(Answer::Never(reason)) => return Err(AdmissionError::Refused(reason)),
-                Ok(Answer::Later(reason)) => reason,
+                Ok(CallResponse::Admitted(admission)) => return Ok(*admission),
+                Ok(CallResponse::Never(reason)) => return Err(AdmissionError::Refused(reason)),
+                Ok(CallResponse::Later(reason)) => reason,
                 Ok(_) => "unexpected response".to_owned(),
                 Err(error) => error.to_string(),
             };

@@ -16,32 +16,32 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use transport::IncomingCall;
 
-use crate::calls::{Answer, Caller, Question};
+use crate::calls::{CallResponse, CallClient, CallRequest};
 
 /// Pause between two rounds of calls.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until it is known whether this node has run before, and answers `calls` meanwhile.
-pub(super) async fn has_run_before(settings: &Settings, caller: &Caller, calls: mpsc::Receiver<IncomingCall>) -> bool {
+pub(super) async fn has_run_before(settings: &Settings, caller: &CallClient, calls: mpsc::Receiver<IncomingCall>) -> bool {
     tokio::select! {
-        has_run = ask_until_known(&settings.genesis, settings.node, caller) => has_run,
-        never = answer_never(calls) => match never {},
+        has_run = poll_until_known(&settings.genesis, settings.node, caller) => has_run,
+        never = respond_has_not_run(calls) => match never {},
     }
 }
 
 /// Responds to other initial members that they have not run. This disk is empty, so it has no record of any node.
-async fn answer_never(mut calls: mpsc::Receiver<IncomingCall>) -> std::convert::Infallible {
+async fn respond_has_not_run(mut calls: mpsc::Receiver<IncomingCall>) -> std::convert::Infallible {
     while let Some(call) = calls.recv().await {
         let answer = match serde_json::from_slice(&call.request) {
-            Ok(Question::HasRun) => Answer::HasRun(false),
-            _ => Answer::Later("that node is waiting for the cluster to bootstrap".to_owned()),
+            Ok(CallRequest::HasRun) => CallResponse::HasRun(false),
+            _ => CallResponse::Later("that node is waiting for the cluster to bootstrap".to_owned()),
         };
         let _ = (call.response).send(serde_json::to_vec(&answer).expect("a response always serializes"));
     }
     std::future::pending().await
 }
 
-async fn ask_until_known(genesis: &Configuration, me: NodeId, caller: &Caller) -> bool {
+async fn poll_until_known(genesis: &Configuration, me: NodeId, caller: &CallClient) -> bool {
     let peers = caller.peers(genesis.members());
     let mut never = BTreeSet::from([me]);
     let mut reported = Vec::new();
@@ -49,13 +49,13 @@ async fn ask_until_known(genesis: &Configuration, me: NodeId, caller: &Caller) -
         let mut reasons = Vec::new();
         // Wait for all responses even after a quorum has responded, because a single member that remembers this node
         // decides.
-        let mut answers = caller.ask_all(&peers, &Question::HasRun);
+        let mut answers = caller.call_all(&peers, &CallRequest::HasRun);
         while let Some(answer) = answers.join_next().await {
             let Ok((peer, answer)) = answer else { continue };
             match answer {
-                Ok(Answer::HasRun(true)) => return true,
-                Ok(Answer::HasRun(false)) => _ = never.insert(peer.node),
-                Ok(Answer::Later(reason)) => reasons.push(format!("node {}: {reason}", peer.node)),
+                Ok(CallResponse::HasRun(true)) => return true,
+                Ok(CallResponse::HasRun(false)) => _ = never.insert(peer.node),
+                Ok(CallResponse::Later(reason)) => reasons.push(format!("node {}: {reason}", peer.node)),
                 Ok(other) => reasons.push(format!("node {}: unexpected response {other:?}", peer.node)),
                 Err(error) => reasons.push(format!("node {}: {error}", peer.node)),
             }

@@ -31,13 +31,13 @@ use std::sync::Arc;
 
 use settings::Settings;
 
-use crate::absence::Logs;
-use crate::http::Others;
-pub(crate) use sponsor::Sponsor;
+use crate::absence::ClusterLogs;
+use crate::http::OtherKeyspaces;
+pub(crate) use sponsor::JoinHandler;
 
 /// If self-join is enabled, starts this node's own promotion and returns the handler for join requests. Must be called
 /// within the tokio runtime.
-pub(crate) fn begin(settings: &Settings, logs: &Logs, others: &Others) -> Option<Arc<Sponsor>> {
+pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) -> Option<Arc<JoinHandler>> {
     if settings.self_join.as_ref()?.promotes {
         tokio::spawn(promotion::run(
             logs.clone(),
@@ -45,7 +45,7 @@ pub(crate) fn begin(settings: &Settings, logs: &Logs, others: &Others) -> Option
             promotion::target_role(settings),
         ));
     }
-    let sponsor = Arc::new(Sponsor::new(logs.clone(), others.clone()));
-    tokio::spawn(sponsor.clone().watch_members());
-    Some(sponsor)
+    let join_handler = Arc::new(JoinHandler::new(logs.clone(), others.clone()));
+    tokio::spawn(join_handler.clone().watch_members());
+    Some(join_handler)
 }

@@ -15,7 +15,7 @@ use storage::machine::LogAvailability;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::absence::{Logs, MissingQuorum};
+use crate::absence::{ClusterLogs, MissingQuorumError};
 
 /// The marker file in the data directory of a node that has never been a voter and should become one.
 pub(super) const MARKER: &str = "promotion";
@@ -36,16 +36,16 @@ enum PromotionError {
     #[error("it does not vote in {0} yet: it is catching up, or `synod keyspace list` at this node says why")]
     NotVoting(String),
     #[error("if it failed after its promotion, {0}")]
-    WouldBeNeeded(MissingQuorum),
+    WouldBeNeeded(MissingQuorumError),
     #[error("{0}. An administrator decides: synod member promote, or synod quorum apply with another system")]
-    Harmful(#[from] Harm),
+    Harmful(#[from] UnsafePromotionError),
     #[error(transparent)]
     Change(#[from] RequestError),
 }
 
 /// How a promotion would make the quorum system worse.
 #[derive(Debug, thiserror::Error)]
-enum Harm {
+enum UnsafePromotionError {
     #[error("the quorum system {system} has no place for it: {faults}")]
     NoPlace { system: String, faults: ConfigurationErrors },
     #[error("with its vote, {0} would survive the loss of fewer {1}s")]
@@ -85,7 +85,7 @@ pub(super) fn write_marker(data_dir: &Path) -> std::io::Result<()> {
 }
 
 /// Retries the promotion until this node is a voter. Returns at once if there is no marker file.
-pub(super) async fn run(logs: Logs, data_dir: PathBuf, role: Role) {
+pub(super) async fn run(logs: ClusterLogs, data_dir: PathBuf, role: Role) {
     let (marker, mut reported) = (data_dir.join(MARKER), String::new());
     while marker.exists() {
         sleep(RETRY_INTERVAL).await;
@@ -109,7 +109,7 @@ pub(super) async fn run(logs: Logs, data_dir: PathBuf, role: Role) {
 }
 
 /// Tries the promotion once. Succeeds if this node is a voter now.
-async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
+async fn attempt(logs: &ClusterLogs, role: Role) -> Result<(), PromotionError> {
     let status = logs.default.status();
     let present = status.active_configurations().pop().filter(|_| !status.is_joining());
     let present = present.ok_or(PromotionError::NotMember)?;
@@ -117,7 +117,7 @@ async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
         return Ok(());
     }
     let next = promoted(&present, logs.me, role)?;
-    let hearings = logs.hear_all().await;
+    let hearings = logs.poll_all().await;
     if let Some(hearing) = logs.first_without_own_vote(&hearings) {
         return Err(match hearing.heard {
             None => PromotionError::NoLeader(hearing.log.clone()),
@@ -131,22 +131,22 @@ async fn attempt(logs: &Logs, role: Role) -> Result<(), PromotionError> {
 
 /// V7: while a voter is unavailable, the log must not come to depend on this node. If all voters are available it may,
 /// because otherwise a single voter could never grow to two.
-fn check_dispensable(default: &LogAvailability, next: &Configuration, me: NodeId) -> Result<(), MissingQuorum> {
+fn check_dispensable(default: &LogAvailability, next: &Configuration, me: NodeId) -> Result<(), MissingQuorumError> {
     let after = Voters::new(slice::from_ref(next), |node| default.is_reachable(node));
     if after.unavailable().is_empty() {
         return Ok(());
     }
-    MissingQuorum::check(&default.log, &after.without(me))
+    MissingQuorumError::check(&default.log, &after.without(me))
 }
 
 /// Returns the configuration in which this node is a voter, unless that is worse in any way. The leader checks the rest
 /// (R5, R7).
-fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configuration, Harm> {
+fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configuration, UnsafePromotionError> {
     let mut proposal = present.proposal().clone();
     let me = proposal.members.iter_mut().filter(|member| member.node == node);
     me.for_each(|member| member.role = role);
     let next = present.followed_by(proposal);
-    let next = next.map_err(|faults| Harm::NoPlace {
+    let next = next.map_err(|faults| UnsafePromotionError::NoPlace {
         system: present.spec().to_string(),
         faults,
     })?;
@@ -156,10 +156,10 @@ fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configu
         .flat_map(|domain| Phase::BOTH.map(|phase| (domain, phase)))
     {
         if slack(&next, phase, domain) < slack(present, phase, domain) {
-            return Err(Harm::LessSlack(phase, domain));
+            return Err(UnsafePromotionError::LessSlack(phase, domain));
         }
     }
-    new_region_risk(present, &next).map_or(Ok(next), |risk| Err(Harm::DecisiveRegion(risk)))
+    new_region_risk(present, &next).map_or(Ok(next), |risk| Err(UnsafePromotionError::DecisiveRegion(risk)))
 }
 
 #[cfg(test)]

@@ -13,9 +13,9 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 use transport::Identity;
 
-use crate::absence::{Logs, MissingQuorum};
-use crate::calls::{Admission, Answer};
-use crate::http::Others;
+use crate::absence::{ClusterLogs, MissingQuorumError};
+use crate::calls::{JoinGrant, CallResponse};
+use crate::http::OtherKeyspaces;
 
 /// The maximum number of replacements within [`REPLACEMENT_WINDOW`]. A node that needs more has a fault that a new
 /// identity does not repair.
@@ -29,11 +29,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The timeout for handling a whole request.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why a joining node is not admitted now. A retry may succeed.
 #[derive(Debug, thiserror::Error)]
-enum Postponement {
+enum RetryableJoinError {
     #[error("that node is starting")]
     Starting,
     #[error("that node reaches no leader of {0}")]
@@ -44,9 +44,9 @@ enum Postponement {
         "{0}, so the earlier disk of this node may be needed. If its volume is not mounted, mount it. Otherwise bring the other nodes back, or \
          accept that writes may stop until this node runs: synod member replace {1}"
     )]
-    DiskNeeded(MissingQuorum, NodeId),
+    DiskNeeded(MissingQuorumError, NodeId),
     #[error("{0}, so a change of members could stop its writes")]
-    NoQuorum(MissingQuorum),
+    NoQuorum(MissingQuorumError),
     #[error("the leaders have not answered in time")]
     Timeout,
     #[error(transparent)]
@@ -55,7 +55,7 @@ enum Postponement {
 
 /// The reason why a joining node is not admitted until an administrator acts.
 #[derive(Debug, thiserror::Error)]
-enum Rejection {
+enum FatalJoinError {
     #[error("its settings are those of node {node} in {region}, and its certificate is that of {certificate}")]
     WrongCertificate {
         node: NodeId,
@@ -76,31 +76,31 @@ enum Rejection {
     TooOften(String),
 }
 
-impl From<Postponement> for Answer {
-    fn from(reason: Postponement) -> Answer {
-        Answer::Later(reason.to_string())
+impl From<RetryableJoinError> for CallResponse {
+    fn from(reason: RetryableJoinError) -> CallResponse {
+        CallResponse::Later(reason.to_string())
     }
 }
 
-impl From<Rejection> for Answer {
-    fn from(reason: Rejection) -> Answer {
-        Answer::Never(reason.to_string())
+impl From<FatalJoinError> for CallResponse {
+    fn from(reason: FatalJoinError) -> CallResponse {
+        CallResponse::Never(reason.to_string())
     }
 }
 
 /// Admits joining nodes, one at a time.
-pub(crate) struct Sponsor {
-    logs: Logs,
+pub(crate) struct JoinHandler {
+    logs: ClusterLogs,
     /// Knows the host names of keyspaces.
-    others: Others,
+    others: OtherKeyspaces,
     history: Mutex<MemberHistory>,
     /// Held while a join request is handled.
     admitting: tokio::sync::Mutex<()>,
 }
 
-impl Sponsor {
-    pub(super) fn new(logs: Logs, others: Others) -> Sponsor {
-        Sponsor {
+impl JoinHandler {
+    pub(super) fn new(logs: ClusterLogs, others: OtherKeyspaces) -> JoinHandler {
+        JoinHandler {
             logs,
             others,
             history: Mutex::default(),
@@ -123,52 +123,52 @@ impl Sponsor {
     }
 
     /// Handles a join request from a node that has called with the certificate of `from`.
-    pub(crate) async fn admit(&self, from: &Identity, applicant: Member) -> Answer {
-        if (applicant.node, &applicant.region) != (from.node, &from.region) {
-            return Answer::from(Rejection::WrongCertificate {
-                node: applicant.node,
-                region: applicant.region,
+    pub(crate) async fn admit(&self, from: &Identity, joiner: Member) -> CallResponse {
+        if (joiner.node, &joiner.region) != (from.node, &from.region) {
+            return CallResponse::from(FatalJoinError::WrongCertificate {
+                node: joiner.node,
+                region: joiner.region,
                 certificate: from.clone(),
             });
         }
-        match timeout(ANSWER_TIMEOUT, self.change_members(applicant)).await {
-            Ok(Ok(admission)) => Answer::Admitted(Box::new(admission)),
+        match timeout(REQUEST_TIMEOUT, self.change_members(joiner)).await {
+            Ok(Ok(admission)) => CallResponse::Admitted(Box::new(admission)),
             Ok(Err(refusal)) => refusal,
-            Err(_elapsed) => Postponement::Timeout.into(),
+            Err(_elapsed) => RetryableJoinError::Timeout.into(),
         }
     }
 
-    async fn change_members(&self, applicant: Member) -> Result<Admission, Answer> {
+    async fn change_members(&self, joiner: Member) -> Result<JoinGrant, CallResponse> {
         let _admitting = self.admitting.lock().await;
-        let (node, name) = (applicant.node, applicant.name.clone());
-        let hearings = self.logs.hear_all().await;
+        let (node, name) = (joiner.node, joiner.name.clone());
+        let hearings = self.logs.poll_all().await;
         let status = self.logs.default.status();
         // The change builds on the configuration whose voters were polled. If that is outdated, the change is void
         // (R2).
         let (Some(present), Some(genesis)) = (hearings[0].configurations.last(), status.genesis.clone()) else {
-            return Err(Postponement::Starting.into());
+            return Err(RetryableJoinError::Starting.into());
         };
         if status.member(node.0).is_some_and(|member| member.connected) {
-            return Err(Postponement::StillRunning(node).into());
+            return Err(RetryableJoinError::StillRunning(node).into());
         }
         check_dispensable(node, &hearings, &status)?;
-        let next = with(present, applicant)?;
-        if let Some(reason) = self.others.namesake(next.members()) {
-            return Err(Rejection::HostNameTaken(reason).into());
+        let next = with_new_incarnation(present, joiner)?;
+        if let Some(reason) = self.others.host_name_conflict(next.members()) {
+            return Err(FatalJoinError::HostNameTaken(reason).into());
         }
         let (is_used_up, is_new) = {
             let history = self.updated_history();
             (history.is_replaced_too_often(node), !history.has_run.contains(&node))
         };
         if is_used_up {
-            return Err(Rejection::TooOften(name).into());
+            return Err(FatalJoinError::TooOften(name).into());
         }
         let is_new = Some(is_new || present.member(node).is_none());
         let introduced = next.proposal().clone();
         let changed = self.logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT).await;
-        let changed = changed.map_err(Postponement::Change)?;
+        let changed = changed.map_err(RetryableJoinError::Change)?;
         warn!(%node, name, epoch = %changed.epoch, "self-join: assigned a new identity to a node with an empty disk");
-        Ok(Admission {
+        Ok(JoinGrant {
             genesis,
             introduced,
             is_new,
@@ -179,20 +179,20 @@ impl Sponsor {
 /// V7: checks that no log needs the node's earlier disk, which may only be unmounted, or its new one, which may never
 /// start. The first poll is that of `default`, where the change needs a phase 1 quorum (R3) even if it only adds a
 /// learner.
-fn check_dispensable(node: NodeId, hearings: &[LogAvailability], status: &NodeStatus) -> Result<(), Postponement> {
+fn check_dispensable(node: NodeId, hearings: &[LogAvailability], status: &NodeStatus) -> Result<(), RetryableJoinError> {
     for (index, hearing) in hearings.iter().enumerate() {
         let voters = hearing.voters();
-        let voters = voters.ok_or_else(|| Postponement::NoLeader(hearing.log.clone()))?;
+        let voters = voters.ok_or_else(|| RetryableJoinError::NoLeader(hearing.log.clone()))?;
         if hearing.is_reachable(node) {
-            return Err(Postponement::StillRunning(node));
+            return Err(RetryableJoinError::StillRunning(node));
         }
         // V6: a node in maintenance may stop at any moment.
         let on_leave = status.members.iter().filter(|member| member.on_leave);
         let voters = on_leave.fold(voters, |voters, member| voters.without(NodeId(member.node)));
         let had_vote = voters.unavailable().iter().any(|member| member.node == node);
-        match MissingQuorum::check(&hearing.log, &voters) {
-            Err(missing) if had_vote => return Err(Postponement::DiskNeeded(missing, node)),
-            Err(missing) if index == 0 => return Err(Postponement::NoQuorum(missing)),
+        match MissingQuorumError::check(&hearing.log, &voters) {
+            Err(missing) if had_vote => return Err(RetryableJoinError::DiskNeeded(missing, node)),
+            Err(missing) if index == 0 => return Err(RetryableJoinError::NoQuorum(missing)),
             _ => {}
         }
     }
@@ -201,27 +201,27 @@ fn check_dispensable(node: NodeId, hearings: &[LogAvailability], status: &NodeSt
 
 /// Returns the configuration in which the joining node has a new incarnation: with its current role, or as a new
 /// learner.
-fn with(present: &Configuration, applicant: Member) -> Result<Configuration, Rejection> {
-    let node = applicant.node;
+fn with_new_incarnation(present: &Configuration, joiner: Member) -> Result<Configuration, FatalJoinError> {
+    let node = joiner.node;
     let mut proposal = present.proposal().clone();
     let incarnation = present.next_incarnation(node);
     match proposal.members.iter_mut().find(|member| member.node == node) {
-        Some(member) if member.name == applicant.name => member.incarnation = incarnation,
+        Some(member) if member.name == joiner.name => member.incarnation = incarnation,
         Some(member) => {
-            return Err(Rejection::NumberTaken {
-                name: applicant.name,
+            return Err(FatalJoinError::NumberTaken {
+                name: joiner.name,
                 node,
                 owner: member.name.clone(),
             });
         }
-        None if applicant.address.is_empty() => return Err(Rejection::NoAddress(applicant.name)),
+        None if joiner.address.is_empty() => return Err(FatalJoinError::NoAddress(joiner.name)),
         None => proposal.members.push(Member {
             incarnation,
             role: Role::Learner,
-            ..applicant
+            ..joiner
         }),
     }
-    present.followed_by(proposal).map_err(Rejection::InvalidMembers)
+    present.followed_by(proposal).map_err(FatalJoinError::InvalidMembers)
 }
 
 /// The membership changes that this process has observed, whoever made them.
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn an_admission_does_not_count_on_a_node_on_leave() {
+    fn an_admission_does_not_count_on_a_node_in_maintenance() {
         let hearings = [
             hearing("default", "majority", &[1, 2, 3, 4]),
             hearing("orders", "counts 4/2", &[1, 2, 3, 4]),
@@ -330,6 +330,6 @@ mod tests {
             ..Default::default()
         });
         let refused = check_dispensable(NodeId(5), &hearings, &status);
-        assert!(matches!(refused, Err(Postponement::DiskNeeded(..))), "{refused:?}");
+        assert!(matches!(refused, Err(RetryableJoinError::DiskNeeded(..))), "{refused:?}");
     }
 }

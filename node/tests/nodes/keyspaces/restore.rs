@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
     AuthenticateRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
 use proto::mvccpb::KeyValue;
-use server::http::copy::Proposed;
+use server::http::copy::StepRequest;
 use server::http::keyspaces::KeyspaceRequest;
 use status::NodeStatus;
 use storage::machine::{CopyChange, CopyStep};
@@ -129,7 +129,7 @@ async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
     steps.for_each_remaining::<archive::ArchiveError>(&mut keep).expect("a whole file");
     assert!(matches!(all[2..4], [CopyStep::Page { .. }, CopyStep::Page { .. }]));
     for step in all.into_iter().take(3) {
-        let proposed = Proposed::of(CopyChange {
+        let proposed = StepRequest::of(CopyChange {
             source: steps.source,
             step,
         });

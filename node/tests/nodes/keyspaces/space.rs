@@ -5,7 +5,7 @@ use std::process::Command;
 
 use proto::etcdserverpb::DefragmentRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use server::http::copy::{PATH, Proposed};
+use server::http::copy::{PATH, StepRequest};
 use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -87,7 +87,7 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
         after: 0,
         versions: Vec::new(),
     };
-    let page = serde_json::to_string(&Proposed::of(CopyChange { source: 1, step })).expect("JSON");
+    let page = serde_json::to_string(&StepRequest::of(CopyChange { source: 1, step })).expect("JSON");
     let answer = cluster.members[0].post(PATH, &page).await.expect("an answer");
     assert!(answer.contains("n2 has") && answer.contains("purge"), "{answer}");
     let mut maintenance = MaintenanceClient::new(

@@ -20,7 +20,7 @@ use proto::etcdserverpb::{
     LeaseTimeToLiveRequest, PutRequest, RequestOp, TxnRequest,
 };
 use proto::mvccpb::KeyValue;
-use server::http::copy::Terms;
+use server::http::copy::ImportInfo;
 use storage::machine::Mirror;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -128,7 +128,7 @@ async fn level(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
     soon(cluster, async || {
         let page = cluster.members[0].get(&format!("/keyspaces/{name}/v1/copy")).await;
         let page = page.unwrap_or_default();
-        let copied = serde_json::from_str::<Terms>(&page).ok().and_then(|terms| terms.copied);
+        let copied = serde_json::from_str::<ImportInfo>(&page).ok().and_then(|terms| terms.copied);
         let mirror = copied
             .filter(|copied| copied.revision >= revision)
             .and_then(|copied| copied.mirror);

@@ -10,20 +10,20 @@ use storage::machine::KeyCounter;
 use storage::tables::{RocksTables, TablesError};
 
 /// The bounds of the interval at which the thread checks for uncounted keys. The interval grows while there are none.
-const ROUND: Duration = Duration::from_millis(200);
-const LONGEST_ROUND: Duration = Duration::from_secs(1);
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the thread. Dropping the handle stops it.
-pub(in crate::group) fn start(mut surveyor: KeyCounter<RocksTables>, guard: StateErrorHandler) -> Result<Worker, FatalError> {
+pub(in crate::group) fn start(mut key_counter: KeyCounter<RocksTables>, guard: StateErrorHandler) -> Result<Worker, FatalError> {
     let run = move |stopped: &Receiver<()>| {
         base::worker::lower_thread_priority();
-        let mut rest = ROUND;
+        let mut rest = MIN_POLL_INTERVAL;
         while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(rest) {
             let begin = Instant::now();
-            rest = match surveyor.step(&|| true) {
+            rest = match key_counter.step(&|| true) {
                 // Pause for as long as the step took, because other readers have priority.
                 Ok(true) => begin.elapsed(),
-                Ok(false) => (rest * 2).clamp(ROUND, LONGEST_ROUND),
+                Ok(false) => (rest * 2).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL),
                 Err(TablesError::Closing) => return,
                 Err(error) => {
                     guard.report("cannot count keys", &error);

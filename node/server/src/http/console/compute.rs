@@ -8,27 +8,27 @@ use base::worker::lower_thread_priority;
 use tokio::sync::{Semaphore, oneshot};
 
 /// The maximum number of queued computations, including the running one. Further ones are rejected.
-const WAITING: usize = 8;
+const MAX_QUEUED: usize = 8;
 
 /// The queue of computations.
 pub(super) struct ComputeQueue {
-    places: Arc<Semaphore>,
+    queue_slots: Arc<Semaphore>,
     turn: Arc<Semaphore>,
 }
 
 /// The reason why a computation has no result.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
-pub(super) enum Unanswered {
+pub(super) enum ComputeError {
     /// The queue is full.
     Full,
     /// The computation failed; the log has the reason.
-    Broken,
+    Failed,
 }
 
 impl Default for ComputeQueue {
     fn default() -> ComputeQueue {
         ComputeQueue {
-            places: Arc::new(Semaphore::new(WAITING)),
+            queue_slots: Arc::new(Semaphore::new(MAX_QUEUED)),
             turn: Arc::new(Semaphore::new(1)),
         }
     }
@@ -39,14 +39,14 @@ impl ComputeQueue {
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Unanswered> {
-        let _place = self.places.clone().try_acquire_owned().map_err(|_| Unanswered::Full)?;
+    ) -> Result<T, ComputeError> {
+        let _place = self.queue_slots.clone().try_acquire_owned().map_err(|_| ComputeError::Full)?;
         let turn = self
             .turn
             .clone()
             .acquire_owned()
             .await
-            .map_err(|_| Unanswered::Broken)?;
+            .map_err(|_| ComputeError::Failed)?;
         let (sender, answer) = oneshot::channel();
         let computed = thread::Builder::new().name("compute".to_owned()).spawn(move || {
             // The permit is held until the computation ends, even if the client is gone.
@@ -54,8 +54,8 @@ impl ComputeQueue {
             lower_thread_priority();
             let _ = sender.send(work());
         });
-        computed.map_err(|_| Unanswered::Full)?;
-        answer.await.map_err(|_| Unanswered::Broken)
+        computed.map_err(|_| ComputeError::Full)?;
+        answer.await.map_err(|_| ComputeError::Failed)
     }
 }
 
@@ -68,13 +68,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn questions_are_answered_one_by_one_and_no_more_wait_than_there_are_places() {
+    async fn computations_run_one_at_a_time_and_the_queue_is_bounded() {
         let queue = Arc::new(ComputeQueue::default());
         let (hold, held) = std::sync::mpsc::sync_channel::<()>(0);
         let held = Arc::new(std::sync::Mutex::new(held));
         let at_once = Arc::new(AtomicUsize::new(0));
         let mut asked = JoinSet::new();
-        for _ in 0..WAITING + 3 {
+        for _ in 0..MAX_QUEUED + 3 {
             let (queue, held, at_once) = (queue.clone(), held.clone(), at_once.clone());
             asked.spawn(async move {
                 let work = move || {
@@ -88,14 +88,14 @@ mod tests {
         // The computations beyond the limit are rejected at once.
         for _ in 0..3 {
             let refused = asked.join_next().await.expect("asked").expect("no panic");
-            assert_eq!(refused, Err(Unanswered::Full));
+            assert_eq!(refused, Err(ComputeError::Full));
         }
         drop(hold);
         while let Some(answer) = asked.join_next().await {
             assert_eq!(answer.expect("no panic"), Ok(()));
         }
-        let broken: Result<(), Unanswered> = queue.run(|| panic!("on purpose")).await;
-        assert_eq!(broken, Err(Unanswered::Broken));
+        let broken: Result<(), ComputeError> = queue.run(|| panic!("on purpose")).await;
+        assert_eq!(broken, Err(ComputeError::Failed));
         assert_eq!(queue.run(|| 7).await, Ok(7));
     }
 }

@@ -39,7 +39,7 @@ const FILES: [(&str, &str, &str); 22] = [
 
 /// The content security policy: the browser connects only to this node, runs only these files, and does not let other
 /// sites frame the page.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
 pub(super) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
@@ -56,7 +56,7 @@ fn file(name: &str) -> Response {
         Some((_, kind, text)) => {
             let headers = [
                 (header::CONTENT_TYPE, *kind),
-                (header::CONTENT_SECURITY_POLICY, POLICY),
+                (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
                 (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
                 (header::REFERRER_POLICY, "no-referrer"),
                 // Disable caching, so that browsers load the new page after an upgrade.

@@ -15,21 +15,21 @@ use serde::Deserialize;
 use settings::keyspace::DEFAULT;
 use tonic::codegen::Service as _;
 
-use crate::http::{Pages, operators};
+use crate::http::{AdminState, operators};
 
 /// The permitted calls: reading, and logging in.
-const CALLS: [&str; 2] = ["/v3/kv/range", "/v3/auth/authenticate"];
+const ALLOWED_CALLS: [&str; 2] = ["/v3/kv/range", "/v3/auth/authenticate"];
 
-pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
+pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
     let refuse = async || (StatusCode::NOT_FOUND, "the console is read-only\n");
     let mut router = Router::new().route("/console/v3/{*call}", any(refuse));
-    for call in CALLS {
-        let pass = async move |State(pages): State<Arc<Pages>>, Query(place): Query<CallQuery>, request: Request| {
-            pass_on(&pages, place, call, request).await
+    for call in ALLOWED_CALLS {
+        let pass = async move |State(pages): State<Arc<AdminState>>, Query(place): Query<CallQuery>, request: Request| {
+            forward(&pages, place, call, request).await
         };
         router = router.route(&format!("/console{call}"), any(pass));
     }
-    router.route_layer(middleware::from_fn_with_state(pages.clone(), operators::admit))
+    router.route_layer(middleware::from_fn_with_state(pages.clone(), operators::authenticate))
 }
 
 /// The query parameters of a call.
@@ -42,11 +42,11 @@ struct CallQuery {
 
 /// Forwards a call to the JSON gateway of its keyspace. The admin token is removed first, because the API would take it
 /// for a user's token.
-async fn pass_on(pages: &Pages, place: CallQuery, call: &'static str, mut request: Request) -> Response {
+async fn forward(pages: &AdminState, place: CallQuery, call: &'static str, mut request: Request) -> Response {
     let other = place.keyspace.filter(|name| name != DEFAULT).zip(pages.others.as_ref());
     let mut calls = match other.map(|(name, others)| others.directory.open(&name)) {
         None => pages.console.calls.clone(),
-        Some(Ok(open)) => open.shown.console.calls.clone(),
+        Some(Ok(open)) => open.admin_state.console.calls.clone(),
         Some(Err(reason)) => return (StatusCode::NOT_FOUND, format!("{reason}\n")).into_response(),
     };
     request.headers_mut().remove(header::AUTHORIZATION);

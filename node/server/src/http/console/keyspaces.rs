@@ -6,11 +6,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;
 
-use crate::http::Pages;
+use crate::http::AdminState;
 
 /// One row of the list of keyspaces.
 #[derive(Default, Serialize)]
-pub(super) struct Keyspace {
+pub(super) struct KeyspaceRow {
     name: String,
     /// The home region; empty if the keyspace has none.
     home: String,
@@ -36,26 +36,26 @@ pub(super) struct Keyspace {
 }
 
 /// Returns all keyspaces, `default` first, or nothing if `default` is the only one. This may be slow.
-pub(super) fn list(pages: &Pages) -> Vec<Keyspace> {
+pub(super) fn list(pages: &AdminState) -> Vec<KeyspaceRow> {
     let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
     if others.is_empty() {
         return Vec::new();
     }
     let others = others.into_iter().map(|other| match other.entry {
-        Ok(open) => Keyspace::of(&other.name, &open.shown),
-        Err(reason) => Keyspace::closed(other.name, reason.to_string(), other.is_member),
+        Ok(open) => KeyspaceRow::of(&other.name, &open.admin_state),
+        Err(reason) => KeyspaceRow::closed(other.name, reason.to_string(), other.is_member),
     });
-    std::iter::once(Keyspace::of(DEFAULT, pages)).chain(others).collect()
+    std::iter::once(KeyspaceRow::of(DEFAULT, pages)).chain(others).collect()
 }
 
-impl Keyspace {
-    fn of(name: &str, pages: &Pages) -> Keyspace {
+impl KeyspaceRow {
+    fn of(name: &str, pages: &AdminState) -> KeyspaceRow {
         let status = pages.requests.status();
         let leader = status.leader.and_then(|leader| status.member(leader));
         let live = ClusterStatus::from_statuses(vec![(name.to_owned(), (*status).clone())], Vec::new());
         let now = live.ok().map(|live| Availability::evaluate(&live));
         let outlook = pages.quorums.health(&status);
-        Keyspace {
+        KeyspaceRow {
             name: name.to_owned(),
             home: status.home.clone(),
             leader: leader.map(|leader| leader.name.clone()),
@@ -75,12 +75,12 @@ impl Keyspace {
         }
     }
 
-    fn closed(name: String, reason: String, failed: bool) -> Keyspace {
-        Keyspace {
+    fn closed(name: String, reason: String, failed: bool) -> KeyspaceRow {
+        KeyspaceRow {
             name,
             unserved: Some(reason),
             failed,
-            ..Keyspace::default()
+            ..KeyspaceRow::default()
         }
     }
 }

@@ -24,31 +24,31 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{get, post};
 
-use super::Pages;
+use super::AdminState;
 use compute::ComputeQueue;
-use peers::Peers;
+use peers::PeerStatusCache;
 
 /// The state that only the console needs.
-pub struct Console {
+pub struct ConsoleState {
     calls: Router,
-    peers: Peers,
+    peers: PeerStatusCache,
     compute: ComputeQueue,
 }
 
-impl Console {
+impl ConsoleState {
     /// Creates the state. `calls` is the JSON gateway. `alone` means that this node cannot read the admin ports of its
     /// peers.
     #[must_use]
-    pub fn new(calls: Router, alone: bool) -> Console {
-        Console {
+    pub fn new(calls: Router, alone: bool) -> ConsoleState {
+        ConsoleState {
             calls,
-            peers: Peers::new(alone),
+            peers: PeerStatusCache::new(alone),
             compute: ComputeQueue::default(),
         }
     }
 }
 
-pub(super) fn router(pages: &Arc<Pages>) -> Router<Arc<Pages>> {
+pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
     Router::new()
         .route("/v1/cluster", get(view::cluster))
         .route("/v1/what-if", post(what_if::answer))

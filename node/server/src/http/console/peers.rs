@@ -15,18 +15,18 @@ use quorum::{Member, NodeId};
 use status::{NodeStatus, RequestSummary};
 
 /// How long the responses are cached.
-const FRESH: Duration = Duration::from_secs(1);
+const CACHE_TTL: Duration = Duration::from_secs(1);
 /// The timeout for one status request.
-const PATIENCE: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before searching again for an admin port that was not found.
-const PAUSE: Duration = Duration::from_secs(30);
+const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of consecutive failures after which a known admin port is searched for again, because its node may have
 /// moved.
-const FAILURES: u32 = 3;
+const MAX_FAILURES: u32 = 3;
 
 /// The response of a node's `/v1/status`.
 #[derive(Clone, Debug)]
-pub(super) struct Page {
+pub(super) struct PeerStatus {
     /// The address of the node's admin port, as `host:port`.
     pub(super) endpoint: String,
     pub(super) status: NodeStatus,
@@ -36,61 +36,61 @@ pub(super) struct Page {
 
 /// What is known about the address of a member's admin port.
 #[derive(Clone, Debug)]
-enum PageAddress {
+enum AdminAddress {
     /// The address, and the number of failures since its last response.
     At(String, u32),
     NotFound(Instant),
 }
 
-impl PageAddress {
+impl AdminAddress {
     /// Returns the new value after a request that returned `page`.
-    fn after(before: Option<PageAddress>, page: Option<&Page>) -> PageAddress {
+    fn after(before: Option<AdminAddress>, page: Option<&PeerStatus>) -> AdminAddress {
         match (page, before) {
-            (Some(page), _) => PageAddress::At(page.endpoint.clone(), 0),
-            (None, Some(PageAddress::At(known, failures))) if failures < FAILURES => {
-                PageAddress::At(known, failures + 1)
+            (Some(page), _) => AdminAddress::At(page.endpoint.clone(), 0),
+            (None, Some(AdminAddress::At(known, failures))) if failures < MAX_FAILURES => {
+                AdminAddress::At(known, failures + 1)
             }
-            (None, _) => PageAddress::NotFound(Instant::now()),
+            (None, _) => AdminAddress::NotFound(Instant::now()),
         }
     }
 }
 
-type Places = Arc<Mutex<BTreeMap<NodeId, PageAddress>>>;
-type PeerPages = Arc<Vec<Page>>;
+type AdminAddresses = Arc<Mutex<BTreeMap<NodeId, AdminAddress>>>;
+type PeerStatuses = Arc<Vec<PeerStatus>>;
 
 /// The cached status of the other nodes.
-pub(super) struct Peers {
+pub(super) struct PeerStatusCache {
     /// Whether this node cannot read the admin ports of its peers.
     alone: bool,
-    places: Places,
-    answers: Arc<tokio::sync::Mutex<Option<(Instant, PeerPages)>>>,
+    places: AdminAddresses,
+    answers: Arc<tokio::sync::Mutex<Option<(Instant, PeerStatuses)>>>,
 }
 
-impl Peers {
-    pub(super) fn new(alone: bool) -> Peers {
-        Peers {
+impl PeerStatusCache {
+    pub(super) fn new(alone: bool) -> PeerStatusCache {
+        PeerStatusCache {
             alone,
-            places: Places::default(),
+            places: AdminAddresses::default(),
             answers: Arc::default(),
         }
     }
 
     /// Returns the status of all connected peers. `endpoint` is the address of this node's admin port.
-    pub(super) async fn ask(&self, own: &Arc<NodeStatus>, endpoint: String) -> PeerPages {
+    pub(super) async fn get(&self, own: &Arc<NodeStatus>, endpoint: String) -> PeerStatuses {
         if self.alone {
-            return PeerPages::default();
+            return PeerStatuses::default();
         }
         let mut answers = self.answers.clone().lock_owned().await;
         if let Some((at, known)) = &*answers
-            && at.elapsed() < FRESH
+            && at.elapsed() < CACHE_TTL
         {
             return known.clone();
         }
         let (own, places) = (own.clone(), self.places.clone());
         // Spawn a task that continues if the client disconnects, so that the next client need not start over.
         let asked = tokio::spawn(async move {
-            let asked = tokio::task::spawn_blocking(move || ask_all(&own, &endpoint, &places)).await;
-            let asked = PeerPages::new(asked.unwrap_or_default());
+            let asked = tokio::task::spawn_blocking(move || fetch_all(&own, &endpoint, &places)).await;
+            let asked = PeerStatuses::new(asked.unwrap_or_default());
             *answers = Some((Instant::now(), asked.clone()));
             asked
         });
@@ -98,7 +98,7 @@ impl Peers {
     }
 }
 
-fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
+fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses) -> Vec<PeerStatus> {
     let Some(newest) = own.newest() else { return Vec::new() };
     let members = &newest.configuration.members;
     let Some(me) = members.iter().find(|member| member.node.0 == own.node) else {
@@ -117,9 +117,9 @@ fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
                     .get(&member.node)
                     .cloned();
                 let candidates = match &place {
-                    Some(PageAddress::NotFound(since)) if since.elapsed() < PAUSE => return None,
+                    Some(AdminAddress::NotFound(since)) if since.elapsed() < SEARCH_INTERVAL => return None,
                     // This address has responded before, so the node may only be slow.
-                    Some(PageAddress::At(known, failures)) if *failures < FAILURES => vec![known.clone()],
+                    Some(AdminAddress::At(known, failures)) if *failures < MAX_FAILURES => vec![known.clone()],
                     _ => guess_admin_endpoints(endpoint, me, member),
                 };
                 let page = candidates
@@ -128,7 +128,7 @@ fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
                 places
                     .lock()
                     .unwrap_or_else(PoisonError::into_inner)
-                    .insert(member.node, PageAddress::after(place, page.as_ref()));
+                    .insert(member.node, AdminAddress::after(place, page.as_ref()));
                 page
             };
             std::thread::Builder::new().spawn_scoped(scope, find)
@@ -142,19 +142,19 @@ fn ask_all(own: &NodeStatus, endpoint: &str, places: &Places) -> Vec<Page> {
 }
 
 /// Fetches the status at `endpoint`, and returns it if it belongs to this node of this cluster.
-fn read(endpoint: &str, cluster: u64, node: NodeId) -> Option<Page> {
-    let page = parse(endpoint, &get(endpoint, "/v1/status", PATIENCE).ok()?)?;
+fn read(endpoint: &str, cluster: u64, node: NodeId) -> Option<PeerStatus> {
+    let page = parse(endpoint, &get(endpoint, "/v1/status", REQUEST_TIMEOUT).ok()?)?;
     (page.status.cluster_id == cluster && page.status.node == node.0).then_some(page)
 }
 
-fn parse(endpoint: &str, text: &str) -> Option<Page> {
+fn parse(endpoint: &str, text: &str) -> Option<PeerStatus> {
     #[derive(serde::Deserialize)]
-    struct More {
+    struct ExtraFields {
         #[serde(default)]
         last_commit: Option<LastCommit>,
     }
-    let More { last_commit } = serde_json::from_str(text).ok()?;
-    Some(Page {
+    let ExtraFields { last_commit } = serde_json::from_str(text).ok()?;
+    Some(PeerStatus {
         endpoint: endpoint.to_owned(),
         status: serde_json::from_str(text).ok()?,
         recent: serde_json::from_str(text).ok()?,
@@ -209,14 +209,14 @@ mod tests {
     }
 
     #[test]
-    fn a_page_of_a_build_that_tells_less_is_read() {
+    fn the_status_of_an_older_build_is_parsed() {
         let page = parse("h:1", &text(1)).expect("a page");
         assert_eq!((page.recent.throughput_rps, page.last_commit), (2.5, None));
         assert!(parse("h:1", "{}").is_none() && parse("h:1", "ok\n").is_none());
     }
 
     #[test]
-    fn a_page_that_has_moved_is_found_again() {
+    fn an_admin_port_that_has_moved_is_found_again() {
         // Another node now has the old address.
         let (old, new) = (serve(3), serve(2));
         let mut members = "system = \"majority\"\n".to_owned();
@@ -239,10 +239,10 @@ mod tests {
             }],
             ..NodeStatus::default()
         };
-        let known = PageAddress::At(format!("127.0.0.1:{old}"), 0);
-        let places = Places::new(Mutex::new(BTreeMap::from([(NodeId(2), known)])));
-        let ask = || ask_all(&own, "127.0.0.1:11", &places);
-        for _ in 0..FAILURES {
+        let known = AdminAddress::At(format!("127.0.0.1:{old}"), 0);
+        let places = AdminAddresses::new(Mutex::new(BTreeMap::from([(NodeId(2), known)])));
+        let ask = || fetch_all(&own, "127.0.0.1:11", &places);
+        for _ in 0..MAX_FAILURES {
             assert!(ask().is_empty());
         }
         let found = ask().pop().expect("its new address is the first guess");

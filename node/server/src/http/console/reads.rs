@@ -5,11 +5,11 @@ use quorum::latency::RoundTrips;
 use serde::Serialize;
 use settings::keyspace::DEFAULT;
 
-use crate::http::Pages;
+use crate::http::AdminState;
 
 /// The read mode of a keyspace, and its predicted latencies.
 #[derive(Serialize)]
-pub(super) struct Reads {
+pub(super) struct ReadLatencies {
     keyspace: String,
     /// Whether local reads are enabled.
     everywhere: bool,
@@ -20,21 +20,21 @@ pub(super) struct Reads {
 }
 
 /// Returns the predictions for all keyspaces that this node serves, `default` first.
-pub(super) fn list(pages: &Pages, round_trips: &RoundTrips) -> Vec<Reads> {
+pub(super) fn list(pages: &AdminState, round_trips: &RoundTrips) -> Vec<ReadLatencies> {
     let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
     let others = others
         .into_iter()
-        .filter_map(|other| Some(Reads::of(&other.name, &other.entry.ok()?.shown, round_trips)));
-    std::iter::once(Reads::of(DEFAULT, pages, round_trips))
+        .filter_map(|other| Some(ReadLatencies::of(&other.name, &other.entry.ok()?.admin_state, round_trips)));
+    std::iter::once(ReadLatencies::of(DEFAULT, pages, round_trips))
         .chain(others)
         .collect()
 }
 
-impl Reads {
-    fn of(keyspace: &str, pages: &Pages, round_trips: &RoundTrips) -> Reads {
+impl ReadLatencies {
+    fn of(keyspace: &str, pages: &AdminState, round_trips: &RoundTrips) -> ReadLatencies {
         let (status, writes_per_second) = (pages.requests.status(), pages.recent.summary().writes_per_second);
         let planned = status.reads.planned(writes_per_second, None);
-        Reads {
+        ReadLatencies {
             keyspace: keyspace.to_owned(),
             everywhere: status.reads.everywhere,
             writes_per_second,

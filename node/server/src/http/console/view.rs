@@ -15,14 +15,14 @@ use serde::Serialize;
 use serde_json::Value;
 use status::{SnapshotTransferStatus, NodeStatus, LatencyQuantiles, Role, DiskStatus};
 
-use super::keyspaces::{self, Keyspace};
-use super::peers::Page;
-use super::reads::{self, Reads};
-use crate::http::Pages;
+use super::keyspaces::{self, KeyspaceRow};
+use super::peers::PeerStatus;
+use super::reads::{self, ReadLatencies};
+use crate::http::AdminState;
 
 /// The response of `/v1/cluster`.
 #[derive(Serialize)]
-struct View {
+struct ClusterResponse {
     cluster: String,
     /// The node that responds.
     node: u64,
@@ -45,16 +45,16 @@ struct View {
     /// The round-trip times in milliseconds, in the order of `regions`. Within a region, it is the time between two of
     /// its nodes.
     round_trips_ms: Vec<Vec<Option<f64>>>,
-    members: Vec<Seen>,
+    members: Vec<MemberView>,
     /// All keyspaces, or nothing if `default` is the only one.
-    keyspaces: Vec<Keyspace>,
+    keyspaces: Vec<KeyspaceRow>,
     /// The read latencies of all keyspaces.
-    reads: Vec<Reads>,
+    reads: Vec<ReadLatencies>,
 }
 
 /// A member, described by the configuration and by its own status.
 #[derive(Serialize)]
-struct Seen {
+struct MemberView {
     node: u64,
     name: String,
     region: String,
@@ -86,9 +86,9 @@ struct OwnStatus {
 }
 
 /// The status of all reachable nodes, starting with this one.
-pub(super) struct Scene {
+pub(super) struct ClusterSurvey {
     pub(super) live: ClusterStatus,
-    pages: Vec<Page>,
+    pages: Vec<PeerStatus>,
 }
 
 /// This node knows no configuration yet.
@@ -96,13 +96,13 @@ pub(super) struct Scene {
 #[error("this node has not read its disk yet, or belongs to no cluster")]
 pub(super) struct NoClusterError;
 
-impl Scene {
+impl ClusterSurvey {
     /// Collects the status of this node and of all reachable peers.
-    pub(super) async fn look(pages: &Arc<Pages>) -> Result<Scene, NoClusterError> {
+    pub(super) async fn collect(pages: &Arc<AdminState>) -> Result<ClusterSurvey, NoClusterError> {
         let own = pages.requests.status();
         let endpoint = pages.listen.http.to_string();
-        let others = pages.console.peers.ask(&own, endpoint.clone()).await;
-        let mut told = vec![Page {
+        let others = pages.console.peers.get(&own, endpoint.clone()).await;
+        let mut told = vec![PeerStatus {
             endpoint,
             recent: pages.recent.summary(),
             last_commit: pages.commits.last(&own),
@@ -111,7 +111,7 @@ impl Scene {
         told.extend(others.iter().cloned());
         let statuses = told.iter().map(|page| (page.endpoint.clone(), page.status.clone()));
         let live = ClusterStatus::from_statuses(statuses.collect(), Vec::new()).map_err(|_| NoClusterError)?;
-        Ok(Scene { live, pages: told })
+        Ok(ClusterSurvey { live, pages: told })
     }
 
     /// Returns the regions of the members, in the order of the members.
@@ -144,7 +144,7 @@ impl Scene {
 
     /// Returns the planner's model of local reads, if they are enabled for `default`.
     pub(super) fn everywhere(&self) -> Option<LocalReadModel> {
-        let Page { status, recent, .. } = &self.pages[0];
+        let PeerStatus { status, recent, .. } = &self.pages[0];
         let planned = status.reads.planned(recent.writes_per_second, None);
         status.reads.everywhere.then_some(planned)
     }
@@ -158,7 +158,7 @@ impl Scene {
         newest.and_then(|status| status.leader).map(NodeId)
     }
 
-    fn view(self, pages: &Pages) -> View {
+    fn view(self, pages: &AdminState) -> ClusterResponse {
         let now = Availability::evaluate(&self.live);
         let own = &self.pages[0].status;
         let regions = self.regions();
@@ -167,7 +167,7 @@ impl Scene {
         let leader = self.leader();
         let mut members: Vec<&Member> = self.live.newest().members().iter().collect();
         members.sort_by_key(|member| regions.iter().position(|region| *region == member.region));
-        let seen = members.into_iter().map(|member| Seen {
+        let seen = members.into_iter().map(|member| MemberView {
             node: member.node.0,
             name: member.name.clone(),
             region: member.region.clone(),
@@ -182,7 +182,7 @@ impl Scene {
                 .find(|page| page.status.node == member.node.0)
                 .map(own_status),
         });
-        View {
+        ClusterResponse {
             cluster: own.cluster.clone(),
             node: own.node,
             no_writes: now.write_blocker,
@@ -213,7 +213,7 @@ impl Scene {
     }
 }
 
-fn own_status(page: &Page) -> OwnStatus {
+fn own_status(page: &PeerStatus) -> OwnStatus {
     let status = &page.status;
     OwnStatus {
         endpoint: page.endpoint.clone(),
@@ -231,8 +231,8 @@ fn own_status(page: &Page) -> OwnStatus {
     }
 }
 
-pub(super) async fn cluster(State(pages): State<Arc<Pages>>) -> Response {
-    let scene = match Scene::look(&pages).await {
+pub(super) async fn cluster(State(pages): State<Arc<AdminState>>) -> Response {
+    let scene = match ClusterSurvey::collect(&pages).await {
         Ok(scene) => scene,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };

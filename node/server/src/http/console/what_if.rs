@@ -14,23 +14,23 @@ use quorum::planner::{PlanError, FailureCounts, OutageReport, PlanRequest, outag
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
-use super::compute::Unanswered;
-use super::view::Scene;
-use crate::http::Pages;
+use super::compute::ComputeError;
+use super::view::ClusterSurvey;
+use crate::http::AdminState;
 
 /// Maximum number of systems in a request.
-const SYSTEMS: usize = 12;
+const MAX_SYSTEMS: usize = 12;
 /// Maximum length of a system's text.
-const LONGEST: usize = 4096;
+const MAX_SYSTEM_BYTES: usize = 4096;
 /// Maximum number of voters for the planner: with more it takes too long.
-const PLANNED: usize = 15;
+const MAX_PLANNED_VOTERS: usize = 15;
 /// The stand-in for an infinite round-trip time, in microseconds.
-const FOR_EVER: u64 = 1 << 40;
+const INFINITE_ROUND_TRIP: u64 = 1 << 40;
 
 /// The request of `/v1/what-if`.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct WhatIf {
+pub(super) struct WhatIfRequest {
     /// The nodes that are assumed to have failed.
     #[serde(default)]
     gone: Vec<u64>,
@@ -44,14 +44,14 @@ pub(super) struct WhatIf {
 
 /// The response: the current quorum system first, then the requested ones, then the planner's.
 #[derive(Serialize)]
-struct Comparison {
-    systems: Vec<Row>,
+struct WhatIfResponse {
+    systems: Vec<SystemRow>,
     /// The reason why the planner has no recommendation.
     no_plan: Option<String>,
 }
 
 #[derive(Serialize)]
-struct Row {
+struct SystemRow {
     system: String,
     /// The reason why the system is invalid. The other fields are then empty.
     fault: Option<String>,
@@ -69,41 +69,41 @@ struct OutageTimes {
     commit: Option<u64>,
     election: Option<u64>,
     quorum: Vec<NodeId>,
-    clients: Vec<Wait>,
+    clients: Vec<RegionLatency>,
     electing: Option<FailureCounts>,
     committing: Option<FailureCounts>,
     hazards: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct Wait {
+struct RegionLatency {
     region: String,
     write: Option<u64>,
 }
 
-pub(super) async fn answer(State(pages): State<Arc<Pages>>, Json(question): Json<WhatIf>) -> Response {
-    if question.systems.len() > SYSTEMS || question.systems.iter().any(|system| system.len() > LONGEST) {
-        let reason = format!("at most {SYSTEMS} systems can be compared, of at most {LONGEST} bytes each\n");
+pub(super) async fn answer(State(pages): State<Arc<AdminState>>, Json(question): Json<WhatIfRequest>) -> Response {
+    if question.systems.len() > MAX_SYSTEMS || question.systems.iter().any(|system| system.len() > MAX_SYSTEM_BYTES) {
+        let reason = format!("at most {MAX_SYSTEMS} systems can be compared, of at most {MAX_SYSTEM_BYTES} bytes each\n");
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
-    let scene = match Scene::look(&pages).await {
-        Ok(scene) => scene,
+    let survey = match ClusterSurvey::collect(&pages).await {
+        Ok(survey) => survey,
         Err(reason) => return (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     };
-    match pages.console.compute.run(move || answered(&scene, &question)).await {
+    match pages.console.compute.run(move || compare(&survey, &question)).await {
         Ok(answer) => Json(answer).into_response(),
         Err(unanswered) => unanswered.into_response(),
     }
 }
 
-impl IntoResponse for Unanswered {
+impl IntoResponse for ComputeError {
     fn into_response(self) -> Response {
         let (code, reason) = match self {
-            Unanswered::Full => (
+            ComputeError::Full => (
                 StatusCode::SERVICE_UNAVAILABLE,
                 "too many requests at the same time: try again\n",
             ),
-            Unanswered::Broken => (
+            ComputeError::Failed => (
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "the computation failed; see the log\n",
             ),
@@ -112,40 +112,40 @@ impl IntoResponse for Unanswered {
     }
 }
 
-fn answered(scene: &Scene, question: &WhatIf) -> Comparison {
-    let ground = Layout::new(scene);
+fn compare(survey: &ClusterSurvey, question: &WhatIfRequest) -> WhatIfResponse {
+    let input = PlannerInput::new(survey);
     let gone: Vec<NodeId> = question.gone.iter().copied().map(NodeId).collect();
-    let members = &ground.least.members;
-    let now = scene.live.newest().spec().clone();
-    let mut rows = vec![ground.row(now.to_string(), Ok(now), &gone, None)];
+    let members = &input.least.members;
+    let now = survey.live.newest().spec().clone();
+    let mut rows = vec![input.row(now.to_string(), Ok(now), &gone, None)];
     for text in &question.systems {
         let system = SystemSpec::read(text, members).map_err(|fault| fault.to_string());
         let named = system.as_ref().map_or_else(|_| text.clone(), ToString::to_string);
         if rows.iter().all(|row| row.system != named) {
-            rows.push(ground.row(named, system, &gone, None));
+            rows.push(input.row(named, system, &gone, None));
         }
     }
     let mut no_plan = None;
     if question.best {
-        match ground.plan() {
+        match input.plan() {
             Ok(choices) => {
                 for (system, leader) in choices {
                     let named = system.to_string();
                     match rows.iter_mut().find(|row| row.system == named) {
                         Some(row) => _ = row.best_leader.get_or_insert(leader.0),
-                        None => rows.push(ground.row(named, Ok(system), &gone, Some(leader.0))),
+                        None => rows.push(input.row(named, Ok(system), &gone, Some(leader.0))),
                     }
                 }
             }
             Err(reason) => no_plan = Some(reason.to_string()),
         }
     }
-    Comparison { systems: rows, no_plan }
+    WhatIfResponse { systems: rows, no_plan }
 }
 
 /// The cluster as two inputs for the planner: one with the minimum and one with the maximum for unknown round-trip
 /// times.
-struct Layout {
+struct PlannerInput {
     least: PlanRequest,
     most: PlanRequest,
     leader: Option<NodeId>,
@@ -158,40 +158,40 @@ struct Layout {
 enum PlanError {
     #[error("no reachable node has measured the round-trip time between {0} and {1}")]
     UnknownRoundTrip(String, String),
-    #[error("planning for more than {PLANNED} voters takes too long here: run `synod quorum plan`")]
+    #[error("planning for more than {MAX_PLANNED_VOTERS} voters takes too long here: run `synod quorum plan`")]
     TooManyVoters,
     #[error("{0}")]
     Impossible(PlanError),
 }
 
-impl Layout {
-    fn new(scene: &Scene) -> Layout {
-        let members = scene.live.newest().members().to_vec();
-        let regions = scene.regions();
-        let measured = scene.round_trips(&regions);
+impl PlannerInput {
+    fn new(survey: &ClusterSurvey) -> PlannerInput {
+        let members = survey.live.newest().members().to_vec();
+        let regions = survey.regions();
+        let measured = survey.round_trips(&regions);
         let filled = |unknown: u64| {
             let row = |row: &Vec<Option<u64>>| row.iter().map(|trip| trip.unwrap_or(unknown)).collect();
             measured.iter().map(row).collect::<Vec<Vec<u64>>>()
         };
         let least = PlanRequest {
-            everywhere: scene.everywhere(),
+            everywhere: survey.everywhere(),
             ..PlanRequest::with_defaults(members, regions.clone(), filled(0))
         };
         let most = PlanRequest {
-            round_trips: filled(FOR_EVER),
+            round_trips: filled(INFINITE_ROUND_TRIP),
             ..least.clone()
         };
         let mut places = (0..regions.len()).flat_map(|from| (0..regions.len()).map(move |to| (from, to)));
         let unknown = places.find(|(from, to)| measured[*from][*to].is_none());
-        Layout {
+        PlannerInput {
             least,
             most,
-            leader: scene.leader(),
+            leader: survey.leader(),
             unknown: unknown.map(|(from, to)| (regions[from].clone(), regions[to].clone())),
         }
     }
 
-    fn row(&self, named: String, system: Result<SystemSpec, String>, gone: &[NodeId], best_leader: Option<u64>) -> Row {
+    fn row(&self, named: String, system: Result<SystemSpec, String>, gone: &[NodeId], best_leader: Option<u64>) -> SystemRow {
         let told = system.and_then(|system| {
             let compute = |wish| outage(wish, &system, self.leader, gone).map_err(|reason| reason.to_string());
             let least = compute(&self.least)?;
@@ -202,7 +202,7 @@ impl Layout {
             };
             Ok(OutageTimes::of(least, &most))
         });
-        Row {
+        SystemRow {
             system: named,
             fault: told.as_ref().err().cloned(),
             told: told.ok(),
@@ -216,7 +216,7 @@ impl Layout {
             return Err(PlanError::UnknownRoundTrip(from.clone(), to.clone()));
         }
         let voters = self.least.members.iter().filter(|member| member.role.votes());
-        if voters.count() > PLANNED {
+        if voters.count() > MAX_PLANNED_VOTERS {
             return Err(PlanError::TooManyVoters);
         }
         let planned = plan(&self.least).map_err(PlanError::Impossible)?;
@@ -231,7 +231,7 @@ impl OutageTimes {
         let same_leader = least.leader == most.leader;
         let clients = least.clients.iter().map(|wait| {
             let far = most.clients.iter().find(|far| far.region == wait.region);
-            Wait {
+            RegionLatency {
                 region: wait.region.clone(),
                 write: sure(Some(wait.write), far.map(|far| far.write)),
             }
@@ -262,7 +262,7 @@ mod tests {
     use super::*;
 
     /// Two nodes in "us", where node 1 leads, two in "eu" and one in "ap"; the distance between the last two is unknown.
-    fn ground() -> Layout {
+    fn input() -> PlannerInput {
         let regions = ["us", "eu", "ap"].map(str::to_owned).to_vec();
         let member = |(node, region): (u64, &str)| -> Member {
             let text = format!("node = {node}\nname = \"n{node}\"\nregion = \"{region}\"\naddress = \"h:{node}\"\n");
@@ -285,9 +285,9 @@ mod tests {
             committing: FailureCounts::default(),
             commit_within: None,
         };
-        Layout {
+        PlannerInput {
             least: wish(0),
-            most: wish(FOR_EVER),
+            most: wish(INFINITE_ROUND_TRIP),
             leader: Some(NodeId(1)),
             unknown: Some(("eu".to_owned(), "ap".to_owned())),
         }
@@ -295,7 +295,7 @@ mod tests {
 
     fn told(gone: &[u64]) -> OutageTimes {
         let gone: Vec<NodeId> = gone.iter().copied().map(NodeId).collect();
-        let row = ground().row("majority".to_owned(), Ok(SystemSpec::Majority), &gone, None);
+        let row = input().row("majority".to_owned(), Ok(SystemSpec::Majority), &gone, None);
         row.told.expect("a majority is safe")
     }
 
@@ -311,7 +311,7 @@ mod tests {
         assert_eq!((without_us.commit, without_us.leader), (None, None));
         assert!(without_us.clients.iter().all(|wait| wait.write.is_none()));
         assert!(
-            ground()
+            input()
                 .plan()
                 .expect_err("a round-trip time is unknown")
                 .to_string()

@@ -16,16 +16,16 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::refused::lacks_quorum;
-use super::{Desk, Refused, Risk, row_in};
+use super::{KeyspaceAdmin, KeyspaceError, DeletionRisk, catalogue_entry};
 
 /// How often an undelete checks whether the keyspace is served again.
-const NAP: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-impl Desk {
+impl KeyspaceAdmin {
     /// Deletes a keyspace. Returns a warning if its log could not be sealed.
-    pub(super) async fn delete(&self, name: &str, accept: &[Risk]) -> Result<Option<String>, Refused> {
-        let known = self.current().await?;
-        let row = row_in(&known, name)?;
+    pub(super) async fn delete(&self, name: &str, accept: &[DeletionRisk]) -> Result<Option<String>, KeyspaceError> {
+        let known = self.read_catalogue().await?;
+        let row = catalogue_entry(&known, name)?;
         if row.deleted.is_some() {
             return Ok(None);
         }
@@ -34,8 +34,8 @@ impl Desk {
             Some(unsealed) => Some(self.accept_unsealed(row, accept).ok_or(unsealed)?),
         };
         let (number, at) = (row.number, unix_time().as_secs());
-        let entered = self.enter(KeyspaceChange::Delete { number, at }).await;
-        entered.map_err(|refused| Refused {
+        let entered = self.update_catalogue(KeyspaceChange::Delete { number, at }).await;
+        entered.map_err(|refused| KeyspaceError {
             reason: format!(
                 "{}. Until then {name} may reject writes; `synod keyspace undelete {name}` opens it again",
                 refused.reason
@@ -50,23 +50,23 @@ impl Desk {
 
     /// Seals the log, so that it accepts no more writes. If there is no quorum for that, returns the rejection, which
     /// an administrator may override.
-    async fn seal(&self, row: &Keyspace) -> Result<Option<Refused>, Refused> {
+    async fn seal(&self, row: &Keyspace) -> Result<Option<KeyspaceError>, KeyspaceError> {
         let log = match self.log_of(row) {
             Ok(log) => log,
-            Err(reason) => return Ok(Some(Refused::unserved(&row.name, &reason))),
+            Err(reason) => return Ok(Some(KeyspaceError::unserved(&row.name, &reason))),
         };
         match self.propose(&log, KeyspaceChange::Seal { sealed: true }).await {
             Ok(answer) => Ok(answer.map(|()| None)?),
-            Err(failure) if lacks_quorum(failure) => Ok(Some(Refused::by_log(&row.name, failure))),
-            Err(failure) => Err(Refused::by_log(&row.name, failure)),
+            Err(failure) if lacks_quorum(failure) => Ok(Some(KeyspaceError::request_failed(&row.name, failure))),
+            Err(failure) => Err(KeyspaceError::request_failed(&row.name, failure)),
         }
     }
 
     /// Returns a warning if the risk of deleting without a seal is accepted, either in this request or earlier with the
     /// quorum system.
-    fn accept_unsealed(&self, row: &Keyspace, accept: &[Risk]) -> Option<String> {
+    fn accept_unsealed(&self, row: &Keyspace, accept: &[DeletionRisk]) -> Option<String> {
         let name = &row.name;
-        let cause = if accept.contains(&Risk::LostWrites) {
+        let cause = if accept.contains(&DeletionRisk::LostWrites) {
             format!("{name} could not be sealed")
         } else {
             let region = lost_with_region(row, &self.pages.requests.status())?;
@@ -80,20 +80,20 @@ impl Desk {
         ))
     }
 
-    pub(super) async fn undelete(&self, name: &str) -> Result<(), Refused> {
-        let known = self.current().await?;
-        let row = row_in(&known, name)?;
-        self.enter(KeyspaceChange::Undelete { number: row.number }).await?;
+    pub(super) async fn undelete(&self, name: &str) -> Result<(), KeyspaceError> {
+        let known = self.read_catalogue().await?;
+        let row = catalogue_entry(&known, name)?;
+        self.update_catalogue(KeyspaceChange::Undelete { number: row.number }).await?;
         let deadline = Instant::now() + self.pages.request_timeout * 2;
         loop {
             let opened = match self.log_of(row) {
                 Ok(log) => self.write(name, &log, KeyspaceChange::Seal { sealed: false }).await,
-                Err(reason) => Err(Refused::unserved(name, &reason)),
+                Err(reason) => Err(KeyspaceError::unserved(name, &reason)),
             };
             match opened {
-                Err(Refused { again: true, .. }) if Instant::now() < deadline => sleep(NAP).await,
-                Err(Refused { again: true, reason }) => {
-                    return Err(Refused::for_now(format!(
+                Err(KeyspaceError { retryable: true, .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
+                Err(KeyspaceError { retryable: true, reason }) => {
+                    return Err(KeyspaceError::temporary(format!(
                         "{name} is undeleted, but may reject writes until this command is repeated successfully: {reason}"
                     )));
                 }
@@ -103,20 +103,20 @@ impl Desk {
     }
 
     /// Erases a deleted keyspace. Returns a remark if there is nothing to purge.
-    pub(super) async fn purge(&self, name: &str) -> Result<Option<String>, Refused> {
-        let known = self.current().await?;
+    pub(super) async fn purge(&self, name: &str) -> Result<Option<String>, KeyspaceError> {
+        let known = self.read_catalogue().await?;
         if name != DEFAULT && !known.catalogue.contains_key(name) {
             return Ok(Some(format!(
                 "there is no keyspace \"{name}\" in this cluster, so nothing is erased"
             )));
         }
-        let row = row_in(&known, name)?;
+        let row = catalogue_entry(&known, name)?;
         if row.deleted.is_none() {
-            return Err(Refused::for_good(format!(
+            return Err(KeyspaceError::permanent(format!(
                 "{name} is not deleted, so nothing is erased. First: synod keyspace delete {name}"
             )));
         }
-        self.enter(KeyspaceChange::Purge { number: row.number }).await?;
+        self.update_catalogue(KeyspaceChange::Purge { number: row.number }).await?;
         Ok(None)
     }
 }

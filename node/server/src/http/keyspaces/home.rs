@@ -12,18 +12,18 @@ use status::NodeStatus;
 use storage::machine::{Keyspace, KeyspaceChange, Keyspaces};
 use transport::wire::KEYSPACES_SINCE;
 
-use super::{Desk, Refused};
+use super::{KeyspaceAdmin, KeyspaceError};
 
-impl Desk {
+impl KeyspaceAdmin {
     pub(super) async fn create(
         &self,
         name: String,
         home: String,
         proposal: Proposal,
         for_restore: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), KeyspaceError> {
         match self.plan_creation(name, home, proposal, for_restore).await? {
-            Some(keyspace) => self.enter(KeyspaceChange::Create(keyspace)).await,
+            Some(keyspace) => self.update_catalogue(KeyspaceChange::Create(keyspace)).await,
             None => Ok(()),
         }
     }
@@ -36,34 +36,34 @@ impl Desk {
         home: String,
         mut proposal: Proposal,
         for_restore: bool,
-    ) -> Result<Option<Keyspace>, Refused> {
-        check_name(&name).map_err(Refused::for_good)?;
+    ) -> Result<Option<Keyspace>, KeyspaceError> {
+        check_name(&name).map_err(KeyspaceError::permanent)?;
         proposal.epoch = if for_restore { RESTORE_EPOCH } else { Epoch(1) };
         // These URLs belong to `default`. Each node gives clients the current URL of this keyspace itself.
         proposal.members.iter_mut().for_each(|member| member.client_url.clear());
-        let genesis = Configuration::new(proposal).map_err(Refused::for_good)?;
-        let known = self.current().await?;
+        let genesis = Configuration::new(proposal).map_err(KeyspaceError::permanent)?;
+        let known = self.read_catalogue().await?;
         if let Some(row) = known.catalogue.get(&name) {
             return self.check_same(row, &home, &genesis).map(|()| None);
         }
-        self.check_builds(&known)?;
+        self.check_versions(&known)?;
         if let Some(others) = &self.pages.others {
-            others.check_new_name(&name).map_err(Refused::for_good)?;
+            others.check_new_name(&name).map_err(KeyspaceError::permanent)?;
         }
         let status = self.pages.requests.status();
         check_members(genesis.members(), members_of(&status)?)?;
         check_home(genesis.members(), &home)?;
         // Leave enough resources for a restart, which opens several keyspaces at once.
-        check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(Refused::for_good)?;
-        admit_keyspace(&status, &genesis).map_err(Refused::for_good)?;
+        check_keyspace_limits(MAX_CONCURRENT_OPENS, 0).map_err(KeyspaceError::permanent)?;
+        admit_keyspace(&status, &genesis).map_err(KeyspaceError::permanent)?;
         let id = RandomState::new().hash_one(&name);
         Ok(Some(Keyspace::new(name, id, home, genesis)))
     }
 
     /// Moves a keyspace to another home region. This needs a quorum of that keyspace only.
-    pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), Refused> {
+    pub(super) async fn move_home(&self, name: &str, home: String) -> Result<(), KeyspaceError> {
         if name == DEFAULT {
-            self.check_builds(&self.known())?;
+            self.check_versions(&self.cached_catalogue())?;
         }
         let log = self.log_named(name)?;
         check_home(members_of(&log.status())?, &home)?;
@@ -71,14 +71,14 @@ impl Desk {
     }
 
     /// Checks that an existing keyspace matches the request, either as it was created or as it is now.
-    fn check_same(&self, row: &Keyspace, home: &str, wanted: &Configuration) -> Result<(), Refused> {
+    fn check_same(&self, row: &Keyspace, home: &str, wanted: &Configuration) -> Result<(), KeyspaceError> {
         let name = &row.name;
         if row.deleted.is_some() {
-            return Err(Refused::deleted(name));
+            return Err(KeyspaceError::deleted(name));
         }
         let shown = self.show(row, None);
         if home != row.home && home != shown.home {
-            return Err(Refused::for_good(format!(
+            return Err(KeyspaceError::permanent(format!(
                 "{name} already exists, with the home region {}. Choose another name, or move it: synod keyspace move {name} --home {home}",
                 shown.home
             )));
@@ -87,7 +87,7 @@ impl Desk {
         if had.any(|had| had.spec() == wanted.spec()) {
             return Ok(());
         }
-        Err(Refused::for_good(format!(
+        Err(KeyspaceError::permanent(format!(
             "{name} already exists, with the quorum system {}. Choose another name, or change it: \
              synod quorum apply --keyspace {name} --system '{}'",
             shown.quorum_system,
@@ -97,27 +97,27 @@ impl Desk {
 
     /// Checks that all members support keyspaces before the first one is recorded in `default`. After that, a member
     /// that is down does not matter.
-    fn check_builds(&self, known: &Keyspaces) -> Result<(), Refused> {
+    fn check_versions(&self, known: &Keyspaces) -> Result<(), KeyspaceError> {
         if *known != Keyspaces::default() {
             return Ok(());
         }
-        builds::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces").map_err(Refused::for_now)
+        builds::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces").map_err(KeyspaceError::temporary)
     }
 }
 
 /// Returns the members of the newest configuration.
-fn members_of(status: &NodeStatus) -> Result<&[Member], Refused> {
+fn members_of(status: &NodeStatus) -> Result<&[Member], KeyspaceError> {
     let members = status.newest().map(|newest| &newest.configuration.members[..]);
-    members.ok_or_else(|| Refused::for_now("this node is starting and does not know the members yet: try again"))
+    members.ok_or_else(|| KeyspaceError::temporary("this node is starting and does not know the members yet: try again"))
 }
 
 /// Checks that `members` are members of the cluster, with their current incarnations.
-fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), Refused> {
+fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), KeyspaceError> {
     let life = |member: &Member| (member.node, member.incarnation);
     let is_stranger = |member: &&Member| cluster.iter().all(|known| life(known) != life(member));
     match members.iter().find(is_stranger) {
         None => Ok(()),
-        Some(stranger) => Err(Refused::for_good(format!(
+        Some(stranger) => Err(KeyspaceError::permanent(format!(
             "{} (node {}) is not a current member of this cluster: see `synod member list`, and repeat the command",
             stranger.name, stranger.node
         ))),
@@ -125,7 +125,7 @@ fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), Refused> 
 }
 
 /// Checks that a member in the region `home` may lead.
-fn check_home(members: &[Member], home: &str) -> Result<(), Refused> {
+fn check_home(members: &[Member], home: &str) -> Result<(), KeyspaceError> {
     let leaders = members.iter().filter(|member| member.role.leads());
     let mut regions: Vec<&str> = leaders.map(|member| member.region.as_str()).collect();
     if regions.contains(&home) {
@@ -133,7 +133,7 @@ fn check_home(members: &[Member], home: &str) -> Result<(), Refused> {
     }
     regions.sort_unstable();
     regions.dedup();
-    Err(Refused::for_good(format!(
+    Err(KeyspaceError::permanent(format!(
         "no member that may lead is in \"{home}\": choose one of {} for --home",
         regions.join(", ")
     )))

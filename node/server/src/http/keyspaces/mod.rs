@@ -27,20 +27,20 @@ use serde_json::json;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
 use tracing::info;
 
-pub use refused::without_quorum;
+pub use refused::no_quorum_advice;
 
 use engine::builds::{self, VersionError};
 use engine::present::CurrentState;
 use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
-use super::{Directory, LookupError, Pages, Unserved, operators};
-use refused::Refused;
+use super::{KeyspaceDirectory, LookupError, AdminState, UnservedReason, operators};
+use refused::KeyspaceError;
 
 /// The sources of the keyspace routes.
-pub struct Catalogue {
+pub struct KeyspaceSources {
     /// The keyspaces that run on this node.
-    pub directory: Directory,
+    pub directory: KeyspaceDirectory,
     /// The state of `default`, which holds the keyspace catalogue.
     pub present: Arc<CurrentState>,
 }
@@ -104,7 +104,7 @@ pub enum KeyspaceRequest {
         name: String,
         /// The accepted risks.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        accept: Vec<Risk>,
+        accept: Vec<DeletionRisk>,
     },
     /// Restores a deleted keyspace.
     Undelete {
@@ -121,28 +121,28 @@ pub enum KeyspaceRequest {
 /// The risks of a deletion that an administrator may accept.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-pub enum Risk {
+pub enum DeletionRisk {
     /// The keyspace has no quorum here, so partitioned members may keep acknowledging writes that will be lost
     LostWrites,
 }
 
 /// The state of the keyspace routes.
-struct Desk {
+struct KeyspaceAdmin {
     /// The admin state of `default`.
-    pages: Arc<Pages>,
-    catalogue: Catalogue,
+    pages: Arc<AdminState>,
+    catalogue: KeyspaceSources,
 }
 
-pub(super) fn router(pages: Arc<Pages>, catalogue: Catalogue) -> Router {
-    let admit = middleware::from_fn_with_state(pages.clone(), operators::admit);
+pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceSources) -> Router {
+    let admit = middleware::from_fn_with_state(pages.clone(), operators::authenticate);
     Router::new()
         .route("/v1/keyspaces", post(change))
         .route_layer(admit)
         .route("/v1/keyspaces", get(shown::list))
-        .with_state(Arc::new(Desk { pages, catalogue }))
+        .with_state(Arc::new(KeyspaceAdmin { pages, catalogue }))
 }
 
-async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>) -> Response {
+async fn change(State(desk): State<Arc<KeyspaceAdmin>>, Json(wish): Json<KeyspaceRequest>) -> Response {
     info!(request = ?wish, "keyspace change requested");
     let done = match wish {
         KeyspaceRequest::Create {
@@ -164,7 +164,7 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>
             dry_run,
         } => {
             let write_within = everywhere.then(|| Duration::from_millis(write_within_ms));
-            desk.place_reads(&name, write_within, dry_run).await.map(|()| None)
+            desk.set_read_mode(&name, write_within, dry_run).await.map(|()| None)
         }
         KeyspaceRequest::Limit { name, writes } => desk.limit(&name, writes).await.map(|()| None),
         KeyspaceRequest::Delete { name, accept } => desk.delete(&name, &accept).await,
@@ -178,18 +178,18 @@ async fn change(State(desk): State<Arc<Desk>>, Json(wish): Json<KeyspaceRequest>
     }
 }
 
-impl Desk {
+impl KeyspaceAdmin {
     /// Returns this node's copy of the catalogue, which may be stale.
-    fn known(&self) -> Arc<Keyspaces> {
+    fn cached_catalogue(&self) -> Arc<Keyspaces> {
         self.catalogue.present.keyspaces().unwrap_or_default()
     }
 
     /// Returns the catalogue after a linearizable read, so with every acknowledged change.
-    async fn current(&self) -> Result<Arc<Keyspaces>, Refused> {
+    async fn read_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
         let barrier = self.pages.requests.read_barrier(self.pages.request_timeout).await;
-        barrier.map_err(|failure| Refused::by_log(DEFAULT, failure))?;
-        let known = self.catalogue.present.keyspaces();
-        known.ok_or_else(|| Refused::for_now("this node is installing a snapshot: try again"))
+        barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
+        let cached_catalogue = self.catalogue.present.keyspaces();
+        cached_catalogue.ok_or_else(|| KeyspaceError::temporary("this node is installing a snapshot: try again"))
     }
 
     /// Returns the request handle of a keyspace's log on this node.
@@ -198,30 +198,30 @@ impl Desk {
             Some(Ok(open)) if open.requests.status().cluster_id == row.id => return Ok(open.requests),
             Some(Err(reason)) => reason,
             // An earlier keyspace of this name may still be open.
-            Some(Ok(_)) | None => Unserved::Opening,
+            Some(Ok(_)) | None => UnservedReason::Opening,
         };
-        Err(LookupError::Unserved {
+        Err(LookupError::UnservedReason {
             name: row.name.clone(),
             reason,
         })
     }
 
     /// Returns the request handle of `default`, or of a keyspace that is not deleted.
-    fn log_named(&self, name: &str) -> Result<RequestHandle, Refused> {
+    fn log_named(&self, name: &str) -> Result<RequestHandle, KeyspaceError> {
         if name == DEFAULT {
             return Ok(self.pages.requests.clone());
         }
-        let known = self.known();
-        let row = row_in(&known, name)?;
+        let cached_catalogue = self.cached_catalogue();
+        let row = catalogue_entry(&cached_catalogue, name)?;
         if row.deleted.is_some() {
-            return Err(Refused::deleted(name));
+            return Err(KeyspaceError::deleted(name));
         }
-        self.log_of(row).map_err(|reason| Refused::unserved(name, &reason))
+        self.log_of(row).map_err(|reason| KeyspaceError::unserved(name, &reason))
     }
 
     /// Checks the wire versions of a log's members, and of the cluster's members, which become members of every
     /// keyspace.
-    fn check_all_builds(&self, log: &RequestHandle, since: u16, what: &str) -> Result<(), VersionError> {
+    fn check_all_versions(&self, log: &RequestHandle, since: u16, what: &str) -> Result<(), VersionError> {
         let statuses = [log.status(), self.pages.requests.status()];
         statuses
             .iter()
@@ -236,21 +236,21 @@ impl Desk {
     }
 
     /// Proposes a change to `log`, the log of the keyspace `name`.
-    async fn write(&self, name: &str, log: &RequestHandle, change: KeyspaceChange) -> Result<(), Refused> {
+    async fn write(&self, name: &str, log: &RequestHandle, change: KeyspaceChange) -> Result<(), KeyspaceError> {
         let answer = self.propose(log, change).await;
-        Ok(answer.map_err(|failure| Refused::by_log(name, failure))??)
+        Ok(answer.map_err(|failure| KeyspaceError::request_failed(name, failure))??)
     }
 
     /// Proposes a change to the catalogue.
-    async fn enter(&self, change: KeyspaceChange) -> Result<(), Refused> {
+    async fn update_catalogue(&self, change: KeyspaceChange) -> Result<(), KeyspaceError> {
         self.write(DEFAULT, &self.pages.requests, change).await
     }
 }
 
 /// Returns the catalogue entry of a keyspace other than `default`.
-fn row_in<'k>(known: &'k Keyspaces, name: &str) -> Result<&'k Keyspace, Refused> {
+fn catalogue_entry<'k>(known: &'k Keyspaces, name: &str) -> Result<&'k Keyspace, KeyspaceError> {
     if name == DEFAULT {
-        return Err(Refused::default_stays());
+        return Err(KeyspaceError::default_is_permanent());
     }
-    known.catalogue.get(name).ok_or_else(|| Refused::unknown(name))
+    known.catalogue.get(name).ok_or_else(|| KeyspaceError::unknown(name))
 }

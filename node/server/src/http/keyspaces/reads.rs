@@ -5,31 +5,31 @@ use std::time::Duration;
 use storage::machine::{KeyspaceChange, ReadMode};
 use transport::wire::LOCAL_READS_SINCE;
 
-use super::{Desk, Refused};
+use super::{KeyspaceAdmin, KeyspaceError};
 
 /// `write_within` may be at most the request timeout divided by this number.
-const PART_OF_TIMEOUT: u32 = 3;
+const TIMEOUT_DIVISOR: u32 = 3;
 
-impl Desk {
+impl KeyspaceAdmin {
     /// Enables local reads with `write_within`, or disables them with `None`. This needs a quorum of that keyspace
     /// only.
-    pub(super) async fn place_reads(
+    pub(super) async fn set_read_mode(
         &self,
         name: &str,
         write_within: Option<Duration>,
         dry_run: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), KeyspaceError> {
         let log = self.log_named(name)?;
-        let longest = self.pages.request_timeout / PART_OF_TIMEOUT;
+        let longest = self.pages.request_timeout / TIMEOUT_DIVISOR;
         if write_within.is_some_and(|wait| wait > longest) {
-            return Err(Refused::for_good(format!(
+            return Err(KeyspaceError::permanent(format!(
                 "writes would time out: --max-write-delay may be {}ms at most, a third of timing.request_timeout",
                 longest.as_millis()
             )));
         }
-        let upgraded = self.check_all_builds(&log, LOCAL_READS_SINCE, "local reads");
+        let upgraded = self.check_all_versions(&log, LOCAL_READS_SINCE, "local reads");
         match (upgraded, write_within) {
-            (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(Refused::for_now(reason)),
+            (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(KeyspaceError::temporary(reason)),
             // Local reads are already disabled, and an older build could not read the entry that disables them.
             (Err(_), None) if !log.status().reads.everywhere => Ok(()),
             _ if dry_run => Ok(()),

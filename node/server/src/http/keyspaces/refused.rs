@@ -13,15 +13,15 @@ use tracing::info;
 use crate::http::LookupError;
 
 /// The rejection of a keyspace request.
-pub(super) struct Refused {
+pub(super) struct KeyspaceError {
     /// Whether the same request may succeed later or on another node.
-    pub(super) again: bool,
+    pub(super) retryable: bool,
     pub(super) reason: String,
 }
 
 /// Returns the next steps for a keyspace whose log has no quorum.
 #[must_use]
-pub fn without_quorum(name: &str) -> String {
+pub fn no_quorum_advice(name: &str) -> String {
     format!(
         "`synod status --keyspace {name}` shows the members that are missing: bring them back. If its quorum is permanently lost, \
          `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
@@ -36,51 +36,51 @@ pub(super) fn lacks_quorum(failure: RequestError) -> bool {
     )
 }
 
-impl Refused {
-    pub(super) fn for_good(reason: impl ToString) -> Refused {
-        Refused {
-            again: false,
+impl KeyspaceError {
+    pub(super) fn permanent(reason: impl ToString) -> KeyspaceError {
+        KeyspaceError {
+            retryable: false,
             reason: reason.to_string(),
         }
     }
 
-    pub(super) fn for_now(reason: impl ToString) -> Refused {
-        Refused {
-            again: true,
+    pub(super) fn temporary(reason: impl ToString) -> KeyspaceError {
+        KeyspaceError {
+            retryable: true,
             reason: reason.to_string(),
         }
     }
 
-    pub(super) fn unknown(name: &str) -> Refused {
-        Refused::for_good(format!(
+    pub(super) fn unknown(name: &str) -> KeyspaceError {
+        KeyspaceError::permanent(format!(
             "there is no keyspace \"{name}\" in this cluster: `synod keyspace list` shows all, `synod keyspace create` creates one"
         ))
     }
 
-    pub(super) fn default_stays() -> Refused {
-        Refused::for_good(
+    pub(super) fn default_is_permanent() -> KeyspaceError {
+        KeyspaceError::permanent(
             "the keyspace default cannot be deleted, because it stores the list of all others. `etcdctl del --prefix ''` removes its keys",
         )
     }
 
-    pub(super) fn deleted(name: &str) -> Refused {
-        Refused::for_good(format!(
+    pub(super) fn deleted(name: &str) -> KeyspaceError {
+        KeyspaceError::permanent(format!(
             "{name} is deleted, and keeps its name and its data for a day. `synod keyspace undelete {name}` restores it; \
              `synod keyspace purge {name}` erases it now, and frees the name"
         ))
     }
 
     /// Returns the error for a keyspace that this node does not serve.
-    pub(super) fn unserved(name: &str, reason: &LookupError) -> Refused {
-        Refused::for_now(format!(
+    pub(super) fn unserved(name: &str, reason: &LookupError) -> KeyspaceError {
+        KeyspaceError::temporary(format!(
             "{reason}. Try another node (--endpoints). If all fail: {}",
-            without_quorum(name)
+            no_quorum_advice(name)
         ))
     }
 
     /// Returns the error for a request that failed in the log of the keyspace `name`.
-    pub(super) fn by_log(name: &str, failure: RequestError) -> Refused {
-        Refused::for_now(if !lacks_quorum(failure) {
+    pub(super) fn request_failed(name: &str, failure: RequestError) -> KeyspaceError {
+        KeyspaceError::temporary(if !lacks_quorum(failure) {
             format!("{failure}. Repeat the command, or try another node (--endpoints)")
         } else if name == DEFAULT {
             format!(
@@ -88,30 +88,30 @@ impl Refused {
                  `synod status` shows the members that are missing: bring them back, and repeat the command"
             )
         } else {
-            format!("{name} has no quorum ({failure}). {}", without_quorum(name))
+            format!("{name} has no quorum ({failure}). {}", no_quorum_advice(name))
         })
     }
 }
 
 /// Each request is validated before it is proposed, so the state machine rejects it only after a concurrent change.
-impl From<KvError> for Refused {
-    fn from(objection: KvError) -> Refused {
-        Refused::for_good(format!(
+impl From<KvError> for KeyspaceError {
+    fn from(objection: KvError) -> KeyspaceError {
+        KeyspaceError::permanent(format!(
             "another administrator has changed this keyspace meanwhile ({objection}): see `synod keyspace list`"
         ))
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for KeyspaceError {
     fn into_response(self) -> Response {
-        let Refused { again, reason } = self;
+        let KeyspaceError { retryable, reason } = self;
         info!(%reason, "keyspace change rejected");
-        let code = if again {
+        let code = if retryable {
             StatusCode::SERVICE_UNAVAILABLE
         } else {
             StatusCode::CONFLICT
         };
-        let answer = json!({ "outcome": "refused", "reason": reason, "again": again });
+        let answer = json!({ "outcome": "refused", "reason": reason, "again": retryable });
         (code, Json(answer)).into_response()
     }
 }

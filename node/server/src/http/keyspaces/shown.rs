@@ -9,9 +9,9 @@ use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 use storage::machine::Keyspace;
 
-use super::Desk;
+use super::KeyspaceAdmin;
 
-pub(super) async fn list(State(desk): State<Arc<Desk>>) -> Json<Vec<KeyspaceStatus>> {
+pub(super) async fn list(State(desk): State<Arc<KeyspaceAdmin>>) -> Json<Vec<KeyspaceStatus>> {
     let status = desk.pages.requests.status();
     let newest = status.newest().map(|newest| newest.configuration.clone());
     let default = KeyspaceStatus {
@@ -19,14 +19,14 @@ pub(super) async fn list(State(desk): State<Arc<Desk>>) -> Json<Vec<KeyspaceStat
         epoch: newest.as_ref().map_or(0, |newest| newest.epoch.0),
         ..KeyspaceStatus::of(&status)
     };
-    let known = desk.known();
+    let known = desk.cached_catalogue();
     let cluster = newest.filter(|_| !known.catalogue.is_empty());
     let cluster = cluster.and_then(|newest| Configuration::new(newest).ok());
     let rows = known.catalogue.values().map(|row| desk.show(row, cluster.as_ref()));
     Json(std::iter::once(default).chain(rows).collect())
 }
 
-impl Desk {
+impl KeyspaceAdmin {
     /// Returns the status of a keyspace. `cluster` is the configuration of `default`.
     pub(super) fn show(&self, row: &Keyspace, cluster: Option<&Configuration>) -> KeyspaceStatus {
         let newest = row.newest();
@@ -47,21 +47,21 @@ impl Desk {
             ..here
         };
         if let (Some(newest), Some(cluster), None) = (&newest, cluster, row.deleted) {
-            note_changes(&mut shown, row, newest, cluster);
+            add_pending_changes(&mut shown, row, newest, cluster);
         }
         shown
     }
 }
 
 /// Adds the pending changes that will align the keyspace's members with those of the cluster.
-fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configuration, cluster: &Configuration) {
+fn add_pending_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configuration, cluster: &Configuration) {
     let leaving = newest.members().iter();
     let leaving = leaving.filter(|member| cluster.member(member.node).is_none());
     shown.leaving = leaving.map(|member| member.name.clone()).collect();
     let wanted = match row.target_configuration(newest, cluster) {
         Ok(wanted) if wanted.is_same(newest) => return,
         Ok(wanted) => wanted,
-        Err(_) => return block(shown, newest, "does not fit the members of the cluster"),
+        Err(_) => return mark_blocked(shown, newest, "does not fit the members of the cluster"),
     };
     // S4: the keyspace's leader accepts only those risks that the cluster itself has accepted.
     let new_risk = wanted
@@ -72,7 +72,7 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
             _ => None,
         });
     if let Some(domain) = new_risk {
-        return block(shown, newest, &format!("could then lose writes with one {domain}"));
+        return mark_blocked(shown, newest, &format!("could then lose writes with one {domain}"));
     }
     let voters = wanted.new_voters(newest).into_iter();
     let awaited = voters.filter(|member| {
@@ -87,7 +87,7 @@ fn note_changes(shown: &mut KeyspaceStatus, row: &Keyspace, newest: &Configurati
     shown.following = Some(told.collect::<Vec<_>>().join(", "));
 }
 
-fn block(shown: &mut KeyspaceStatus, newest: &Configuration, fault: &str) {
+fn mark_blocked(shown: &mut KeyspaceStatus, newest: &Configuration, fault: &str) {
     shown.blocked = true;
     shown.following = Some(format!(
         "its quorum system {} {fault}. Choose another, such as majority: synod quorum apply --keyspace {} --system majority",
