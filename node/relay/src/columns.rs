@@ -7,12 +7,12 @@ use settings::parse_duration;
 use super::sheet::Row;
 
 /// The maximum round trip. A longer one indicates a wrong unit.
-const LONGEST_MS: f64 = 60_000.0;
+const MAX_ROUND_TRIP_MS: f64 = 60_000.0;
 
 /// Words in a header that identify a column, in lower case.
-const FROM: [&str; 5] = ["from", "source", "src", "origin", "client"];
-const TO: [&str; 6] = ["to", "destination", "dest", "dst", "target", "server"];
-const TIME: [&str; 8] = [
+const SOURCE_WORDS: [&str; 5] = ["from", "source", "src", "origin", "client"];
+const DESTINATION_WORDS: [&str; 6] = ["to", "destination", "dest", "dst", "target", "server"];
+const TIME_WORDS: [&str; 8] = [
     "rtt",
     "ms",
     "milliseconds",
@@ -23,31 +23,31 @@ const TIME: [&str; 8] = [
     "trip",
 ];
 /// Header words that select the preferred column if several contain times.
-const BEST: [&str; 4] = ["median", "p50", "avg", "mean"];
+const PREFERRED_WORDS: [&str; 4] = ["median", "p50", "avg", "mean"];
 
 /// The indices of `from`, `to` and the round trip, and the number of columns.
 #[derive(Copy, Clone, Debug, PartialEq)]
-pub(super) struct Columns {
-    places: [usize; 3],
+pub(super) struct ColumnLayout {
+    indices: [usize; 3],
     count: usize,
     /// Whether the indices come from a header row.
-    told: bool,
+    has_header: bool,
     /// The unit of bare numbers, in milliseconds.
     pub(super) unit: f64,
 }
 
-type Fault = (usize, String);
+type LineError = (usize, String);
 
-impl Columns {
+impl ColumnLayout {
     /// Detects the columns, and returns them with the data rows.
-    pub(super) fn of(rows: &[Row]) -> Result<(Columns, &[Row]), Fault> {
+    pub(super) fn detect(rows: &[Row]) -> Result<(ColumnLayout, &[Row]), LineError> {
         // A title above the table has one cell.
         let titles = rows.iter().take_while(|row| filled(row) < 2).count();
         let rows = &rows[titles..];
-        let plain = Columns {
-            places: [0, 1, 2],
+        let plain = ColumnLayout {
+            indices: [0, 1, 2],
             count: 3,
-            told: false,
+            has_header: false,
             unit: 1.0,
         };
         let Some((first, rest)) = rows.split_first() else {
@@ -56,11 +56,11 @@ impl Columns {
         if first.cells.iter().any(|cell| number(cell, 1.0).is_some()) || is_data(first, rest) {
             return Ok((plain, rows));
         }
-        Ok((Columns::told_by(first)?, rest))
+        Ok((ColumnLayout::from_header(first)?, rest))
     }
 
     /// Derives the columns from a header row. A header with exactly three columns may be in any language.
-    fn told_by(header: &Row) -> Result<Columns, Fault> {
+    fn from_header(header: &Row) -> Result<ColumnLayout, LineError> {
         let count = width(header);
         let words: Vec<Vec<String>> = header.cells.iter().map(|cell| words(cell)).collect();
         let find = |known: &[&str]| {
@@ -68,12 +68,12 @@ impl Columns {
             let found: Vec<usize> = (0..words.len()).filter(|at| has(&words[*at])).collect();
             found
         };
-        let (from, to, mut times) = (find(&FROM), find(&TO), find(&TIME));
-        let best = find(&BEST);
+        let (from, to, mut times) = (find(&SOURCE_WORDS), find(&DESTINATION_WORDS), find(&TIME_WORDS));
+        let best = find(&PREFERRED_WORDS);
         if times.len() != 1 && !best.is_empty() {
             times = best;
         }
-        let places = match (&from[..], &to[..], &times[..]) {
+        let indices = match (&from[..], &to[..], &times[..]) {
             ([from], [to], [time, ..]) if from != to && time != from && time != to => [*from, *to, *time],
             _ if count == 3 => [0, 1, 2],
             _ => {
@@ -84,16 +84,16 @@ impl Columns {
             }
         };
         // The words are searched from the end, because an earlier "us" may be a region.
-        let unit = words[places[2]].iter().rev().find_map(|word| match word.as_str() {
+        let unit = words[indices[2]].iter().rev().find_map(|word| match word.as_str() {
             "ms" | "msec" | "millis" | "milliseconds" => Some(1.0),
             "s" | "sec" | "secs" | "seconds" => Some(1000.0),
             "us" | "µs" | "μs" | "microseconds" => Some(0.001),
             _ => None,
         });
-        Ok(Columns {
-            places,
+        Ok(ColumnLayout {
+            indices,
             count,
-            told: true,
+            has_header: true,
             unit: unit.unwrap_or(1.0),
         })
     }
@@ -103,7 +103,7 @@ impl Columns {
         let shown = row.cells.join(",");
         let last = width(row);
         if last > self.count {
-            let head = if self.told {
+            let head = if self.has_header {
                 format!("there are {last} columns, and the header has {}", self.count)
             } else {
                 format!("there are {last} columns and no header that names them from, to and ms")
@@ -112,7 +112,7 @@ impl Columns {
                 "{head}; a number with a decimal comma needs quotes, or other separators"
             ));
         }
-        let [Some(from), Some(to), Some(time)] = self.places.map(|place| row.cells.get(place).map(String::as_str))
+        let [Some(from), Some(to), Some(time)] = self.indices.map(|place| row.cells.get(place).map(String::as_str))
         else {
             return Err(format!("{shown:?} is not of the form from,to,milliseconds"));
         };
@@ -159,8 +159,8 @@ fn words(cell: &str) -> Vec<String> {
 /// Parses `12.5`, `12,5`, `12.5 ms` or `0.0125s`. A bare number is multiplied by `unit` milliseconds.
 pub(super) fn round_trip(text: &str, unit: f64) -> Result<Duration, String> {
     let milliseconds = number(text, unit).ok_or_else(|| format!("{text:?} is not a number of milliseconds"))?;
-    if !(0.0..=LONGEST_MS).contains(&milliseconds) {
-        return Err(format!("a round trip of {text} ms is not between 0 and {LONGEST_MS}"));
+    if !(0.0..=MAX_ROUND_TRIP_MS).contains(&milliseconds) {
+        return Err(format!("a round trip of {text} ms is not between 0 and {MAX_ROUND_TRIP_MS}"));
     }
     Ok(Duration::from_secs_f64(milliseconds / 1e3))
 }

@@ -9,11 +9,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::line::{Bandwidth, Line};
+use super::line::{Bandwidth, TrafficShaper};
 
 /// Datagram counters of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Traffic {
+pub struct TrafficStats {
     /// Delivered.
     pub forwarded: u64,
     /// Dropped by the configured loss.
@@ -26,14 +26,14 @@ pub struct Traffic {
 
 /// The path from one node to another, shared by both sockets that use it.
 #[derive(Debug)]
-pub(super) struct Direction {
+pub(super) struct DirectedLink {
     delay_nanos: AtomicU64,
     cut: AtomicBool,
     /// The probability of loss in units of 2^-32.
     loss: AtomicU64,
     queued: AtomicUsize,
     queue_limit: usize,
-    way: Mutex<Conditions>,
+    state: Mutex<LinkState>,
     random: AtomicU64,
     forwarded: AtomicU64,
     lost: AtomicU64,
@@ -43,8 +43,8 @@ pub(super) struct Direction {
 
 /// The state that carries over from one datagram to the next.
 #[derive(Debug, Default)]
-struct Conditions {
-    line: Line,
+struct LinkState {
+    line: TrafficShaper,
     /// The maximum random delay that is added to each datagram.
     jitter: Duration,
     /// The delivery time of the latest datagram. Without jitter, no later datagram overtakes it, even if the delay
@@ -52,7 +52,7 @@ struct Conditions {
     latest: Option<Instant>,
 }
 
-impl Direction {
+impl DirectedLink {
     pub(super) fn new(queue_limit: usize) -> Self {
         Self {
             delay_nanos: AtomicU64::new(0),
@@ -60,7 +60,7 @@ impl Direction {
             loss: AtomicU64::new(0),
             queued: AtomicUsize::new(0),
             queue_limit,
-            way: Mutex::default(),
+            state: Mutex::default(),
             random: AtomicU64::new(RandomState::new().hash_one(0)),
             forwarded: AtomicU64::new(0),
             lost: AtomicU64::new(0),
@@ -75,7 +75,7 @@ impl Direction {
     }
 
     pub(super) fn set_jitter(&self, jitter: Duration) {
-        self.way().jitter = jitter;
+        self.state().jitter = jitter;
     }
 
     pub(super) fn set_cut(&self, cut: bool) {
@@ -88,11 +88,11 @@ impl Direction {
     }
 
     pub(super) fn set_bandwidth(&self, bandwidth: Option<Bandwidth>) {
-        self.way().line.set_bandwidth(bandwidth);
+        self.state().line.set_bandwidth(bandwidth);
     }
 
-    pub(super) fn traffic(&self) -> Traffic {
-        Traffic {
+    pub(super) fn traffic(&self) -> TrafficStats {
+        TrafficStats {
             forwarded: self.forwarded.load(Ordering::Relaxed),
             lost: self.lost.load(Ordering::Relaxed),
             cut: self.dropped_cut.load(Ordering::Relaxed),
@@ -106,8 +106,8 @@ impl Direction {
             self.dropped_cut.fetch_add(1, Ordering::Relaxed);
             return None;
         }
-        let mut way = self.way();
-        let Some(sent) = way.line.send(now, length) else {
+        let mut state = self.state();
+        let Some(sent) = state.line.send(now, length) else {
             self.overflowed.fetch_add(1, Ordering::Relaxed);
             return None;
         };
@@ -123,17 +123,17 @@ impl Direction {
             return None;
         }
         let due = sent + Duration::from_nanos(self.delay_nanos.load(Ordering::Relaxed));
-        let due = way.latest.map_or(due, |latest| latest.max(due));
-        way.latest = Some(due);
-        Some(due + way.jitter.mul_f64(self.draw() as f64 / 2f64.powi(32)))
+        let due = state.latest.map_or(due, |latest| latest.max(due));
+        state.latest = Some(due);
+        Some(due + state.jitter.mul_f64(self.draw() as f64 / 2f64.powi(32)))
     }
 
-    fn way(&self) -> MutexGuard<'_, Conditions> {
-        self.way.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, LinkState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records that a datagram has left the relay. `sent` is whether the send succeeded.
-    pub(super) fn released(&self, length: usize, sent: bool) {
+    pub(super) fn record_departure(&self, length: usize, sent: bool) {
         self.queued.fetch_sub(length, Ordering::Relaxed);
         let counter = if sent { &self.forwarded } else { &self.overflowed };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn a_shorter_delay_overtakes_nothing() {
-        let (direction, now) = (Direction::new(100), Instant::now());
+        let (direction, now) = (DirectedLink::new(100), Instant::now());
         direction.set_delay(Duration::from_millis(50));
         let first = direction.admit(now, 10).expect("admitted");
         assert_eq!(first, now + Duration::from_millis(50));
@@ -167,7 +167,7 @@ mod tests {
 
     #[test]
     fn with_jitter_datagrams_overtake_each_other() {
-        let (direction, now, jitter) = (Direction::new(100), Instant::now(), Duration::from_millis(2));
+        let (direction, now, jitter) = (DirectedLink::new(100), Instant::now(), Duration::from_millis(2));
         direction.set_jitter(jitter);
         let due: Vec<_> = (0..100).filter_map(|_| direction.admit(now, 1)).collect();
         assert!(
@@ -178,24 +178,24 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded_in_bytes() {
-        let (direction, now) = (Direction::new(100), Instant::now());
+        let (direction, now) = (DirectedLink::new(100), Instant::now());
         assert!(direction.admit(now, 60).is_some());
         assert!(direction.admit(now, 60).is_none());
-        direction.released(60, true);
+        direction.record_departure(60, true);
         assert!(direction.admit(now, 60).is_some());
         assert_eq!(
             direction.traffic(),
-            Traffic {
+            TrafficStats {
                 forwarded: 1,
                 overflowed: 1,
-                ..Traffic::default()
+                ..TrafficStats::default()
             }
         );
     }
 
     #[test]
-    fn about_as_many_are_lost_as_asked_for() {
-        let (direction, now) = (Direction::new(usize::MAX), Instant::now());
+    fn the_loss_rate_matches_the_setting() {
+        let (direction, now) = (DirectedLink::new(usize::MAX), Instant::now());
         direction.set_loss(0.25);
         let arrived = (0..100_000).filter(|_| direction.admit(now, 1).is_some()).count();
         // Ten standard deviations of a binomial around 75 000.
@@ -207,8 +207,8 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_takes_its_time_on_the_line_and_then_the_delay() {
-        let (direction, now) = (Direction::new(usize::MAX), Instant::now());
+    fn transmission_time_and_delay_add_up() {
+        let (direction, now) = (DirectedLink::new(usize::MAX), Instant::now());
         direction.set_delay(Duration::from_millis(50));
         direction.set_bandwidth(Some(Bandwidth {
             bytes_per_second: 1_000_000,
@@ -221,8 +221,8 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_that_is_lost_has_taken_its_share_of_the_line() {
-        let (direction, now) = (Direction::new(usize::MAX), Instant::now());
+    fn a_lost_datagram_uses_bandwidth() {
+        let (direction, now) = (DirectedLink::new(usize::MAX), Instant::now());
         direction.set_bandwidth(Some(Bandwidth {
             bytes_per_second: 1_000_000,
             queue: 10_000,
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn nothing_passes_a_cut() {
-        let (direction, now) = (Direction::new(100), Instant::now());
+        let (direction, now) = (DirectedLink::new(100), Instant::now());
         direction.set_cut(true);
         assert!(direction.admit(now, 1).is_none());
         direction.set_cut(false);

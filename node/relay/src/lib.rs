@@ -50,24 +50,24 @@ use std::{
 use quorum::NodeId;
 use socket2::{Domain, Protocol, Socket, Type};
 
-use direction::Direction;
-pub use direction::Traffic;
+use direction::DirectedLink;
+pub use direction::TrafficStats;
 pub use line::Bandwidth;
-use schedule::{Datagram, Schedule};
+use schedule::{Datagram, DeliveryQueue};
 
 /// The maximum size of a datagram.
-const DATAGRAM: usize = 65_536;
+const MAX_DATAGRAM_BYTES: usize = 65_536;
 /// The size of the kernel's socket buffers. They absorb bursts that arrive while the relay's thread waits for a CPU.
-const SOCKET_BUFFER: usize = 4 << 20;
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// Maximum number of bytes in transit in one direction: 1 Gbit/s over half a second.
-const QUEUE_BYTES: usize = 64 << 20;
+const MAX_IN_TRANSIT_BYTES: usize = 64 << 20;
 
 /// A running relay. Dropping it stops its threads and closes its sockets.
 #[derive(Debug)]
 pub struct Relay {
-    schedule: Arc<Schedule>,
+    schedule: Arc<DeliveryQueue>,
     stopping: Arc<AtomicBool>,
-    directions: Mutex<BTreeMap<(NodeId, NodeId), Arc<Direction>>>,
+    directions: Mutex<BTreeMap<(NodeId, NodeId), Arc<DirectedLink>>>,
     receivers: Mutex<Vec<(SocketAddr, JoinHandle<()>)>>,
     sender: Option<JoinHandle<()>>,
 }
@@ -75,7 +75,7 @@ pub struct Relay {
 impl Relay {
     /// Starts a relay without links.
     pub fn start() -> io::Result<Self> {
-        let schedule = Arc::new(Schedule::default());
+        let schedule = Arc::new(DeliveryQueue::default());
         let sender = thread::Builder::new().name("relay-send".into()).spawn({
             let schedule = schedule.clone();
             move || schedule.run()
@@ -100,8 +100,8 @@ impl Relay {
         let receiver = Receiver {
             socket: Arc::new(socket),
             target,
-            there,
-            back,
+            forward: there,
+            reverse: back,
             schedule: self.schedule.clone(),
             stopping: self.stopping.clone(),
         };
@@ -146,15 +146,15 @@ impl Relay {
     }
 
     /// Returns the datagram counters from `from` to `to`.
-    pub fn traffic(&self, from: NodeId, to: NodeId) -> Traffic {
+    pub fn traffic(&self, from: NodeId, to: NodeId) -> TrafficStats {
         self.direction(from, to).traffic()
     }
 
-    fn direction(&self, from: NodeId, to: NodeId) -> Arc<Direction> {
+    fn direction(&self, from: NodeId, to: NodeId) -> Arc<DirectedLink> {
         let mut directions: MutexGuard<'_, _> = self.directions.lock().unwrap_or_else(PoisonError::into_inner);
         directions
             .entry((from, to))
-            .or_insert_with(|| Arc::new(Direction::new(QUEUE_BYTES)))
+            .or_insert_with(|| Arc::new(DirectedLink::new(MAX_IN_TRANSIT_BYTES)))
             .clone()
     }
 }
@@ -165,9 +165,9 @@ impl Drop for Relay {
         self.schedule.stop();
         let receivers = std::mem::take(&mut *self.receivers.lock().unwrap_or_else(PoisonError::into_inner));
         // An empty datagram wakes the receiver from its blocking read. If the send fails, the thread is not joined.
-        if let Ok(knock) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
+        if let Ok(waker) = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
             for (address, thread) in receivers {
-                if knock.send_to(&[], address).is_ok() {
+                if waker.send_to(&[], address).is_ok() {
                     let _ = thread.join();
                 }
             }
@@ -183,15 +183,15 @@ struct Receiver {
     socket: Arc<UdpSocket>,
     /// The address of node `to`.
     target: SocketAddr,
-    there: Arc<Direction>,
-    back: Arc<Direction>,
-    schedule: Arc<Schedule>,
+    forward: Arc<DirectedLink>,
+    reverse: Arc<DirectedLink>,
+    schedule: Arc<DeliveryQueue>,
     stopping: Arc<AtomicBool>,
 }
 
 impl Receiver {
     fn run(self) {
-        let mut buffer = vec![0; DATAGRAM];
+        let mut buffer = vec![0; MAX_DATAGRAM_BYTES];
         // The source address of node `from`, once it has dialled.
         let mut dialler = None;
         loop {
@@ -203,10 +203,10 @@ impl Receiver {
             let Ok((length, source)) = received else { continue };
             let now = Instant::now();
             let (direction, destination) = if source == self.target {
-                (&self.back, dialler)
+                (&self.reverse, dialler)
             } else {
                 dialler = Some(source);
-                (&self.there, Some(self.target))
+                (&self.forward, Some(self.target))
             };
             let Some(destination) = destination else { continue };
             let Some(due) = direction.admit(now, length) else {
@@ -225,8 +225,8 @@ impl Receiver {
 
 fn bind() -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-    socket.set_recv_buffer_size(SOCKET_BUFFER)?;
-    socket.set_send_buffer_size(SOCKET_BUFFER)?;
+    socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+    socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
     socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
     Ok(socket.into())
 }

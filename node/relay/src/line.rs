@@ -14,12 +14,12 @@ pub struct Bandwidth {
 
 /// A bandwidth limiter. It stores no datagrams, only the time at which its queue will be empty.
 #[derive(Debug, Default)]
-pub(super) struct Line {
+pub(super) struct TrafficShaper {
     bandwidth: Option<Bandwidth>,
-    idle: Option<Instant>,
+    idle_at: Option<Instant>,
 }
 
-impl Line {
+impl TrafficShaper {
     pub(super) fn set_bandwidth(&mut self, bandwidth: Option<Bandwidth>) {
         self.bandwidth = bandwidth;
     }
@@ -29,12 +29,12 @@ impl Line {
         let Some(bandwidth) = self.bandwidth else {
             return Some(now);
         };
-        let begin = self.idle.map_or(now, |idle| idle.max(now));
+        let begin = self.idle_at.map_or(now, |idle_at| idle_at.max(now));
         let left = begin + bandwidth.time_for(length);
         if begin > now && left - now > bandwidth.time_for(bandwidth.queue) {
             return None;
         }
-        self.idle = Some(left);
+        self.idle_at = Some(left);
         Some(left)
     }
 }
@@ -50,8 +50,8 @@ impl Bandwidth {
 mod tests {
     use super::*;
 
-    fn line(bytes_per_second: u64, queue: usize) -> Line {
-        let mut line = Line::default();
+    fn line(bytes_per_second: u64, queue: usize) -> TrafficShaper {
+        let mut line = TrafficShaper::default();
         line.set_bandwidth(Some(Bandwidth {
             bytes_per_second,
             queue,
@@ -60,7 +60,7 @@ mod tests {
     }
 
     /// Sends `count` datagrams of a kilobyte evenly during `millis`, and counts those that pass.
-    fn passed(line: &mut Line, count: u32, millis: u64) -> usize {
+    fn passed(line: &mut TrafficShaper, count: u32, millis: u64) -> usize {
         let begin = Instant::now();
         let gap = Duration::from_millis(millis) / count;
         (0..count)
@@ -74,7 +74,7 @@ mod tests {
         // the end.
         assert_eq!(passed(&mut line(1_000_000, 100_000), 10_000, 1000), 1099);
         assert_eq!(passed(&mut line(1_000_000, 100_000), 900, 1000), 900);
-        assert_eq!(passed(&mut Line::default(), 10_000, 0), 10_000);
+        assert_eq!(passed(&mut TrafficShaper::default(), 10_000, 0), 10_000);
     }
 
     #[test]

@@ -8,11 +8,11 @@ use std::{
 
 use settings::text::{self, TextError};
 
-use super::columns::{Columns, round_trip};
+use super::columns::{ColumnLayout, round_trip};
 use super::sheet::rows;
 
 /// Maximum number of regions that an error suggests.
-const SUGGESTIONS: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 
 /// Round trips between regions. The table has an entry for every ordered pair of its regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl RttTable {
     pub fn parse(text: &str) -> Result<Self, RttError> {
         let rows = rows(text);
         let fault = |(line, reason): (usize, String)| RttError::Line { line, reason };
-        let (columns, data) = Columns::of(&rows).map_err(fault)?;
+        let (columns, data) = ColumnLayout::detect(&rows).map_err(fault)?;
         let mut given = BTreeMap::new();
         let mut point = None;
         for row in data {
@@ -154,7 +154,7 @@ impl RttTable {
         let near: Vec<&str> = near
             .iter()
             .filter(|(away, _)| *away <= limit)
-            .take(SUGGESTIONS)
+            .take(MAX_SUGGESTIONS)
             .map(|(_, known)| known.as_str())
             .collect();
         let hint = if near.is_empty() {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_name_their_line() {
+    fn errors_name_their_line() {
         for (text, expected) in [
             ("from,to,median_ms\na,b,1\na,c", "line 3: \"a,c\" is not of the form"),
             ("a,b,1\n\na,c,fast", "line 3: \"fast\" is not a number"),
@@ -246,7 +246,7 @@ mod tests {
     /// Parses tables as spreadsheets and other tools save them. In each, a to b takes 12.5 ms, a to c 20 ms and b to c
     /// 30 ms.
     #[test]
-    fn a_table_reads_alike_however_it_was_saved() {
+    fn all_table_formats_parse_to_the_same_table() {
         let plain = "a,b,12.5\na,c,20\nb,c,30\n";
         let expected = RttTable::parse(plain).expect("good");
         for text in [
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn one_direction_stands_for_both() {
+    fn one_direction_applies_to_both() {
         let table = RttTable::parse("a,b,1.5\n").expect("good");
         for (from, to, micros) in [("a", "b", 1500), ("b", "a", 1500), ("a", "a", 0)] {
             assert_eq!(

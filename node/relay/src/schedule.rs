@@ -8,7 +8,7 @@ use std::{
     time::Instant,
 };
 
-use super::direction::Direction;
+use super::direction::DirectedLink;
 
 /// A datagram in transit.
 #[derive(Debug)]
@@ -18,57 +18,57 @@ pub(super) struct Datagram {
     pub(super) bytes: Box<[u8]>,
     /// The socket that received the datagram and will send it.
     pub(super) socket: Arc<UdpSocket>,
-    pub(super) direction: Arc<Direction>,
+    pub(super) direction: Arc<DirectedLink>,
 }
 
 /// The datagrams in transit in all directions. Their number is bounded by the directions' own queues.
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
-    state: Mutex<State>,
+pub(super) struct DeliveryQueue {
+    state: Mutex<QueueState>,
     changed: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
-    heap: BinaryHeap<Reverse<Entry>>,
+struct QueueState {
+    heap: BinaryHeap<Reverse<QueueEntry>>,
     next: u64,
     stopping: bool,
 }
 
 /// A heap entry, ordered by delivery time and then by arrival, so that the datagrams of a direction keep their order.
 #[derive(Debug)]
-struct Entry {
+struct QueueEntry {
     number: u64,
     datagram: Datagram,
 }
 
-impl Entry {
+impl QueueEntry {
     fn key(&self) -> (Instant, u64) {
         (self.datagram.due, self.number)
     }
 }
 
-impl PartialEq for Entry {
+impl PartialEq for QueueEntry {
     fn eq(&self, other: &Self) -> bool {
         self.key() == other.key()
     }
 }
 
-impl Eq for Entry {}
+impl Eq for QueueEntry {}
 
-impl PartialOrd for Entry {
+impl PartialOrd for QueueEntry {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Entry {
+impl Ord for QueueEntry {
     fn cmp(&self, other: &Self) -> Ordering {
         self.key().cmp(&other.key())
     }
 }
 
-impl Schedule {
+impl DeliveryQueue {
     pub(super) fn push(&self, datagram: Datagram) {
         let mut state = self.lock();
         let number = state.next;
@@ -77,7 +77,7 @@ impl Schedule {
             .heap
             .peek()
             .is_none_or(|Reverse(entry)| datagram.due < entry.datagram.due);
-        state.heap.push(Reverse(Entry { number, datagram }));
+        state.heap.push(Reverse(QueueEntry { number, datagram }));
         drop(state);
         if first {
             self.changed.notify_one();
@@ -95,7 +95,7 @@ impl Schedule {
         while self.wait(&mut due) {
             for datagram in due.drain(..) {
                 let sent = datagram.socket.send_to(&datagram.bytes, datagram.destination).is_ok();
-                datagram.direction.released(datagram.bytes.len(), sent);
+                datagram.direction.record_departure(datagram.bytes.len(), sent);
             }
         }
     }
@@ -130,7 +130,7 @@ impl Schedule {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_table_reads_alike_however_it_is_saved() {
+    fn all_separators_and_quotes_give_the_same_rows() {
         let expected = [(2, ["a", "b, c", "12,5"]), (4, ["a", "d \"e\"", "7"])];
         for text in [
             "sep=;\r\na;b, c;12,5\r\n\r\na;\"d \"\"e\"\"\";7\r\n",
