@@ -10,8 +10,8 @@ use settings::parse_duration;
 use settings::spelling::host_and_port;
 
 use super::error::UsageError;
-use super::keep_alives::KeepAlive;
-use super::plan::{Length, Plan, Work};
+use super::keep_alives::KeepAliveWorkload;
+use super::plan::{RunLength, BenchPlan, WorkloadKind};
 
 /// Measures the throughput and latency of a cluster
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ Examples:
   synod bench keep-alive --leases 100000 --every 5s --prefill
 
 Exit codes: 0 measured, 1 no request succeeded, 2 invalid arguments or no endpoint reachable.")]
-pub struct Arguments {
+pub struct BenchArgs {
     #[command(subcommand)]
     operation: Operation,
 }
@@ -33,11 +33,11 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Operation {
     /// Writes one key per request
-    Put(Common),
+    Put(CommonArgs),
     /// Reads one key per request
     Range {
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
         /// Whether a read must see every write that was acknowledged before it
         #[arg(long, value_enum, default_value = "linearizable")]
         consistency: Consistency,
@@ -51,7 +51,7 @@ enum Operation {
     /// Writes many keys per request, in one transaction
     TxnPut {
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
         /// Puts in each transaction (etcd accepts up to 128)
         #[arg(long, default_value_t = 100)]
         ops: usize,
@@ -59,7 +59,7 @@ enum Operation {
     /// Mixes reads and puts of one key per request
     Mixed {
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
         /// Whether a read must see every write that was acknowledged before it
         #[arg(long, value_enum, default_value = "linearizable")]
         consistency: Consistency,
@@ -70,7 +70,7 @@ enum Operation {
     /// Writes watched keys, and measures the time from a put until its watchers receive the event
     Watch {
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
         /// Number of watches, each on one key
         #[arg(long, default_value_t = 1000)]
         watchers: u64,
@@ -87,7 +87,7 @@ enum Operation {
     /// Keeps leases alive; each client has a stream and its share of the leases. --prefill grants them first
     KeepAlive {
         #[command(flatten)]
-        common: Common,
+        common: CommonArgs,
         /// Number of leases
         #[arg(long, default_value_t = 10_000)]
         leases: u64,
@@ -110,7 +110,7 @@ pub enum Consistency {
 }
 
 #[derive(Clone, Debug, Args)]
-struct Common {
+struct CommonArgs {
     /// Client addresses of the members (host:port), separated by commas
     #[arg(
         long,
@@ -175,8 +175,8 @@ struct Common {
     login: LoginOptions,
 }
 
-impl Arguments {
-    fn common(&self) -> &Common {
+impl BenchArgs {
+    fn common(&self) -> &CommonArgs {
         match &self.operation {
             Operation::Put(common)
             | Operation::Range { common, .. }
@@ -200,7 +200,7 @@ impl Arguments {
     }
 
     /// Validates the arguments and converts them to a plan.
-    pub(super) fn plan(&self) -> Result<Plan, UsageError> {
+    pub(super) fn plan(&self) -> Result<BenchPlan, UsageError> {
         let (work, common) = (self.operation.work(), self.common());
         work.check(common.key_space, common.value_size)?;
         let endpoints: Result<Vec<_>, _> = common.endpoints.iter().map(|text| endpoint(text)).collect();
@@ -216,10 +216,10 @@ impl Arguments {
             return Err(UsageError::InvalidRate(rate));
         }
         let length = match (common.total, common.duration) {
-            (Some(total), _) => Length::Requests(total),
-            (None, duration) => Length::Time(duration.unwrap_or(Duration::from_secs(10))),
+            (Some(total), _) => RunLength::Requests(total),
+            (None, duration) => RunLength::Time(duration.unwrap_or(Duration::from_secs(10))),
         };
-        Ok(Plan {
+        Ok(BenchPlan {
             work,
             endpoints: endpoints?,
             target_leader: common.target_leader,
@@ -241,10 +241,10 @@ impl Arguments {
 }
 
 impl Operation {
-    fn work(&self) -> Work {
+    fn work(&self) -> WorkloadKind {
         let serializable = |consistency: Consistency| consistency == Consistency::Serializable;
         match *self {
-            Operation::Put(_) => Work::Put,
+            Operation::Put(_) => WorkloadKind::Put,
             Operation::Range {
                 consistency,
                 limit,
@@ -253,13 +253,13 @@ impl Operation {
             } => {
                 let serializable = serializable(consistency);
                 match limit {
-                    Some(limit) => Work::List { serializable, limit },
-                    None if count => Work::Count { serializable },
-                    None => Work::Range { serializable },
+                    Some(limit) => WorkloadKind::List { serializable, limit },
+                    None if count => WorkloadKind::Count { serializable },
+                    None => WorkloadKind::Range { serializable },
                 }
             }
-            Operation::TxnPut { ops, .. } => Work::TxnPut { ops },
-            Operation::Mixed { consistency, reads, .. } => Work::Mixed {
+            Operation::TxnPut { ops, .. } => WorkloadKind::TxnPut { ops },
+            Operation::Mixed { consistency, reads, .. } => WorkloadKind::Mixed {
                 serializable: serializable(consistency),
                 reads,
             },
@@ -269,13 +269,13 @@ impl Operation {
                 streams,
                 silent,
                 ..
-            } => Work::Watch {
+            } => WorkloadKind::Watch {
                 watchers,
                 prefix,
                 streams: streams.unwrap_or(watchers.div_ceil(10) as usize).min(watchers as usize),
                 silent,
             },
-            Operation::KeepAlive { leases, every, ttl, .. } => Work::KeepAlive(KeepAlive { leases, every, ttl }),
+            Operation::KeepAlive { leases, every, ttl, .. } => WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl }),
         }
     }
 }
@@ -303,13 +303,13 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestCommand {
         #[command(flatten)]
-        arguments: Arguments,
+        arguments: BenchArgs,
     }
 
-    fn plan(line: &str) -> Result<Plan, String> {
-        Line::try_parse_from(line.split(' '))
+    fn plan(line: &str) -> Result<BenchPlan, String> {
+        TestCommand::try_parse_from(line.split(' '))
             .map_err(|error| error.to_string())?
             .arguments
             .plan()
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn ten_clients_share_a_connection_unless_told_otherwise() {
+    fn ten_clients_share_a_connection_by_default() {
         assert_eq!(plan("bench put --clients 64").expect("valid").connections, 7);
         assert_eq!(
             plan("bench put --clients 64 --connections 64")
@@ -340,13 +340,13 @@ mod tests {
     }
 
     #[test]
-    fn an_endpoint_keeps_what_it_says_of_tls() {
+    fn an_endpoint_keeps_its_scheme() {
         let plan = plan("bench put --endpoints https://a:1/,http://b:2,c:3").expect("valid");
         assert_eq!(plan.endpoints, ["https://a:1", "http://b:2", "c:3"]);
     }
 
     #[test]
-    fn what_makes_no_sense_is_said() {
+    fn invalid_arguments_are_rejected() {
         for (line, part) in [
             ("bench put --endpoints nowhere", "not host:port"),
             ("bench put --endpoints https://a", "not host:port"),

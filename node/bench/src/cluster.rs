@@ -13,40 +13,40 @@ use super::connection::{CallError, Connection, WINDOW_BYTES, handshake};
 use super::workload::frame;
 
 /// The timeout for status and member list requests.
-const QUESTION: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// All known endpoints, shared by the connections of one thread.
-pub(super) struct Cluster {
+pub(super) struct EndpointPool {
     endpoints: Vec<String>,
     /// Whether all requests must go to the leader.
     target_leader: bool,
     /// A counter that rotates the candidates, so that connections that fail together spread over the remaining
     /// endpoints.
-    turn: Cell<usize>,
+    rotation: Cell<usize>,
 }
 
 /// An endpoint's status.
-pub(super) struct Status {
+pub(super) struct EndpointStatus {
     /// Whether the endpoint is the leader.
-    pub(super) leads: bool,
+    pub(super) is_leader: bool,
 }
 
-impl Cluster {
-    pub(super) fn new(endpoints: Vec<String>, target_leader: bool) -> Cluster {
-        Cluster {
+impl EndpointPool {
+    pub(super) fn new(endpoints: Vec<String>, target_leader: bool) -> EndpointPool {
+        EndpointPool {
             endpoints,
             target_leader,
-            turn: Cell::new(0),
+            rotation: Cell::new(0),
         }
     }
 
     /// Reconnects to the same endpoint, or to another one that responds. With `target_leader`, only the leader
     /// qualifies.
-    pub(super) async fn reach(&self, broken: &str) -> Result<(String, SendRequest<Bytes>), CallError> {
+    pub(super) async fn reconnect(&self, broken: &str) -> Result<(String, SendRequest<Bytes>), CallError> {
         let mut fault = None;
         for endpoint in self.candidates(broken) {
             let wanted = if self.target_leader {
-                status(&endpoint).await.map(|status| status.leads)
+                status(&endpoint).await.map(|status| status.is_leader)
             } else {
                 Ok(true)
             };
@@ -64,8 +64,8 @@ impl Cluster {
 
     /// Returns the endpoints to try, beginning with the failed one, which may have restarted.
     fn candidates(&self, broken: &str) -> Vec<String> {
-        let turn = self.turn.get();
-        self.turn.set(turn + 1);
+        let rotation = self.rotation.get();
+        self.rotation.set(rotation + 1);
         let mut others: Vec<String> = self
             .endpoints
             .iter()
@@ -73,7 +73,7 @@ impl Cluster {
             .cloned()
             .collect();
         if !others.is_empty() {
-            let by = turn % others.len();
+            let by = rotation % others.len();
             others.rotate_left(by);
         }
         others.insert(0, broken.to_owned());
@@ -82,11 +82,11 @@ impl Cluster {
 }
 
 /// Fetches the status of an endpoint.
-pub(super) async fn status(endpoint: &str) -> Result<Status, CallError> {
-    let status: StatusResponse = ask(endpoint, "/etcdserverpb.Maintenance/Status", frame(&StatusRequest {})).await?;
+pub(super) async fn status(endpoint: &str) -> Result<EndpointStatus, CallError> {
+    let status: StatusResponse = call_once(endpoint, "/etcdserverpb.Maintenance/Status", frame(&StatusRequest {})).await?;
     let header = status.header.as_ref();
-    Ok(Status {
-        leads: header.is_some_and(|header| header.member_id == status.leader),
+    Ok(EndpointStatus {
+        is_leader: header.is_some_and(|header| header.member_id == status.leader),
     })
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn status(endpoint: &str) -> Result<Status, CallError> {
 /// endpoint without a scheme uses TLS if a CA certificate is given.
 pub(super) async fn members(endpoint: &str) -> Result<Vec<String>, CallError> {
     let request = frame(&MemberListRequest { linearizable: false });
-    let list: MemberListResponse = ask(endpoint, "/etcdserverpb.Cluster/MemberList", request).await?;
+    let list: MemberListResponse = call_once(endpoint, "/etcdserverpb.Cluster/MemberList", request).await?;
     let urls = list.members.into_iter().flat_map(|member| member.client_ur_ls);
     let named = urls.filter(|url| !url.is_empty());
     let is_plain = endpoint.starts_with("http://");
@@ -106,10 +106,10 @@ pub(super) async fn members(endpoint: &str) -> Result<Vec<String>, CallError> {
         .collect())
 }
 
-async fn ask<T: prost::Message + Default>(endpoint: &str, path: &str, frame: Bytes) -> Result<T, CallError> {
-    let alone = Rc::new(Cluster::new(Vec::new(), false));
+async fn call_once<T: prost::Message + Default>(endpoint: &str, path: &str, frame: Bytes) -> Result<T, CallError> {
+    let alone = Rc::new(EndpointPool::new(Vec::new(), false));
     let opened = Connection::open(endpoint, alone).await?;
-    opened.client().ask(path, frame, QUESTION).await
+    opened.client().call_once(path, frame, REQUEST_TIMEOUT).await
 }
 
 #[cfg(test)]
@@ -117,11 +117,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn connections_that_break_together_spread_over_those_that_are_left() {
+    fn connections_that_fail_together_spread_over_the_other_endpoints() {
         let endpoints = ["a:1", "b:1", "c:1"].map(str::to_owned).to_vec();
-        let cluster = Cluster::new(endpoints, false);
+        let cluster = EndpointPool::new(endpoints, false);
         let orders = [(); 3].map(|()| cluster.candidates("b:1").join(" "));
         assert_eq!(orders, ["b:1 a:1 c:1", "b:1 c:1 a:1", "b:1 a:1 c:1"]);
-        assert_eq!(Cluster::new(Vec::new(), false).candidates("x:1"), ["x:1"]);
+        assert_eq!(EndpointPool::new(Vec::new(), false).candidates("x:1"), ["x:1"]);
     }
 }

@@ -12,7 +12,7 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 use http::{Method, Request, Uri, Version};
 use prost::Message;
 
-use super::cluster::Cluster;
+use super::cluster::EndpointPool;
 
 /// How long to wait before a broken connection is opened again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
@@ -46,7 +46,7 @@ impl CallError {
     }
 
     /// Returns whether a retry of the request may succeed.
-    pub(super) fn may_pass(&self) -> bool {
+    pub(super) fn is_retryable(&self) -> bool {
         match self {
             CallError::Status { code, .. } => matches!(code, 4 | 8 | 14),
             CallError::Broken(_) | CallError::TimedOut => true,
@@ -84,13 +84,13 @@ pub(super) const PERMISSION_DENIED: u32 = 7;
 const UNAUTHENTICATED: u32 = 16;
 
 /// The timeout for connecting to an endpoint.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection to one endpoint, shared by the clients of one thread. After a failure it reconnects to the same
 /// endpoint or to the next one that responds.
 pub(super) struct Connection {
     endpoint: RefCell<String>,
-    cluster: Rc<Cluster>,
+    cluster: Rc<EndpointPool>,
     sender: RefCell<SendRequest<Bytes>>,
     /// Counts reconnections, so that only one of the clients reopens a failed connection.
     generation: Cell<u64>,
@@ -98,7 +98,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Opens a connection; its frames are driven by a task of the current `LocalSet`.
-    pub(super) async fn open(endpoint: &str, cluster: Rc<Cluster>) -> Result<Connection, CallError> {
+    pub(super) async fn open(endpoint: &str, cluster: Rc<EndpointPool>) -> Result<Connection, CallError> {
         let sender = RefCell::new(handshake(endpoint, WINDOW_BYTES).await?);
         Ok(Connection {
             endpoint: RefCell::new(endpoint.to_owned()),
@@ -109,8 +109,8 @@ impl Connection {
     }
 
     /// Returns a handle for one client.
-    pub(super) fn client(&self) -> Client<'_> {
-        Client {
+    pub(super) fn client(&self) -> ClientHandle<'_> {
+        ClientHandle {
             connection: self,
             sender: self.sender.borrow().clone(),
             generation: self.generation.get(),
@@ -122,7 +122,7 @@ impl Connection {
         if self.generation.get() == seen {
             self.generation.set(seen + 1);
             let broken = self.endpoint.borrow().clone();
-            match self.cluster.reach(&broken).await {
+            match self.cluster.reconnect(&broken).await {
                 Ok((endpoint, sender)) => {
                     *self.endpoint.borrow_mut() = endpoint;
                     *self.sender.borrow_mut() = sender;
@@ -141,7 +141,7 @@ impl Connection {
 pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest<Bytes>, CallError> {
     let broken = |what: &str, error: &dyn std::fmt::Display| CallError::Broken(format!("{what} {endpoint}: {error}"));
     let parsed = parse_endpoint(endpoint)?;
-    let stream = reach::dial(&parsed, CONNECT).await;
+    let stream = reach::dial(&parsed, CONNECT_TIMEOUT).await;
     let stream = stream.map_err(|error| broken("cannot connect to", &error))?;
     let (sender, driver) = h2::client::Builder::new()
         .initial_window_size(window)
@@ -158,17 +158,17 @@ pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest
 }
 
 /// One client's handle on a connection.
-pub(super) struct Client<'a> {
+pub(super) struct ClientHandle<'a> {
     connection: &'a Connection,
     sender: SendRequest<Bytes>,
     generation: u64,
 }
 
-impl Client<'_> {
+impl ClientHandle<'_> {
     /// Sends a framed request and returns the response message.
     pub(super) async fn call(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let token = login::token();
-        let result = self.within(path, frame, timeout).await;
+        let result = self.exchange_with_timeout(path, frame, timeout).await;
         if let (
             Err(CallError::Status {
                 code: UNAUTHENTICATED, ..
@@ -191,17 +191,17 @@ impl Client<'_> {
     }
 
     /// Like [`ClientHandle::call`], but decodes the response and does not reopen a failed connection.
-    pub(super) async fn ask<T: Message + Default>(
+    pub(super) async fn call_once<T: Message + Default>(
         &mut self,
         path: &str,
         frame: Bytes,
         timeout: Duration,
     ) -> Result<T, CallError> {
-        let answer = self.within(path, frame, timeout).await?;
-        T::decode(answer).map_err(|error| CallError::Broken(format!("cannot decode the response: {error}")))
+        let received = self.exchange_with_timeout(path, frame, timeout).await?;
+        T::decode(received).map_err(|error| CallError::Broken(format!("cannot decode the response: {error}")))
     }
 
-    async fn within(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
+    async fn exchange_with_timeout(&mut self, path: &str, frame: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let answered = tokio::time::timeout(timeout, self.exchange(path, frame)).await;
         answered.unwrap_or(Err(CallError::TimedOut))
     }
@@ -227,12 +227,12 @@ impl Client<'_> {
             return Err(CallError::Broken(format!("HTTP status {}", response.status())));
         }
         let mut body = response.into_body();
-        let mut answer = BytesMut::new();
+        let mut received = BytesMut::new();
         while let Some(chunk) = body.data().await {
             let chunk = chunk.map_err(|error| broken(&error))?;
             // Fails only if the stream has ended, which the next read reports.
             let _ = body.flow_control().release_capacity(chunk.len());
-            answer.extend_from_slice(&chunk);
+            received.extend_from_slice(&chunk);
         }
         let trailers = body
             .trailers()
@@ -240,7 +240,7 @@ impl Client<'_> {
             .map_err(|error| broken(&error))?
             .unwrap_or_default();
         match status(&trailers) {
-            Some(None) if answer.len() >= 5 => Ok(answer.freeze().slice(5..)),
+            Some(None) if received.len() >= 5 => Ok(received.freeze().slice(5..)),
             Some(None) => Err(CallError::Broken("a response without a message".to_owned())),
             Some(Some(error)) => Err(error),
             None => Err(CallError::Broken("a response without a status".to_owned())),

@@ -10,18 +10,18 @@ use proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAli
 
 use super::connection::{CallError, Connection, broken};
 use super::error::BenchError;
-use super::load::{Clock, Load};
-use super::plan::Plan;
-use super::stream::{Reader, Stream};
-use super::tally::Tally;
-use super::workload::{Kind, frame};
+use super::load::{RunClock, SharedRun};
+use super::plan::BenchPlan;
+use super::stream::{ReadMode, GrpcStream};
+use super::tally::RunStats;
+use super::workload::{RequestKind, frame};
 
 /// How often a client renews the leases that are due.
-const TICK: Duration = Duration::from_millis(500);
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The parameters of the keep-alive workload.
 #[derive(Copy, Clone, Debug, PartialEq)]
-pub(super) struct KeepAlive {
+pub(super) struct KeepAliveWorkload {
     /// The number of leases.
     pub(super) leases: u64,
     /// The interval between two renewals of a lease.
@@ -30,9 +30,9 @@ pub(super) struct KeepAlive {
     pub(super) ttl: i64,
 }
 
-impl KeepAlive {
+impl KeepAliveWorkload {
     /// Returns the IDs of one client's leases.
-    fn of(self, client: usize, plan: &Plan) -> impl Iterator<Item = i64> + use<> {
+    fn lease_ids(self, client: usize, plan: &BenchPlan) -> impl Iterator<Item = i64> + use<> {
         (client as u64..self.leases)
             .step_by(plan.clients)
             .map(|number| 1 + number.cast_signed())
@@ -41,13 +41,13 @@ impl KeepAlive {
 
 /// Grants one client's leases; existing ones stay as they are.
 pub(super) async fn grant(
-    plan: &Plan,
-    work: KeepAlive,
+    plan: &BenchPlan,
+    work: KeepAliveWorkload,
     connection: &Connection,
     client: usize,
 ) -> Result<(), BenchError> {
     let mut connected = connection.client();
-    for id in work.of(client, plan) {
+    for id in work.lease_ids(client, plan) {
         let request = frame(&LeaseGrantRequest { ttl: work.ttl, id });
         match connected
             .call("/etcdserverpb.Lease/LeaseGrant", request, plan.timeout)
@@ -62,56 +62,56 @@ pub(super) async fn grant(
 }
 
 /// Keeps one client's leases alive until the run ends.
-pub(super) async fn keep(shared: &Load, work: KeepAlive, client: usize, clock: &Clock, tally: &RefCell<Tally>) {
-    if let Err(error) = converse(shared, work, client, clock, tally).await {
-        tally.borrow_mut().fail(&error.label());
+pub(super) async fn run_client(shared: &SharedRun, work: KeepAliveWorkload, client: usize, clock: &RunClock, tally: &RefCell<RunStats>) {
+    if let Err(error) = renew_leases(shared, work, client, clock, tally).await {
+        tally.borrow_mut().record_error(&error.label());
     }
 }
 
-async fn converse(
-    shared: &Load,
-    work: KeepAlive,
+async fn renew_leases(
+    shared: &SharedRun,
+    work: KeepAliveWorkload,
     client: usize,
-    clock: &Clock,
-    tally: &RefCell<Tally>,
+    clock: &RunClock,
+    tally: &RefCell<RunStats>,
 ) -> Result<(), CallError> {
     let plan = &shared.plan;
-    let leases: Vec<i64> = work.of(client, plan).collect();
+    let leases: Vec<i64> = work.lease_ids(client, plan).collect();
     let Some(first) = leases.first() else {
         return Ok(());
     };
     let ask = |id: i64| frame(&LeaseKeepAliveRequest { id });
     let endpoint = &plan.endpoints[client % plan.endpoints.len()];
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
-    let mut stream = Stream::open(endpoint, path, ask(*first), Reader::Eager, plan.timeout).await?;
-    stream.answers.next().await?;
+    let mut stream = GrpcStream::open(endpoint, path, ask(*first), ReadMode::Eager, plan.timeout).await?;
+    stream.responses.next().await?;
 
-    let turns = work.every.div_duration_f64(TICK).ceil().max(1.0) as usize;
+    let turns = work.every.div_duration_f64(RENEW_INTERVAL).ceil().max(1.0) as usize;
     let pace = work.every / u32::try_from(turns).unwrap_or(u32::MAX);
     // Clients that start together spread their renewals.
     let mut due = Instant::now() + pace.mul_f64(client as f64 / plan.clients as f64);
-    let mut under_way: VecDeque<(Instant, bool)> = VecDeque::new();
+    let mut in_flight: VecDeque<(Instant, bool)> = VecDeque::new();
     let mut turn = 0;
     let mut ended = false;
-    while !ended || !under_way.is_empty() {
+    while !ended || !in_flight.is_empty() {
         let wake = if ended { due + plan.timeout } else { due };
         tokio::select! {
-            answer = stream.answers.next() => {
+            answer = stream.responses.next() => {
                 let answer = LeaseKeepAliveResponse::decode(answer?);
                 let answer = answer.map_err(|error| CallError::Broken(error.to_string()))?;
-                let Some((asked, true)) = under_way.pop_front() else {
+                let Some((asked, true)) = in_flight.pop_front() else {
                     continue;
                 };
                 let mut tally = tally.borrow_mut();
                 if answer.ttl > 0 {
-                    tally.record(Kind::KeepAlive, asked.elapsed());
+                    tally.record(RequestKind::KeepAlive, asked.elapsed());
                 } else {
-                    tally.fail("the lease does not exist: grant the leases first with --prefill");
+                    tally.record_error("the lease does not exist: grant the leases first with --prefill");
                 }
             }
             () = tokio::time::sleep_until(wake.into()) => {
                 if ended {
-                    tally.borrow_mut().fail_often(&CallError::TimedOut.label(), under_way.len() as u64);
+                    tally.borrow_mut().record_errors(&CallError::TimedOut.label(), in_flight.len() as u64);
                     return Ok(());
                 }
                 let now = Instant::now();
@@ -120,9 +120,9 @@ async fn converse(
                         ended = true;
                         break;
                     };
-                    let sent = stream.questions.send_data(ask(*id), false);
+                    let sent = stream.requests.send_data(ask(*id), false);
                     sent.map_err(|error| broken(&error))?;
-                    under_way.push_back((now, measured));
+                    in_flight.push_back((now, measured));
                 }
                 // A client without due leases ends at the same time as the others.
                 ended |= clock.is_over(now);

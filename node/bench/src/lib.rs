@@ -40,15 +40,15 @@ mod workload;
 
 use std::process::ExitCode;
 
-pub use arguments::Arguments;
+pub use arguments::BenchArgs;
 
 use base::format::Format;
 use error::BenchError;
-use report::Report;
+use report::BenchReport;
 
 /// Runs `synod bench`. The exit code is 0 after a measurement, 1 if no request succeeded, and 2 if the arguments are
 /// invalid or no endpoint responds.
-pub fn run(arguments: &Arguments) -> ExitCode {
+pub fn run(arguments: &BenchArgs) -> ExitCode {
     match measure(arguments) {
         Ok(report) => {
             match arguments.output() {
@@ -68,7 +68,7 @@ pub fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn measure(arguments: &Arguments) -> Result<Report, BenchError> {
+fn measure(arguments: &BenchArgs) -> Result<BenchReport, BenchError> {
     arguments.trust().install();
     arguments.login().install()?;
     load::run(&arguments.plan()?)

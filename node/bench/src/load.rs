@@ -10,15 +10,15 @@ use bytes::Bytes;
 use client::reach::login;
 use tokio::task::LocalSet;
 
-use super::cluster::{self, Cluster, status};
-use super::connection::{CallError, Client, Connection, PERMISSION_DENIED};
+use super::cluster::{self, EndpointPool, status};
+use super::connection::{CallError, ClientHandle, Connection, PERMISSION_DENIED};
 use super::error::BenchError;
 use super::keep_alives;
-use super::plan::{Length, Plan, Work};
-use super::report::Report;
-use super::series::Series;
-use super::tally::Tally;
-use super::watchers::{self, Ledger, Watchers};
+use super::plan::{RunLength, BenchPlan, WorkloadKind};
+use super::report::BenchReport;
+use super::series::TimeSeries;
+use super::tally::RunStats;
+use super::watchers::{self, EventCounter, Watchers};
 use super::workload::{Workload, pool};
 
 /// The number of keys in one prefill transaction. etcd accepts up to 128.
@@ -30,8 +30,8 @@ const PREFILL_ATTEMPTS: usize = 10;
 const PREFILL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The state of a run that all threads share.
-pub(super) struct Load {
-    pub(super) plan: Plan,
+pub(super) struct SharedRun {
+    pub(super) plan: BenchPlan,
     /// All known endpoints of the cluster.
     known: Vec<String>,
     pool: Bytes,
@@ -43,31 +43,31 @@ pub(super) struct Load {
     begun: AtomicU64,
     /// Next key of the prefill.
     prefilled: AtomicU64,
-    series: Option<Arc<Series>>,
-    pub(super) ledger: Ledger,
+    series: Option<Arc<TimeSeries>>,
+    pub(super) events: EventCounter,
 }
 
-impl Load {
+impl SharedRun {
     /// Returns whether a request that starts now is measured, or `None` if the run is over.
-    pub(super) fn may_begin(&self, clock: &Clock, now: Instant) -> Option<bool> {
+    pub(super) fn may_begin(&self, clock: &RunClock, now: Instant) -> Option<bool> {
         if clock.is_over(now) {
             return None;
         }
         let measured = clock.is_warm(now);
         let is_one_too_many = measured
-            && matches!(self.plan.length, Length::Requests(total) if self.begun.fetch_add(1, Ordering::Relaxed) >= total);
+            && matches!(self.plan.length, RunLength::Requests(total) if self.begun.fetch_add(1, Ordering::Relaxed) >= total);
         (!is_one_too_many).then_some(measured)
     }
 }
 
 /// Runs the plan and returns its report.
-pub(super) fn run(plan: &Plan) -> Result<Report, BenchError> {
+pub(super) fn run(plan: &BenchPlan) -> Result<BenchReport, BenchError> {
     let mut plan = plan.clone();
-    let (endpoints, known) = runtime()?.block_on(LocalSet::new().run_until(reachable(&plan)))?;
+    let (endpoints, known) = runtime()?.block_on(LocalSet::new().run_until(probe_endpoints(&plan)))?;
     plan.endpoints = endpoints;
     // Dropping this writes the last row.
-    let (series, _scribe) = plan.series.as_deref().map(Series::begin).transpose()?.unzip();
-    let shared = Arc::new(Load {
+    let (series, _series_writer) = plan.series.as_deref().map(TimeSeries::begin).transpose()?.unzip();
+    let shared = Arc::new(SharedRun {
         pool: pool(&plan),
         start: Barrier::new(plan.threads),
         failed: AtomicBool::new(false),
@@ -75,7 +75,7 @@ pub(super) fn run(plan: &Plan) -> Result<Report, BenchError> {
         prefilled: AtomicU64::new(0),
         series,
         known,
-        ledger: Ledger::new(plan.threads),
+        events: EventCounter::new(plan.threads),
         plan,
     });
     let cpu_before = process_cpu();
@@ -85,16 +85,16 @@ pub(super) fn run(plan: &Plan) -> Result<Report, BenchError> {
     let threads: Vec<_> = runtimes
         .map(|(thread, runtime)| {
             let shared = shared.clone();
-            std::thread::spawn(move || runtime.block_on(LocalSet::new().run_until(drive(&shared, thread))))
+            std::thread::spawn(move || runtime.block_on(LocalSet::new().run_until(run_thread(&shared, thread))))
         })
         .collect();
-    let mut total = Tally::default();
+    let mut total = RunStats::default();
     for thread in threads {
         total.merge(thread.join().map_err(|_panic| BenchError::ThreadPanicked)??);
     }
     let generator_cpu = process_cpu().saturating_sub(cpu_before);
     let plan = &shared.plan;
-    Ok(Report {
+    Ok(BenchReport {
         operation: plan.work.name(),
         keys_per_request: plan.work.keys_per_request(),
         endpoints: plan.endpoints.clone(),
@@ -119,7 +119,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, BenchError> {
 
 /// Returns the endpoints that respond (only the leader with `--target-leader`), and all endpoints of the cluster for
 /// failover.
-async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), BenchError> {
+async fn probe_endpoints(plan: &BenchPlan) -> Result<(Vec<String>, Vec<String>), BenchError> {
     let mut answering = Vec::new();
     let mut faults = Vec::new();
     for endpoint in &plan.endpoints {
@@ -128,7 +128,7 @@ async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), BenchError
             continue;
         }
         match status(endpoint).await {
-            Ok(status) => answering.push((endpoint.clone(), status.leads)),
+            Ok(status) => answering.push((endpoint.clone(), status.is_leader)),
             // With authentication enabled, only root may call `Status`.
             Err(CallError::Status {
                 code: PERMISSION_DENIED,
@@ -159,11 +159,11 @@ async fn reachable(plan: &Plan) -> Result<(Vec<String>, Vec<String>), BenchError
 }
 
 /// Opens one thread's share of the connections, runs its share of the prefill, and creates its share of the watches.
-async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection>>, Watchers), BenchError> {
+async fn prepare(shared: &Arc<SharedRun>, thread: usize) -> Result<(Vec<Rc<Connection>>, Watchers), BenchError> {
     let plan = &shared.plan;
     let share = |count: usize| (thread..count).step_by(plan.threads);
     let mut connections = Vec::new();
-    let cluster = Rc::new(Cluster::new(shared.known.clone(), plan.target_leader));
+    let cluster = Rc::new(EndpointPool::new(shared.known.clone(), plan.target_leader));
     for index in share(plan.connections) {
         let endpoint = &plan.endpoints[index % plan.endpoints.len()];
         let opened = Connection::open(endpoint, cluster.clone())
@@ -178,7 +178,7 @@ async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection
             let client = *client;
             tokio::task::spawn_local(async move {
                 match shared.plan.work {
-                    Work::KeepAlive(work) => keep_alives::grant(&shared.plan, work, &connection, client).await,
+                    WorkloadKind::KeepAlive(work) => keep_alives::grant(&shared.plan, work, &connection, client).await,
                     _ => prefill(&shared, &connection, client).await,
                 }
             })
@@ -187,12 +187,12 @@ async fn prepare(shared: &Arc<Load>, thread: usize) -> Result<(Vec<Rc<Connection
             fill.await??;
         }
     }
-    let watchers = Watchers::gather(plan, thread).await?;
+    let watchers = Watchers::open_all(plan, thread).await?;
     Ok((connections, watchers))
 }
 
 /// Runs one thread's share of the clients.
-async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, BenchError> {
+async fn run_thread(shared: &Arc<SharedRun>, thread: usize) -> Result<RunStats, BenchError> {
     let plan = &shared.plan;
     let prepared = prepare(shared, thread).await;
     if prepared.is_err() {
@@ -203,10 +203,10 @@ async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, BenchError> {
     let (connections, mut watchers) = prepared?;
     if shared.failed.load(Ordering::Relaxed) {
         // The thread that has failed returns the reason.
-        return Ok(Tally::default());
+        return Ok(RunStats::default());
     }
-    let clock = Clock::new(plan);
-    let tally = Rc::new(RefCell::new(Tally::from(clock.measure)));
+    let clock = RunClock::new(plan);
+    let tally = Rc::new(RefCell::new(RunStats::starting_at(clock.measure)));
     let listening = watchers.listen(shared, &tally);
     let mut tasks = Vec::new();
     for (order, client) in (thread..plan.clients).step_by(plan.threads).enumerate() {
@@ -214,19 +214,19 @@ async fn drive(shared: &Arc<Load>, thread: usize) -> Result<Tally, BenchError> {
         let (connection, clock) = (connections[order % connections.len()].clone(), clock.clone());
         tasks.push(tokio::task::spawn_local(async move {
             match shared.plan.work {
-                Work::KeepAlive(work) => keep_alives::keep(&shared, work, client, &clock, &tally).await,
-                _ => repeat(&shared, &connection, client, &clock, &tally).await,
+                WorkloadKind::KeepAlive(work) => keep_alives::run_client(&shared, work, client, &clock, &tally).await,
+                _ => run_client(&shared, &connection, client, &clock, &tally).await,
             }
         }));
     }
     for task in tasks {
         task.await?;
     }
-    watchers::settle(shared, thread, listening, &tally).await;
+    watchers::wait_for_events(shared, thread, listening, &tally).await;
     Ok(tally.take())
 }
 
-async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Result<(), BenchError> {
+async fn prefill(shared: &SharedRun, connection: &Connection, client: usize) -> Result<(), BenchError> {
     let plan = &shared.plan;
     let mut workload = Workload::new(plan, shared.pool.clone(), client);
     let mut connected = connection.client();
@@ -240,7 +240,7 @@ async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Resul
         let mut attempts = PREFILL_ATTEMPTS;
         while let Err(error) = connected.call(call.path, call.frame.clone(), plan.timeout).await {
             attempts -= 1;
-            if attempts == 0 || !error.may_pass() {
+            if attempts == 0 || !error.is_retryable() {
                 return Err(BenchError::Prefill(error));
             }
             tokio::time::sleep(PREFILL_PAUSE).await;
@@ -250,22 +250,22 @@ async fn prefill(shared: &Load, connection: &Connection, client: usize) -> Resul
 
 /// When the phases of a run begin and end.
 #[derive(Clone)]
-pub(super) struct Clock {
+pub(super) struct RunClock {
     start: Instant,
     measure: Instant,
     end: Option<Instant>,
     warm: Rc<Cell<bool>>,
 }
 
-impl Clock {
-    fn new(plan: &Plan) -> Clock {
+impl RunClock {
+    fn new(plan: &BenchPlan) -> RunClock {
         let start = Instant::now();
         let measure = start + plan.warm_up;
         let end = match plan.length {
-            Length::Time(duration) => Some(measure + duration),
-            Length::Requests(_) => None,
+            RunLength::Time(duration) => Some(measure + duration),
+            RunLength::Requests(_) => None,
         };
-        Clock {
+        RunClock {
             start,
             measure,
             end,
@@ -287,10 +287,10 @@ impl Clock {
 }
 
 /// Runs one client, which sends requests until the run ends.
-async fn repeat(shared: &Load, connection: &Connection, client: usize, clock: &Clock, tally: &RefCell<Tally>) {
+async fn run_client(shared: &SharedRun, connection: &Connection, client: usize, clock: &RunClock, tally: &RefCell<RunStats>) {
     let plan = &shared.plan;
     let mut workload = Workload::new(plan, shared.pool.clone(), client);
-    let mut connected: Client<'_> = connection.client();
+    let mut connected: ClientHandle<'_> = connection.client();
     let pace = plan
         .rate
         .map(|rate| Duration::from_secs_f64(plan.clients as f64 / rate));
@@ -310,16 +310,16 @@ async fn repeat(shared: &Load, connection: &Connection, client: usize, clock: &C
         let Some(measured) = shared.may_begin(clock, begin) else {
             return;
         };
-        let call = workload.next(shared.ledger.stamp(begin, measured));
+        let call = workload.next(shared.events.stamp(begin, measured));
         let result = connected.call(call.path, call.frame, plan.timeout).await;
         if let Some(series) = &shared.series {
-            series.note(result.is_ok());
+            series.record(result.is_ok());
         }
         if measured {
             if result.is_ok() {
-                shared.ledger.owe(call.watchers);
+                shared.events.expect_events(call.watchers);
             }
-            tally.borrow_mut().note(call.kind, begin, &result);
+            tally.borrow_mut().record_result(call.kind, begin, &result);
         }
     }
 }

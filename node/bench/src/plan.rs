@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::error::UsageError;
-use super::keep_alives::KeepAlive;
+use super::keep_alives::KeepAliveWorkload;
 
 /// The kind of request that is repeated.
 #[derive(Copy, Clone, Debug, PartialEq)]
-pub(super) enum Work {
+pub(super) enum WorkloadKind {
     Put,
     Range {
         serializable: bool,
@@ -33,29 +33,29 @@ pub(super) enum Work {
         streams: usize,
         silent: usize,
     },
-    KeepAlive(KeepAlive),
+    KeepAlive(KeepAliveWorkload),
 }
 
-impl Work {
+impl WorkloadKind {
     pub(super) fn name(self) -> &'static str {
         match self {
-            Work::Put => "put",
-            Work::Range { serializable: false } => "range (linearizable)",
-            Work::Range { serializable: true } => "range (serializable)",
-            Work::List { .. } => "range (all keys, with a limit)",
-            Work::Count { .. } => "range (count)",
-            Work::TxnPut { .. } => "txn-put",
-            Work::Mixed { .. } => "mixed",
-            Work::Watch { prefix: false, .. } => "watch (one key each)",
-            Work::Watch { prefix: true, .. } => "watch (all keys)",
-            Work::KeepAlive(_) => "keep-alive",
+            WorkloadKind::Put => "put",
+            WorkloadKind::Range { serializable: false } => "range (linearizable)",
+            WorkloadKind::Range { serializable: true } => "range (serializable)",
+            WorkloadKind::List { .. } => "range (all keys, with a limit)",
+            WorkloadKind::Count { .. } => "range (count)",
+            WorkloadKind::TxnPut { .. } => "txn-put",
+            WorkloadKind::Mixed { .. } => "mixed",
+            WorkloadKind::Watch { prefix: false, .. } => "watch (one key each)",
+            WorkloadKind::Watch { prefix: true, .. } => "watch (all keys)",
+            WorkloadKind::KeepAlive(_) => "keep-alive",
         }
     }
 
     /// Returns the number of keys that one successful request touches.
     pub(super) fn keys_per_request(self) -> u64 {
         match self {
-            Work::TxnPut { ops } => ops as u64,
+            WorkloadKind::TxnPut { ops } => ops as u64,
             _ => 1,
         }
     }
@@ -63,7 +63,7 @@ impl Work {
     /// Returns the number of keys to draw from. It is capped so that every written key has a watcher.
     pub(super) fn keys(self, key_space: u64) -> u64 {
         match self {
-            Work::Watch {
+            WorkloadKind::Watch {
                 watchers,
                 prefix: false,
                 ..
@@ -78,15 +78,15 @@ impl Work {
             return Err(UsageError::Zero("key-space"));
         }
         match self {
-            Work::TxnPut { ops } if ops == 0 || ops as u64 > key_space => {
+            WorkloadKind::TxnPut { ops } if ops == 0 || ops as u64 > key_space => {
                 Err(UsageError::InvalidOps { ops, key_space })
             }
-            Work::Mixed { reads, .. } if !(0.0..=1.0).contains(&reads) => Err(UsageError::InvalidReadRatio(reads)),
-            Work::Watch {
+            WorkloadKind::Mixed { reads, .. } if !(0.0..=1.0).contains(&reads) => Err(UsageError::InvalidReadRatio(reads)),
+            WorkloadKind::Watch {
                 watchers, streams: 0, ..
             } if watchers > 0 => Err(UsageError::Zero("streams")),
-            Work::Watch { .. } if value_size < 8 => Err(UsageError::ValueTooSmall(value_size)),
-            Work::KeepAlive(KeepAlive { leases, every, ttl }) if leases == 0 || every.is_zero() || ttl <= 0 => {
+            WorkloadKind::Watch { .. } if value_size < 8 => Err(UsageError::ValueTooSmall(value_size)),
+            WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl }) if leases == 0 || every.is_zero() || ttl <= 0 => {
                 Err(UsageError::InvalidLeaseOptions)
             }
             _ => Ok(()),
@@ -96,21 +96,21 @@ impl Work {
 
 /// The length of the measurement.
 #[derive(Copy, Clone, Debug, PartialEq)]
-pub(super) enum Length {
+pub(super) enum RunLength {
     Time(Duration),
     Requests(u64),
 }
 
 /// The validated arguments of a benchmark.
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
-    pub(super) work: Work,
+pub(super) struct BenchPlan {
+    pub(super) work: WorkloadKind,
     pub(super) endpoints: Vec<String>,
     pub(super) target_leader: bool,
     pub(super) clients: usize,
     pub(super) connections: usize,
     pub(super) threads: usize,
-    pub(super) length: Length,
+    pub(super) length: RunLength,
     pub(super) warm_up: Duration,
     pub(super) key_space: u64,
     pub(super) key_size: usize,

@@ -7,25 +7,25 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 
-use super::workload::Kind;
+use super::workload::RequestKind;
 
 /// Latencies of the successful requests of one kind.
-pub(super) struct Sample(Histogram<u64>);
+pub(super) struct LatencyHistogram(Histogram<u64>);
 
-impl Default for Sample {
-    fn default() -> Sample {
+impl Default for LatencyHistogram {
+    fn default() -> LatencyHistogram {
         // The range is one microsecond to ten minutes, with three significant digits.
-        Sample(Histogram::new_with_bounds(1_000, 600_000_000_000, 3).expect("the bounds are constants that fit"))
+        LatencyHistogram(Histogram::new_with_bounds(1_000, 600_000_000_000, 3).expect("the bounds are constants that fit"))
     }
 }
 
-impl Sample {
+impl LatencyHistogram {
     pub(super) fn record(&mut self, latency: Duration) {
         self.0
             .saturating_record(u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    pub(super) fn merge(&mut self, other: &Sample) {
+    pub(super) fn merge(&mut self, other: &LatencyHistogram) {
         self.0.add(&other.0).expect("all samples have the same bounds");
     }
 
@@ -67,23 +67,23 @@ impl Sample {
 /// The latencies of each kind of request.
 #[derive(Default)]
 pub(super) struct Latencies {
-    reads: Sample,
-    writes: Sample,
-    keep_alives: Sample,
-    events: Sample,
+    reads: LatencyHistogram,
+    writes: LatencyHistogram,
+    keep_alives: LatencyHistogram,
+    events: LatencyHistogram,
 }
 
 impl Latencies {
-    pub(super) fn of(&mut self, kind: Kind) -> &mut Sample {
+    pub(super) fn of(&mut self, kind: RequestKind) -> &mut LatencyHistogram {
         match kind {
-            Kind::Read => &mut self.reads,
-            Kind::Write => &mut self.writes,
-            Kind::KeepAlive => &mut self.keep_alives,
-            Kind::Event => &mut self.events,
+            RequestKind::Read => &mut self.reads,
+            RequestKind::Write => &mut self.writes,
+            RequestKind::KeepAlive => &mut self.keep_alives,
+            RequestKind::Event => &mut self.events,
         }
     }
 
-    fn all(&self) -> [(&'static str, &Sample); 4] {
+    fn all(&self) -> [(&'static str, &LatencyHistogram); 4] {
         [
             ("reads", &self.reads),
             ("writes", &self.writes),
@@ -101,9 +101,9 @@ impl Latencies {
 
     /// Returns reads and writes, and the other kinds only if they occurred.
     fn to_json(&self) -> Value {
-        let told = self.all().into_iter().enumerate();
-        let told = told.filter(|(place, (_, sample))| *place < 2 || sample.count() > 0);
-        told.map(|(_, (name, sample))| (name.replace('-', "_"), sample.to_json()))
+        let kinds = self.all().into_iter().enumerate();
+        let kinds = kinds.filter(|(place, (_, sample))| *place < 2 || sample.count() > 0);
+        kinds.map(|(_, (name, sample))| (name.replace('-', "_"), sample.to_json()))
             .collect()
     }
 }
@@ -117,7 +117,7 @@ fn rounded(value: f64) -> f64 {
 }
 
 /// The result of one run.
-pub struct Report {
+pub struct BenchReport {
     pub(super) operation: &'static str,
     pub(super) keys_per_request: u64,
     pub(super) endpoints: Vec<String>,
@@ -135,7 +135,7 @@ pub struct Report {
     pub(super) generator_cpu: Duration,
 }
 
-impl Report {
+impl BenchReport {
     /// Returns the number of successful requests.
     #[must_use]
     pub fn succeeded(&self) -> u64 {
@@ -193,7 +193,7 @@ impl Report {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for BenchReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let endpoints = self.endpoints.join(", ");
         write!(
@@ -232,9 +232,9 @@ mod tests {
     fn quantiles_and_shares_are_those_of_the_samples() {
         let mut latencies = Latencies::default();
         for milliseconds in 1..=100 {
-            latencies.of(Kind::Write).record(Duration::from_millis(milliseconds));
+            latencies.of(RequestKind::Write).record(Duration::from_millis(milliseconds));
         }
-        let report = Report {
+        let report = BenchReport {
             operation: "put",
             keys_per_request: 1,
             endpoints: vec!["a:1".to_owned()],

@@ -18,7 +18,7 @@ use super::error::BenchError;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The counters of the current second, shared by all threads.
-pub(super) struct Series {
+pub(super) struct TimeSeries {
     start: Instant,
     answers: AtomicU64,
     errors: AtomicU64,
@@ -28,13 +28,13 @@ pub(super) struct Series {
 }
 
 /// The thread that writes the rows. Dropping it writes the last row.
-pub(super) struct Scribe {
+pub(super) struct SeriesWriter {
     _worker: Worker,
 }
 
-impl Series {
+impl TimeSeries {
     /// Creates the file, and starts the thread that appends a row every second.
-    pub(super) fn begin(path: &Path) -> Result<(Arc<Series>, Scribe), BenchError> {
+    pub(super) fn begin(path: &Path) -> Result<(Arc<TimeSeries>, SeriesWriter), BenchError> {
         let failed = |cause| BenchError::SeriesFile {
             path: path.to_owned(),
             cause,
@@ -43,20 +43,20 @@ impl Series {
         writeln!(file, "second,answers,errors,longest_stall_ms")
             .and_then(|()| file.flush())
             .map_err(failed)?;
-        let series = Arc::new(Series {
+        let series = Arc::new(TimeSeries {
             start: Instant::now(),
             answers: AtomicU64::new(0),
             errors: AtomicU64::new(0),
             last: AtomicU64::new(0),
             longest: AtomicU64::new(0),
         });
-        let told = Arc::clone(&series);
-        let worker = Worker::start("series", move |stopped| told.write(file, stopped)).map_err(failed)?;
-        Ok((series, Scribe { _worker: worker }))
+        let shared = Arc::clone(&series);
+        let worker = Worker::start("series", move |stopped| shared.write(file, stopped)).map_err(failed)?;
+        Ok((series, SeriesWriter { _worker: worker }))
     }
 
     /// Counts a completed request.
-    pub(super) fn note(&self, succeeded: bool) {
+    pub(super) fn record(&self, succeeded: bool) {
         if !succeeded {
             self.errors.fetch_add(1, Ordering::Relaxed);
             return;
@@ -100,16 +100,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_counts_its_second_and_the_silence_in_it() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let path = folder.path().join("series.csv");
-        let (series, scribe) = Series::begin(&path).expect("a file");
+    fn rows_count_responses_errors_and_stalls() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let path = directory.path().join("series.csv");
+        let (series, writer) = TimeSeries::begin(&path).expect("a file");
         std::thread::sleep(Duration::from_millis(2));
         for _ in 0..5 {
-            series.note(true);
+            series.record(true);
         }
-        series.note(false);
-        drop(scribe);
+        series.record(false);
+        drop(writer);
         let text = std::fs::read_to_string(&path).expect("the file");
         let rows: Vec<&str> = text.lines().collect();
         assert_eq!(rows[0], "second,answers,errors,longest_stall_ms");

@@ -8,63 +8,63 @@ use h2::{RecvStream, SendStream};
 use super::connection::{CallError, WINDOW_BYTES, broken, handshake, request, status};
 
 /// The window of a client that does not read: HTTP/2's default, which most clients use.
-const UNREAD_BYTES: u32 = 65_535;
+const DEFAULT_WINDOW_BYTES: u32 = 65_535;
 
 /// Whether the client reads its responses.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Reader {
+pub(super) enum ReadMode {
     Eager,
     Silent,
 }
 
 /// An open streaming call. Dropping it closes the call and its connection.
-pub(super) struct Stream {
-    pub(super) questions: SendStream<Bytes>,
-    pub(super) answers: Answers,
+pub(super) struct GrpcStream {
+    pub(super) requests: SendStream<Bytes>,
+    pub(super) responses: ResponseStream,
 }
 
 /// The response messages of a streaming call.
-pub(super) struct Answers {
+pub(super) struct ResponseStream {
     body: RecvStream,
     /// Bytes that were received but not yet returned as a message.
-    held: BytesMut,
+    buffer: BytesMut,
 }
 
-impl Stream {
+impl GrpcStream {
     /// Starts a call with its first message, and returns when the response headers arrive.
     pub(super) async fn open(
         endpoint: &str,
         path: &str,
         first: Bytes,
-        reader: Reader,
-        patience: Duration,
-    ) -> Result<Stream, CallError> {
+        reader: ReadMode,
+        timeout: Duration,
+    ) -> Result<GrpcStream, CallError> {
         let window = match reader {
-            Reader::Eager => WINDOW_BYTES,
-            Reader::Silent => UNREAD_BYTES,
+            ReadMode::Eager => WINDOW_BYTES,
+            ReadMode::Silent => DEFAULT_WINDOW_BYTES,
         };
         let opening = async {
             let sender = handshake(endpoint, window).await?;
             let mut sender = sender.ready().await.map_err(|error| broken(&error))?;
             let request = request(endpoint, path)?;
-            let (response, mut questions) = sender.send_request(request, false).map_err(|error| broken(&error))?;
-            questions.send_data(first, false).map_err(|error| broken(&error))?;
+            let (response, mut requests) = sender.send_request(request, false).map_err(|error| broken(&error))?;
+            requests.send_data(first, false).map_err(|error| broken(&error))?;
             let response = response.await.map_err(|error| broken(&error))?;
             if let Some(ended) = status(response.headers()) {
-                return Err(ended.unwrap_or_else(over));
+                return Err(ended.unwrap_or_else(stream_ended));
             }
-            let answers = Answers {
+            let responses = ResponseStream {
                 body: response.into_body(),
-                held: BytesMut::new(),
+                buffer: BytesMut::new(),
             };
-            Ok(Stream { questions, answers })
+            Ok(GrpcStream { requests, responses })
         };
-        let opened = tokio::time::timeout(patience, opening).await;
+        let opened = tokio::time::timeout(timeout, opening).await;
         opened.unwrap_or(Err(CallError::TimedOut))
     }
 }
 
-impl Answers {
+impl ResponseStream {
     /// Returns the next message. This method is cancel safe.
     pub(super) async fn next(&mut self) -> Result<Bytes, CallError> {
         loop {
@@ -73,27 +73,27 @@ impl Answers {
             }
             let Some(chunk) = self.body.data().await else {
                 let trailers = self.body.trailers().await.map_err(|error| broken(&error))?;
-                return Err(trailers.and_then(|trailers| status(&trailers)?).unwrap_or_else(over));
+                return Err(trailers.and_then(|trailers| status(&trailers)?).unwrap_or_else(stream_ended));
             };
             let chunk = chunk.map_err(|error| broken(&error))?;
             // Fails only if the stream has ended, which the next read reports.
             let _ = self.body.flow_control().release_capacity(chunk.len());
-            self.held.extend_from_slice(&chunk);
+            self.buffer.extend_from_slice(&chunk);
         }
     }
 
     /// Removes the next complete message from the buffer, if there is one.
     fn take(&mut self) -> Option<Bytes> {
-        let [_, length @ ..] = *self.held.first_chunk::<5>()?;
+        let [_, length @ ..] = *self.buffer.first_chunk::<5>()?;
         let length = u32::from_be_bytes(length) as usize;
-        if self.held.len() < 5 + length {
+        if self.buffer.len() < 5 + length {
             return None;
         }
-        self.held.advance(5);
-        Some(self.held.split_to(length).freeze())
+        self.buffer.advance(5);
+        Some(self.buffer.split_to(length).freeze())
     }
 }
 
-fn over() -> CallError {
+fn stream_ended() -> CallError {
     CallError::Broken("the server ended the stream".to_owned())
 }

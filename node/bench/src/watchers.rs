@@ -16,30 +16,30 @@ use tokio::task::JoinHandle;
 
 use super::connection::{CallError, broken};
 use super::error::BenchError;
-use super::load::Load;
-use super::plan::{Plan, Work};
-use super::stream::{Answers, Reader, Stream};
-use super::tally::Tally;
-use super::workload::{Kind, frame, key};
+use super::load::SharedRun;
+use super::plan::{BenchPlan, WorkloadKind};
+use super::stream::{ResponseStream, ReadMode, GrpcStream};
+use super::tally::RunStats;
+use super::workload::{RequestKind, frame, key};
 
 /// How often to check whether all events have arrived.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Counts the expected and the received events of all threads.
-pub(super) struct Ledger {
+pub(super) struct EventCounter {
     epoch: Instant,
-    owed: AtomicU64,
-    told: AtomicU64,
+    expected: AtomicU64,
+    received: AtomicU64,
     /// The number of threads whose clients are still writing.
     writing: AtomicUsize,
 }
 
-impl Ledger {
-    pub(super) fn new(threads: usize) -> Ledger {
-        Ledger {
+impl EventCounter {
+    pub(super) fn new(threads: usize) -> EventCounter {
+        EventCounter {
             epoch: Instant::now(),
-            owed: AtomicU64::new(0),
-            told: AtomicU64::new(0),
+            expected: AtomicU64::new(0),
+            received: AtomicU64::new(0),
             writing: AtomicUsize::new(threads),
         }
     }
@@ -55,31 +55,31 @@ impl Ledger {
     }
 
     /// Records the number of watchers that will receive a put.
-    pub(super) fn owe(&self, watchers: u64) {
-        self.owed.fetch_add(watchers, Ordering::Relaxed);
+    pub(super) fn expect_events(&self, watchers: u64) {
+        self.expected.fetch_add(watchers, Ordering::Relaxed);
     }
 
-    fn is_settled(&self) -> bool {
+    fn is_complete(&self) -> bool {
         self.writing.load(Ordering::Acquire) == 0
-            && self.told.load(Ordering::Relaxed) >= self.owed.load(Ordering::Relaxed)
+            && self.received.load(Ordering::Relaxed) >= self.expected.load(Ordering::Relaxed)
     }
 }
 
 /// The open watch streams of one thread.
 pub(super) struct Watchers {
-    eager: Vec<Answers>,
+    eager: Vec<ResponseStream>,
     /// These streams are kept open but never read.
-    silent: Vec<Stream>,
+    silent: Vec<GrpcStream>,
 }
 
 impl Watchers {
     /// Opens one thread's share of the watches.
-    pub(super) async fn gather(plan: &Plan, thread: usize) -> Result<Watchers, BenchError> {
+    pub(super) async fn open_all(plan: &BenchPlan, thread: usize) -> Result<Watchers, BenchError> {
         let mut watchers = Watchers {
             eager: Vec::new(),
             silent: Vec::new(),
         };
-        let Work::Watch {
+        let WorkloadKind::Watch {
             watchers: count,
             streams,
             silent,
@@ -91,23 +91,23 @@ impl Watchers {
         for index in (thread..streams).step_by(plan.threads) {
             let numbers = (index as u64..count).step_by(streams);
             let wanted = numbers.map(|number| watch_request(plan, (!prefix).then_some(number % plan.key_space)));
-            let stream = open(plan, index, wanted.collect(), Reader::Eager).await?;
-            watchers.eager.push(stream.answers);
+            let stream = open(plan, index, wanted.collect(), ReadMode::Eager).await?;
+            watchers.eager.push(stream.responses);
         }
         for index in (thread..silent).step_by(plan.threads) {
-            let stream = open(plan, index, vec![watch_request(plan, None)], Reader::Silent).await?;
+            let stream = open(plan, index, vec![watch_request(plan, None)], ReadMode::Silent).await?;
             watchers.silent.push(stream);
         }
         Ok(watchers)
     }
 
     /// Reads events until the tasks are aborted.
-    pub(super) fn listen(&mut self, shared: &Arc<Load>, tally: &Rc<RefCell<Tally>>) -> Vec<JoinHandle<()>> {
+    pub(super) fn listen(&mut self, shared: &Arc<SharedRun>, tally: &Rc<RefCell<RunStats>>) -> Vec<JoinHandle<()>> {
         let streams = self.eager.drain(..).map(|answers| {
             let (shared, tally) = (shared.clone(), tally.clone());
             tokio::task::spawn_local(async move {
-                let error = hear(answers, &shared.ledger, &tally).await;
-                tally.borrow_mut().fail(&format!("a watch: {}", error.label()));
+                let error = record_events(answers, &shared.events, &tally).await;
+                tally.borrow_mut().record_error(&format!("a watch: {}", error.label()));
             })
         });
         streams.collect()
@@ -115,24 +115,24 @@ impl Watchers {
 }
 
 /// Waits, after this thread's clients have ended, until all events have arrived or the request timeout has passed.
-pub(super) async fn settle(shared: &Load, thread: usize, listening: Vec<JoinHandle<()>>, tally: &RefCell<Tally>) {
-    let ledger = &shared.ledger;
+pub(super) async fn wait_for_events(shared: &SharedRun, thread: usize, listening: Vec<JoinHandle<()>>, tally: &RefCell<RunStats>) {
+    let ledger = &shared.events;
     ledger.writing.fetch_sub(1, Ordering::AcqRel);
     let end = Instant::now() + shared.plan.timeout;
-    while !ledger.is_settled() && Instant::now() < end {
-        tokio::time::sleep(LOOK).await;
+    while !ledger.is_complete() && Instant::now() < end {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     listening.iter().for_each(JoinHandle::abort);
-    let (owed, told) = (ledger.owed.load(Ordering::Relaxed), ledger.told.load(Ordering::Relaxed));
+    let (owed, told) = (ledger.expected.load(Ordering::Relaxed), ledger.received.load(Ordering::Relaxed));
     if thread == 0 && told < owed {
         tally
             .borrow_mut()
-            .fail_often("an event did not arrive in time", owed - told);
+            .record_errors("an event did not arrive in time", owed - told);
     }
 }
 
 /// Returns the request for a watch on one key, or on all keys.
-fn watch_request(plan: &Plan, number: Option<u64>) -> WatchCreateRequest {
+fn watch_request(plan: &BenchPlan, number: Option<u64>) -> WatchCreateRequest {
     let one = number.map(|number| key(number, plan.key_size));
     WatchCreateRequest {
         range_end: if one.is_some() { "" } else { "l" }.into(),
@@ -143,11 +143,11 @@ fn watch_request(plan: &Plan, number: Option<u64>) -> WatchCreateRequest {
 
 /// Opens a stream, and returns once the server has created all the watches.
 async fn open(
-    plan: &Plan,
+    plan: &BenchPlan,
     index: usize,
     wanted: Vec<WatchCreateRequest>,
-    reader: Reader,
-) -> Result<Stream, BenchError> {
+    reader: ReadMode,
+) -> Result<GrpcStream, BenchError> {
     let endpoint = &plan.endpoints[index % plan.endpoints.len()];
     let failed = |cause| BenchError::Watch {
         endpoint: endpoint.clone(),
@@ -161,15 +161,15 @@ async fn open(
     });
     let first = requests.next().expect("there are never more streams than watches");
     let path = "/etcdserverpb.Watch/Watch";
-    let mut stream = Stream::open(endpoint, path, first, reader, plan.timeout)
+    let mut stream = GrpcStream::open(endpoint, path, first, reader, plan.timeout)
         .await
         .map_err(failed)?;
     for request in requests {
-        let sent = stream.questions.send_data(request, false);
+        let sent = stream.requests.send_data(request, false);
         sent.map_err(|error| failed(broken(&error)))?;
     }
     for _ in 0..count {
-        let answer = tokio::time::timeout(plan.timeout, stream.answers.next()).await;
+        let answer = tokio::time::timeout(plan.timeout, stream.responses.next()).await;
         let answer = answer.unwrap_or(Err(CallError::TimedOut)).map_err(failed)?;
         match WatchResponse::decode(answer) {
             Ok(response) if response.created && !response.canceled => {}
@@ -190,7 +190,7 @@ async fn open(
 }
 
 /// Records the arrival of each event, until the stream ends.
-async fn hear(mut answers: Answers, ledger: &Ledger, tally: &RefCell<Tally>) -> CallError {
+async fn record_events(mut answers: ResponseStream, ledger: &EventCounter, tally: &RefCell<RunStats>) -> CallError {
     loop {
         let message = match answers.next().await {
             Ok(message) => message,
@@ -202,17 +202,17 @@ async fn hear(mut answers: Answers, ledger: &Ledger, tally: &RefCell<Tally>) -> 
             Err(error) => return CallError::Broken(error.to_string()),
         };
         let mut tally = tally.borrow_mut();
-        let mut told = 0;
+        let mut received = 0;
         for event in response.events {
             let kv = mvccpb::Event::decode(event).ok().and_then(|event| event.kv);
             let value = kv.map(|kv| kv.value).unwrap_or_default();
             let stamp = value.first_chunk().map_or(0, |stamp| u64::from_be_bytes(*stamp));
             if stamp > 0 {
                 let due = ledger.epoch + Duration::from_nanos(stamp);
-                tally.record(Kind::Event, now.saturating_duration_since(due));
-                told += 1;
+                tally.record(RequestKind::Event, now.saturating_duration_since(due));
+                received += 1;
             }
         }
-        ledger.told.fetch_add(told, Ordering::Relaxed);
+        ledger.received.fetch_add(received, Ordering::Relaxed);
     }
 }

@@ -5,7 +5,7 @@ use prost::Message;
 use proto::etcdserverpb::request_op::Request;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest};
 
-use super::plan::{Plan, Work};
+use super::plan::{BenchPlan, WorkloadKind};
 
 /// The size of the random pool that values are sliced from. It is large enough that a store cannot compress repeated
 /// values.
@@ -13,7 +13,7 @@ const POOL_BYTES: usize = 1 << 20;
 
 /// The kinds of request that are measured separately.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RequestKind {
     Read,
     Write,
     KeepAlive,
@@ -22,8 +22,8 @@ pub(super) enum Kind {
 }
 
 /// A request ready to be sent.
-pub(super) struct Prepared {
-    pub(super) kind: Kind,
+pub(super) struct PreparedRequest {
+    pub(super) kind: RequestKind,
     pub(super) path: &'static str,
     /// The request in gRPC's framing.
     pub(super) frame: Bytes,
@@ -33,8 +33,8 @@ pub(super) struct Prepared {
 
 /// The requests of one client, drawn from its own sequence of random numbers.
 pub(super) struct Workload {
-    work: Work,
-    random: Random,
+    work: WorkloadKind,
+    random: SplitMix64,
     pool: Bytes,
     key_space: u64,
     key_size: usize,
@@ -42,8 +42,8 @@ pub(super) struct Workload {
 }
 
 /// Returns the random pool that all clients share.
-pub(super) fn pool(plan: &Plan) -> Bytes {
-    let mut random = Random(plan.seed);
+pub(super) fn pool(plan: &BenchPlan) -> Bytes {
+    let mut random = SplitMix64(plan.seed);
     let bytes = POOL_BYTES + plan.value_size;
     let mut pool = BytesMut::with_capacity(bytes + 8);
     while pool.len() < bytes {
@@ -53,14 +53,14 @@ pub(super) fn pool(plan: &Plan) -> Bytes {
 }
 
 impl Workload {
-    pub(super) fn new(plan: &Plan, pool: Bytes, client: usize) -> Workload {
+    pub(super) fn new(plan: &BenchPlan, pool: Bytes, client: usize) -> Workload {
         // Multiplied by a large odd number, so that the sequences of clients do not overlap.
         let seed = plan
             .seed
             .wrapping_add((client as u64 + 1).wrapping_mul(0xD134_2543_DE82_EF95));
         Workload {
             work: plan.work,
-            random: Random(seed),
+            random: SplitMix64(seed),
             pool,
             key_space: plan.key_space,
             key_size: plan.key_size,
@@ -69,28 +69,28 @@ impl Workload {
     }
 
     /// Returns the next request. `stamp` is its scheduled time, for [watching clients](super::watchers).
-    pub(super) fn next(&mut self, stamp: u64) -> Prepared {
+    pub(super) fn next(&mut self, stamp: u64) -> PreparedRequest {
         match self.work {
             // Keep-alive clients use a stream, and never get here.
-            Work::Put | Work::KeepAlive(_) => self.put(),
-            Work::Watch { watchers, prefix, .. } => self.watched_put(stamp, watchers, prefix),
-            Work::Range { serializable } => self.range(serializable),
-            Work::List { serializable, limit } => self.list(RangeRequest {
+            WorkloadKind::Put | WorkloadKind::KeepAlive(_) => self.put(),
+            WorkloadKind::Watch { watchers, prefix, .. } => self.watched_put(stamp, watchers, prefix),
+            WorkloadKind::Range { serializable } => self.range(serializable),
+            WorkloadKind::List { serializable, limit } => self.list(RangeRequest {
                 serializable,
                 limit,
                 ..RangeRequest::default()
             }),
-            Work::Count { serializable } => self.list(RangeRequest {
+            WorkloadKind::Count { serializable } => self.list(RangeRequest {
                 serializable,
                 count_only: true,
                 ..RangeRequest::default()
             }),
-            Work::TxnPut { ops } => {
+            WorkloadKind::TxnPut { ops } => {
                 // The keys are consecutive from a random start, because a transaction needs distinct keys.
                 let first = self.random.below(self.key_space);
                 self.txn((0..ops as u64).map(|step| (first + step) % self.key_space).collect())
             }
-            Work::Mixed { serializable, reads } => {
+            WorkloadKind::Mixed { serializable, reads } => {
                 if self.random.unit() < reads {
                     self.range(serializable)
                 } else {
@@ -101,7 +101,7 @@ impl Workload {
     }
 
     /// Returns a transaction that puts these keys.
-    pub(super) fn txn(&mut self, numbers: Vec<u64>) -> Prepared {
+    pub(super) fn txn(&mut self, numbers: Vec<u64>) -> PreparedRequest {
         let success = numbers
             .into_iter()
             .map(|number| RequestOp {
@@ -112,31 +112,31 @@ impl Workload {
             success,
             ..TxnRequest::default()
         };
-        Prepared {
-            kind: Kind::Write,
+        PreparedRequest {
+            kind: RequestKind::Write,
             path: "/etcdserverpb.KV/Txn",
             frame: frame(&request),
             watchers: 0,
         }
     }
 
-    fn put(&mut self) -> Prepared {
+    fn put(&mut self) -> PreparedRequest {
         let number = self.random.below(self.key_space);
         let request = self.put_of(number);
-        Prepared {
-            kind: Kind::Write,
+        PreparedRequest {
+            kind: RequestKind::Write,
             path: "/etcdserverpb.KV/Put",
             frame: frame(&request),
             watchers: 0,
         }
     }
 
-    fn watched_put(&mut self, stamp: u64, watchers: u64, prefix: bool) -> Prepared {
+    fn watched_put(&mut self, stamp: u64, watchers: u64, prefix: bool) -> PreparedRequest {
         let number = self.random.below(self.key_space);
         let mut request = self.put_of(number);
         request.value = [&stamp.to_be_bytes()[..], &request.value[8..]].concat().into();
-        Prepared {
-            kind: Kind::Write,
+        PreparedRequest {
+            kind: RequestKind::Write,
             path: "/etcdserverpb.KV/Put",
             frame: frame(&request),
             watchers: if prefix {
@@ -147,15 +147,15 @@ impl Workload {
         }
     }
 
-    fn range(&mut self, serializable: bool) -> Prepared {
+    fn range(&mut self, serializable: bool) -> PreparedRequest {
         let number = self.random.below(self.key_space);
         let request = RangeRequest {
             key: key(number, self.key_size),
             serializable,
             ..RangeRequest::default()
         };
-        Prepared {
-            kind: Kind::Read,
+        PreparedRequest {
+            kind: RequestKind::Read,
             path: "/etcdserverpb.KV/Range",
             frame: frame(&request),
             watchers: 0,
@@ -163,14 +163,14 @@ impl Workload {
     }
 
     /// Returns a range request over all keys of the generator.
-    fn list(&self, request: RangeRequest) -> Prepared {
+    fn list(&self, request: RangeRequest) -> PreparedRequest {
         let request = RangeRequest {
             key: Bytes::from_static(b"k"),
             range_end: Bytes::from_static(b"l"),
             ..request
         };
-        Prepared {
-            kind: Kind::Read,
+        PreparedRequest {
+            kind: RequestKind::Read,
             path: "/etcdserverpb.KV/Range",
             frame: frame(&request),
             watchers: 0,
@@ -210,9 +210,9 @@ pub(super) fn frame(message: &impl Message) -> Bytes {
 }
 
 /// SplitMix64, which is fast and random enough for choosing keys.
-struct Random(u64);
+struct SplitMix64(u64);
 
-impl Random {
+impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut mixed = self.0;

@@ -90,7 +90,7 @@ enum Command {
     Demo(demo::Args),
     Snapshot(snapshot::Arguments),
     Recover(recover::Arguments),
-    Bench(bench::Arguments),
+    Bench(bench::BenchArgs),
     Completions(completions::Arguments),
     #[command(alias = "manuals")]
     ManPages(manuals::Arguments),
