@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
-use cli::certs::Authority;
+use cli::certs::CertificateAuthority;
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;
@@ -305,7 +305,7 @@ async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
 
 fn certify(plan: &Plan, folder: &Path) -> anyhow::Result<()> {
     let dir = folder.join("certs");
-    let authority = Authority::create(CLUSTER, 30)?;
+    let authority = CertificateAuthority::create(CLUSTER, 30)?;
     authority.write(&dir, false)?;
     for node in plan.nodes() {
         let identity = Identity::new(CLUSTER, node, Plan::region(node)).map_err(anyhow::Error::msg)?;

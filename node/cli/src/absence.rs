@@ -57,16 +57,16 @@ enum Command {
         #[arg(long, alias = "anyway")]
         force: bool,
         #[command(flatten)]
-        about: About,
+        about: NodeArgs,
     },
     /// Ends the permit of a node that will not be stopped after all, or will not be back soon
-    End(About),
+    End(NodeArgs),
 }
 
 #[derive(Debug, Args)]
-struct About {
+struct NodeArgs {
     /// The node, by name or number
-    #[arg(value_parser = name_of_node)]
+    #[arg(value_parser = parse_node_name)]
     node: String,
     #[command(flatten)]
     admin: Endpoints,
@@ -75,7 +75,7 @@ struct About {
 }
 
 /// Validates a node name, which becomes part of a URL path.
-fn name_of_node(text: &str) -> Result<String> {
+fn parse_node_name(text: &str) -> Result<String> {
     let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
     if text.is_empty() || !text.chars().all(is_plain) {
         bail!("a node name may contain only letters, digits, -, _ and .");
@@ -86,14 +86,14 @@ fn name_of_node(text: &str) -> Result<String> {
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let done = match &arguments.command {
         None => list(arguments),
-        Some(Command::Request { time, force, about }) => ask(about, *time, *force),
-        Some(Command::End(about)) => end(about),
+        Some(Command::Request { time, force, about }) => request_permit(about, *time, *force),
+        Some(Command::End(about)) => end_permit(about),
     };
     exit_code("maintenance", done.map(|message| println!("{message}")))
 }
 
 fn list(arguments: &Arguments) -> Result<String> {
-    let page = call(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
+    let page = send_request(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
     if arguments.json || arguments.output == Format::Json {
         return Ok(format!("{page:#}"));
     }
@@ -104,12 +104,12 @@ fn list(arguments: &Arguments) -> Result<String> {
     let mut table = Builder::default();
     table.push_record(["node", "permit", "time left"]);
     for leave in leaves {
-        table.push_record([leave.node, leave.kind.name().to_owned(), span(leave.seconds_left)]);
+        table.push_record([leave.node, leave.kind.name().to_owned(), format_seconds(leave.seconds_left)]);
     }
     Ok(table.build().with(Style::sharp()).to_string())
 }
 
-fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
+fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<String> {
     let asked = PermitRequest {
         node: about.node.clone(),
         seconds: time.as_secs(),
@@ -117,17 +117,17 @@ fn ask(about: &About, time: Duration, force: bool) -> Result<String> {
         taken: false,
     };
     let json = serde_json::to_string(&asked)?;
-    let response = call(&about.admin, &about.operator, "POST", PATH, &json)?;
+    let response = send_request(&about.admin, &about.operator, "POST", PATH, &json)?;
     let leave: PermitStatus = serde_json::from_value(response).context("invalid response")?;
     Ok(format!(
         "{} is in maintenance for {}",
         leave.node,
-        span(leave.seconds_left)
+        format_seconds(leave.seconds_left)
     ))
 }
 
-fn end(about: &About) -> Result<String> {
-    call(
+fn end_permit(about: &NodeArgs) -> Result<String> {
+    send_request(
         &about.admin,
         &about.operator,
         "DELETE",
@@ -139,20 +139,20 @@ fn end(about: &About) -> Result<String> {
 
 /// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
 /// because another node may reach more leaders.
-fn call(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
+fn send_request(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
     admin.trust.install();
-    let patience = admin.timeout
+    let timeout = admin.timeout
         + if method == "GET" {
             Duration::ZERO
         } else {
             RESPONSE_TIMEOUT
         };
-    let (mut refusal, mut silences) = (None, Vec::new());
+    let (mut refusal, mut failures) = (None, Vec::new());
     for endpoint in admin.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0) {
-        let (code, body) = match request(method, endpoint, path, json, operator, patience) {
+        let (code, body) = match request(method, endpoint, path, json, operator, timeout) {
             Ok(response) => response,
             Err(reason) => {
-                silences.push(reason.to_string());
+                failures.push(reason.to_string());
                 continue;
             }
         };
@@ -163,16 +163,16 @@ fn call(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str
                 _ = refusal.get_or_insert(format!("try again later: {reason}"))
             }
             (_, Some(reason)) => bail!("{reason}"),
-            (404, None) => silences.push(format!(
+            (404, None) => failures.push(format!(
                 "{endpoint} runs an older version that does not support maintenance permits"
             )),
-            _ => silences.push(format!("{endpoint}: {}", body.trim())),
+            _ => failures.push(format!("{endpoint}: {}", body.trim())),
         }
     }
-    Err(anyhow!(refusal.unwrap_or_else(|| silences.join("\n"))))
+    Err(anyhow!(refusal.unwrap_or_else(|| failures.join("\n"))))
 }
 
-fn span(seconds: u64) -> String {
+fn format_seconds(seconds: u64) -> String {
     match (seconds / 60, seconds % 60) {
         (0, seconds) => format!("{seconds} s"),
         (minutes, 0) => format!("{minutes} min"),

@@ -5,14 +5,14 @@ use time::{Date, Duration, Month, OffsetDateTime};
 
 /// How far in the future the bootstrap deadline may be. Until the deadline, a node that loses its disk would bootstrap
 /// again and forget its promises.
-const LONGEST: Duration = Duration::DAY;
+const MAX_BOOTSTRAP_WINDOW: Duration = Duration::DAY;
 
 /// The pattern of a timestamp; `0` stands for any digit.
-const FORM: &str = "0000-00-00T00:00:00Z";
+const TIMESTAMP_PATTERN: &str = "0000-00-00T00:00:00Z";
 
 /// Whether, and until when, this node may bootstrap a cluster.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
-pub(super) enum Bootstrap {
+pub(super) enum BootstrapMode {
     #[default]
     No,
     /// Bootstrap at this start. A node with data rejects the flag, so that nobody leaves it set by mistake.
@@ -21,12 +21,12 @@ pub(super) enum Bootstrap {
     Until(OffsetDateTime),
 }
 
-impl Bootstrap {
+impl BootstrapMode {
     pub(super) fn parse(text: &str) -> Result<Self> {
         match text.to_ascii_lowercase().as_str() {
             "" | "n" | "no" | "f" | "false" | "off" | "0" => Ok(Self::No),
             "y" | "yes" | "t" | "true" | "on" | "1" => Ok(Self::Now),
-            _ => time_of(text).map(Self::Until).context(
+            _ => parse_timestamp(text).map(Self::Until).context(
                 "expected true, false, or a UTC time such as 2027-01-31T14:00:00Z: date -u -d '+15 min' +%FT%TZ",
             ),
         }
@@ -35,15 +35,15 @@ impl Bootstrap {
     /// Returns whether this start bootstraps the cluster. `has_data` is true if the node has data or a join document.
     ///
     /// Fails if the deadline is too far in the future.
-    pub(super) fn founds(self, has_data: bool, now: OffsetDateTime) -> Result<bool> {
+    pub(super) fn should_bootstrap(self, has_data: bool, now: OffsetDateTime) -> Result<bool> {
         match self {
             Self::No => Ok(false),
             Self::Now => Ok(true),
             Self::Until(_) if has_data => Ok(false),
-            Self::Until(end) if end - now > LONGEST => Err(anyhow!(
+            Self::Until(end) if end - now > MAX_BOOTSTRAP_WINDOW => Err(anyhow!(
                 "the --bootstrap deadline is more than {} hours ahead, and until then a node that loses its disk would vote \
                  without its promises: name an earlier one",
-                LONGEST.whole_hours()
+                MAX_BOOTSTRAP_WINDOW.whole_hours()
             )),
             Self::Until(end) if end <= now => {
                 tracing::warn!(
@@ -57,7 +57,7 @@ impl Bootstrap {
     }
 }
 
-fn time_of(text: &str) -> Option<OffsetDateTime> {
+fn parse_timestamp(text: &str) -> Option<OffsetDateTime> {
     let fits = |(byte, form): (u8, u8)| {
         if form == b'0' {
             byte.is_ascii_digit()
@@ -65,7 +65,7 @@ fn time_of(text: &str) -> Option<OffsetDateTime> {
             byte == form
         }
     };
-    if text.len() != FORM.len() || !text.bytes().zip(FORM.bytes()).all(fits) {
+    if text.len() != TIMESTAMP_PATTERN.len() || !text.bytes().zip(TIMESTAMP_PATTERN.bytes()).all(fits) {
         return None;
     }
     let pair = |at: usize| text[at..at + 2].parse::<u8>().ok();
@@ -84,11 +84,11 @@ mod tests {
 
     #[test]
     fn a_value_is_yes_no_or_a_time_in_utc() {
-        assert_eq!(Bootstrap::parse("TRUE").ok(), Some(Bootstrap::Now));
-        assert_eq!(Bootstrap::parse("0").ok(), Some(Bootstrap::No));
+        assert_eq!(BootstrapMode::parse("TRUE").ok(), Some(BootstrapMode::Now));
+        assert_eq!(BootstrapMode::parse("0").ok(), Some(BootstrapMode::No));
         assert_eq!(
-            Bootstrap::parse("2027-01-31T14:05:09Z").ok(),
-            Some(Bootstrap::Until(end()))
+            BootstrapMode::parse("2027-01-31T14:05:09Z").ok(),
+            Some(BootstrapMode::Until(end()))
         );
         for wrong in [
             "15m",
@@ -98,17 +98,17 @@ mod tests {
             "2027-01-31T14:05:09+01:00",
             "2027-01-31T14:05:éZ",
         ] {
-            assert!(Bootstrap::parse(wrong).is_err(), "{wrong}");
+            assert!(BootstrapMode::parse(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn a_time_founds_only_on_an_empty_disk_in_the_day_before_it() {
-        let until = Bootstrap::Until(end());
-        for (ahead, founds) in [(86_401, None), (86_400, Some(true)), (1, Some(true)), (0, Some(false))] {
+    fn a_deadline_bootstraps_only_an_empty_disk_within_the_last_day() {
+        let until = BootstrapMode::Until(end());
+        for (ahead, should_bootstrap) in [(86_401, None), (86_400, Some(true)), (1, Some(true)), (0, Some(false))] {
             let now = end() - Duration::seconds(ahead);
-            assert_eq!(until.founds(false, now).ok(), founds, "{ahead} s before");
-            assert_eq!(until.founds(true, now).ok(), Some(false), "{ahead} s before, with data");
+            assert_eq!(until.should_bootstrap(false, now).ok(), should_bootstrap, "{ahead} s before");
+            assert_eq!(until.should_bootstrap(true, now).ok(), Some(false), "{ahead} s before, with data");
         }
     }
 }

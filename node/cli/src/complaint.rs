@@ -12,7 +12,7 @@ use clap::{Error, Parser};
 /// after help.
 pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
     L::try_parse().map_err(|error| {
-        let error = worded(error, &mut L::command());
+        let error = reword_number_error(error, &mut L::command());
         let printed = error.print();
         if error.use_stderr() {
             return ExitCode::from(2);
@@ -23,7 +23,7 @@ pub(super) fn parse<L: Parser>() -> Result<L, ExitCode> {
 }
 
 /// Replaces the standard library's message for an invalid number with a clearer one.
-fn worded(error: Error, command: &mut clap::Command) -> Error {
+fn reword_number_error(error: Error, command: &mut clap::Command) -> Error {
     let integer = error.source().and_then(|source| source.downcast_ref::<ParseIntError>());
     let expected = match integer.map(ParseIntError::kind) {
         Some(IntErrorKind::PosOverflow) => "a smaller number",
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Parser)]
-    struct Line {
+    struct TestCli {
         #[arg(long)]
         nodes: Option<u64>,
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
@@ -56,7 +56,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_that_is_no_number_is_called_that() {
+    fn invalid_numbers_get_a_clear_message() {
         for (argument, value, expected) in [
             ("--nodes", "five", "'five' for '--nodes <NODES>': a whole number"),
             ("--port", "x", "'x' for '--port <PORT>': a whole number"),
@@ -64,8 +64,8 @@ mod tests {
             ("--rate", "fast", "'fast' for '--rate <RATE>': a number"),
             ("--port", "0", "0 is not in 1.."),
         ] {
-            let error = Line::try_parse_from(["synod", argument, value]).expect_err("no number");
-            let message = worded(error, &mut Line::command()).to_string();
+            let error = TestCli::try_parse_from(["synod", argument, value]).expect_err("no number");
+            let message = reword_number_error(error, &mut TestCli::command()).to_string();
             assert!(message.contains(expected) && !message.contains("digit"), "{message}");
         }
     }

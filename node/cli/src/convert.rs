@@ -7,18 +7,18 @@ use archive::{BackupSummary, ConvertOptions, ConvertSummary, ConvertTarget};
 use clap::{Args, ValueEnum};
 
 use super::Format;
-use super::snapshot::{bar, show};
+use super::snapshot::{progress_bar, format_summary};
 
 /// Arguments of `synod snapshot convert`.
 #[derive(Debug, Args)]
-pub(super) struct Convert {
+pub(super) struct ConvertArgs {
     /// The file to convert: an etcd backup, or a snapshot
     from: PathBuf,
     /// The file to write; must not exist. Sorting needs about as much free space in its directory as the file is large
     into: PathBuf,
     /// The format of the result
     #[arg(long, value_enum, default_value = "synod")]
-    to: To,
+    to: TargetFormat,
     /// Raises the revision of the result by this number; use more than the old cluster can have written since the
     /// backup. The store is compacted at the new revision, so that clients with older revisions get an error and read
     /// again
@@ -34,25 +34,25 @@ pub(super) struct Convert {
 }
 
 #[derive(Copy, Clone, Debug, ValueEnum)]
-enum To {
+enum TargetFormat {
     /// For `synod snapshot restore`
     Synod,
     /// For `etcdutl snapshot restore`
     Etcd,
 }
 
-impl Convert {
+impl ConvertArgs {
     /// Converts the file; returns the text to print.
     pub(super) fn run(&self) -> Result<String> {
         let conversion = ConvertOptions {
             target: match self.to {
-                To::Synod => ConvertTarget::Synod,
-                To::Etcd => ConvertTarget::Etcd,
+                TargetFormat::Synod => ConvertTarget::Synod,
+                TargetFormat::Etcd => ConvertTarget::Etcd,
             },
             bump: self.bump_revision,
             skip_checksum: self.skip_hash_check,
         };
-        let bar = bar("{msg:8} {bar:24} {percent} %, {elapsed}");
+        let bar = progress_bar("{msg:8} {bar:24} {percent} %, {elapsed}");
         bar.set_length(100);
         let mut shown = ("", 0);
         let mut tell = |stage: &'static str, there: u64, all: u64| {
@@ -69,13 +69,13 @@ impl Convert {
         let converted = converted?;
         notes.iter().for_each(|note| eprintln!("synod snapshot: {note}"));
         Ok(match converted {
-            ConvertSummary::Snapshot(facts) => show(&facts, self.output),
-            ConvertSummary::Backup(facts) => show_backup(&facts, self.output),
+            ConvertSummary::Snapshot(facts) => format_summary(&facts, self.output),
+            ConvertSummary::Backup(facts) => format_backup(&facts, self.output),
         })
     }
 }
 
-fn show_backup(facts: &BackupSummary, output: Format) -> String {
+fn format_backup(facts: &BackupSummary, output: Format) -> String {
     match output {
         Format::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
         Format::Table => format!(

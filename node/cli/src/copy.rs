@@ -8,55 +8,55 @@ use serde::de::DeserializeOwned;
 use server::http::copy::{PATH, StepRequest, StepResponse, ImportInfo};
 use storage::machine::{CopyProgress, CopyChange, CopyStep, MirrorRejection};
 
-use crate::keyspace::Whom;
+use crate::keyspace::AdminTarget;
 
 /// Timeout for the response to one step. It is longer than the node's own timeout.
-pub(crate) const ANSWER: Duration = Duration::from_secs(30);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a step is retried: a new keyspace must elect its first leader, and leaders may change.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const STEP_RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The delay between two attempts.
-pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An error during a restore or migration, classified by how the caller should react.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Trouble {
+pub(crate) enum CopyError {
     /// A retry may succeed. The step may already have taken effect.
     #[error("{0}")]
-    Passing(String),
+    Transient(String),
     /// The keyspace's mirror rejected the step.
     #[error("{0}")]
-    Refused(MirrorRejection),
+    Rejected(MirrorRejection),
     /// Retrying will not help; the administrator must act.
     #[error("{0}")]
-    Final(String),
+    Fatal(String),
 }
 
-impl Trouble {
+impl CopyError {
     /// Wraps an error after which a retry may succeed.
-    pub(crate) fn transient(error: impl Into<anyhow::Error>) -> Trouble {
-        Trouble::Passing(format!("{:#}", error.into()))
+    pub(crate) fn transient(error: impl Into<anyhow::Error>) -> CopyError {
+        CopyError::Transient(format!("{:#}", error.into()))
     }
 
     /// Wraps an error that a retry would only repeat.
-    pub(crate) fn fatal(error: impl Into<anyhow::Error>) -> Trouble {
-        Trouble::Final(format!("{:#}", error.into()))
+    pub(crate) fn fatal(error: impl Into<anyhow::Error>) -> CopyError {
+        CopyError::Fatal(format!("{:#}", error.into()))
     }
 }
 
 /// Retries `attempt` after transient errors until `deadline`. The first attempt is always made.
-pub(crate) fn until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A, Trouble>) -> Result<A, Trouble> {
+pub(crate) fn retry_until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A, CopyError>) -> Result<A, CopyError> {
     loop {
         match attempt() {
-            Err(Trouble::Passing(_)) if Instant::now() < deadline => std::thread::sleep(PAUSE),
+            Err(CopyError::Transient(_)) if Instant::now() < deadline => std::thread::sleep(RETRY_DELAY),
             result => return result,
         }
     }
 }
 
 /// Returns the copy parameters of the first endpoint that supports copying.
-pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<ImportInfo> {
+pub(crate) fn fetch_terms(endpoints: &[String], timeout: Duration) -> Result<ImportInfo> {
     let mut reasons = Vec::new();
     for node in endpoints {
         let reason = match fetch(node, PATH, timeout) {
@@ -75,17 +75,17 @@ pub(crate) fn terms(endpoints: &[String], timeout: Duration) -> Result<ImportInf
 }
 
 /// Sends copy requests to the nodes of one keyspace.
-pub(crate) struct Sender<'s> {
+pub(crate) struct StepSender<'s> {
     pub(crate) name: &'s str,
     /// The endpoints to try, starting with the one that responded last.
     pub(crate) endpoints: Vec<String>,
     operator: &'s AdminCredentials,
 }
 
-impl<'s> Sender<'s> {
-    pub(crate) fn new(name: &'s str, admin: &'s Whom) -> Result<Sender<'s>> {
+impl<'s> StepSender<'s> {
+    pub(crate) fn new(name: &'s str, admin: &'s AdminTarget) -> Result<StepSender<'s>> {
         let endpoints = admin.nodes.endpoints.iter().map(|endpoint| in_keyspace(endpoint, name));
-        Ok(Sender {
+        Ok(StepSender {
             name,
             endpoints: endpoints.collect::<Result<_, _>>()?,
             operator: &admin.operator,
@@ -93,9 +93,9 @@ impl<'s> Sender<'s> {
     }
 
     /// Proposes a step.
-    pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<CopyProgress, Trouble> {
+    pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<CopyProgress, CopyError> {
         let json = serde_json::to_string(&StepRequest::of(CopyChange { source, step })).expect("a text is JSON");
-        self.post::<StepResponse>(PATH, &json, timeout)?.map_err(Trouble::Refused)
+        self.post::<StepResponse>(PATH, &json, timeout)?.map_err(CopyError::Rejected)
     }
 
     /// Posts the request to each node in turn, until one returns a definite result.
@@ -104,7 +104,7 @@ impl<'s> Sender<'s> {
         path: &str,
         json: &str,
         timeout: Duration,
-    ) -> Result<A, Trouble> {
+    ) -> Result<A, CopyError> {
         let (name, mut reasons) = (self.name, Vec::new());
         for _ in 0..self.endpoints.len() {
             let endpoint = &self.endpoints[0];
@@ -115,11 +115,11 @@ impl<'s> Sender<'s> {
                 },
                 // A node may not have opened a new keyspace yet.
                 Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
-                Ok((_, text)) => return Err(Trouble::Final(format!("{name}: {}", text.trim().replace("NAME", name)))),
+                Ok((_, text)) => return Err(CopyError::Fatal(format!("{name}: {}", text.trim().replace("NAME", name)))),
                 Err(error) => error.to_string(),
             });
             self.endpoints.rotate_left(1);
         }
-        Err(Trouble::Passing(reasons.join("; ")))
+        Err(CopyError::Transient(reasons.join("; ")))
     }
 }

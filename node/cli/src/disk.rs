@@ -17,7 +17,7 @@ use settings::keyspace::KEYSPACES_DIR;
 use storage::{InspectError, Inspection, ExtraEntry, InspectionProgress, DiskHealth};
 
 use super::Format;
-use keyspaces::Checked;
+use keyspaces::KeyspaceReport;
 
 /// Checks data folders of stopped nodes
 #[derive(Debug, Args)]
@@ -52,14 +52,14 @@ struct CheckArgs {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let Command::Check(check) = &arguments.command;
-    let bar = std::io::stderr().is_terminal().then(bar);
-    let inspected = Findings::of(&check.dir, &mut |looked| {
-        if let Some(bar) = &bar {
-            show(bar, looked);
+    let progress_bar = std::io::stderr().is_terminal().then(progress_bar);
+    let inspected = DiskReport::inspect(&check.dir, &mut |looked| {
+        if let Some(progress_bar) = &progress_bar {
+            update_progress(progress_bar, looked);
         }
     });
-    if let Some(bar) = bar {
-        bar.finish_and_clear();
+    if let Some(progress_bar) = progress_bar {
+        progress_bar.finish_and_clear();
     }
     let findings = match inspected {
         Ok(findings) => findings,
@@ -72,7 +72,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Format::Table => print!("{}", describe(&findings)),
         Format::Json => println!("{:#}", to_json(&findings)),
     }
-    if findings.own.verdict == DiskHealth::Healthy && findings.damaged().is_empty() {
+    if findings.default_keyspace.verdict == DiskHealth::Healthy && findings.damaged().is_empty() {
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
@@ -80,16 +80,16 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 /// The results of checking a whole data directory.
-struct Findings {
+struct DiskReport {
     /// The journal and state of the keyspace `default`.
-    own: Inspection,
-    keyspaces: Vec<Checked>,
+    default_keyspace: Inspection,
+    keyspaces: Vec<KeyspaceReport>,
 }
 
-impl Findings {
-    fn of(dir: &Path, looked: &mut dyn FnMut(InspectionProgress)) -> Result<Findings, InspectError> {
-        let mut findings = Findings {
-            own: Inspection::of(dir, looked)?,
+impl DiskReport {
+    fn inspect(dir: &Path, looked: &mut dyn FnMut(InspectionProgress)) -> Result<DiskReport, InspectError> {
+        let mut findings = DiskReport {
+            default_keyspace: Inspection::of(dir, looked)?,
             keyspaces: Vec::new(),
         };
         findings.keyspaces = keyspaces::check(dir, findings.node(), looked)?;
@@ -97,10 +97,10 @@ impl Findings {
     }
 
     fn node(&self) -> Option<NodeId> {
-        self.own.journal.identity.as_ref().map(|identity| identity.node)
+        self.default_keyspace.journal.identity.as_ref().map(|identity| identity.node)
     }
 
-    fn damaged(&self) -> Vec<&Checked> {
+    fn damaged(&self) -> Vec<&KeyspaceReport> {
         let keyspaces = self.keyspaces.iter();
         keyspaces
             .filter(|checked| checked.verdict != DiskHealth::Healthy)
@@ -109,24 +109,24 @@ impl Findings {
 
     /// Returns the overall result: its JSON value, its description, and the next step.
     fn verdict(&self) -> (&'static str, String, String) {
-        let (word, (meaning, next)) = (word(self.own.verdict), sentences(&self.own));
+        let (verdict_name, (meaning, next)) = (verdict_name(self.default_keyspace.verdict), verdict_texts(&self.default_keyspace));
         let damaged = self.damaged();
         // A node that must not vote in `default` is replaced in all keyspaces.
-        if damaged.is_empty() || matches!(self.own.verdict, DiskHealth::MustNotVote | DiskHealth::NewerBuild) {
-            return (word, meaning.to_owned(), next);
+        if damaged.is_empty() || matches!(self.default_keyspace.verdict, DiskHealth::MustNotVote | DiskHealth::NewerBuild) {
+            return (verdict_name, meaning.to_owned(), next);
         }
         let names: Vec<String> = damaged.iter().map(|checked| checked.title()).collect();
-        let steps = damaged.iter().filter_map(|checked| checked.next(self.node()));
+        let steps = damaged.iter().filter_map(|checked| checked.next_step(self.node()));
         let next = steps.chain([next]).collect::<Vec<_>>().join(" ");
         let names = names.join(", ");
-        match self.own.verdict {
+        match self.default_keyspace.verdict {
             DiskHealth::Healthy => (
                 "keyspace_damaged",
                 format!("default is intact, but these keyspaces are damaged: {names}."),
                 next,
             ),
             _ => (
-                word,
+                verdict_name,
                 format!("{meaning} These keyspaces are damaged, too: {names}."),
                 next,
             ),
@@ -145,19 +145,19 @@ fn faults(inspection: &Inspection) -> Vec<String> {
     journal.chain(state).collect()
 }
 
-fn bar() -> ProgressBar {
+fn progress_bar() -> ProgressBar {
     let style = ProgressStyle::with_template("{msg:8} {bar:40} {bytes} of about {total_bytes}, {eta} left");
     ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
 }
 
-fn show(bar: &ProgressBar, looked: InspectionProgress) {
-    bar.set_message(looked.part);
-    bar.set_length(looked.of.max(looked.bytes));
-    bar.set_position(looked.bytes);
+fn update_progress(progress_bar: &ProgressBar, looked: InspectionProgress) {
+    progress_bar.set_message(looked.part);
+    progress_bar.set_length(looked.of.max(looked.bytes));
+    progress_bar.set_position(looked.bytes);
 }
 
 /// Returns the value of the JSON field `verdict`.
-fn word(verdict: DiskHealth) -> &'static str {
+fn verdict_name(verdict: DiskHealth) -> &'static str {
     match verdict {
         DiskHealth::Healthy => "healthy",
         DiskHealth::FetchState => "fetch_state",
@@ -167,7 +167,7 @@ fn word(verdict: DiskHealth) -> &'static str {
 }
 
 /// Returns the description of the result, and the next step.
-fn sentences(inspection: &Inspection) -> (&'static str, String) {
+fn verdict_texts(inspection: &Inspection) -> (&'static str, String) {
     let dir = inspection.dir.display();
     match inspection.verdict {
         DiskHealth::Healthy => (
@@ -203,13 +203,13 @@ fn sentences(inspection: &Inspection) -> (&'static str, String) {
     }
 }
 
-fn describe(findings: &Findings) -> String {
+fn describe(findings: &DiskReport) -> String {
     let mut text = String::new();
     let mut line = |name: &str, value: String| {
         // Writing to a `String` cannot fail.
         let _ = writeln!(text, "{name:9} {value}");
     };
-    describe_own(&findings.own, &mut line);
+    describe_default_keyspace(&findings.default_keyspace, &mut line);
     for checked in &findings.keyspaces {
         line("keyspace", checked.summary());
         for fault in &checked.faults {
@@ -222,9 +222,9 @@ fn describe(findings: &Findings) -> String {
     text
 }
 
-fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
+fn describe_default_keyspace(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
     let (journal, state) = (&inspection.journal, &inspection.state);
-    let (bytes, free) = (mib(inspection.bytes), mib(inspection.free_bytes));
+    let (bytes, free) = (format_mib(inspection.bytes), format_mib(inspection.free_bytes));
     line(
         "folder",
         format!("{}: {bytes}, {free} free on its disk", inspection.dir.display()),
@@ -249,7 +249,7 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
                 journal.trimmed,
                 journal.entries,
                 journal.last,
-                mib(journal.bytes)
+                format_mib(journal.bytes)
             ),
         );
         let synced = journal.synced.map_or("unknown".to_owned(), |number| number.to_string());
@@ -259,7 +259,7 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
                 "last change {}, durable at least up to {synced}; {} log files, {}, {} bytes after the last complete record",
                 journal.last_change,
                 journal.log_files,
-                mib(journal.log_bytes),
+                format_mib(journal.log_bytes),
                 journal.torn_bytes
             ),
         );
@@ -282,12 +282,12 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
                 progress.revision.0,
                 progress.digest,
                 state.versions,
-                mib(state.bytes)
+                format_mib(state.bytes)
             ),
         );
     }
     for leftover in &inspection.leftovers {
-        line("file", format!("{}: {}", leftover.name, what(leftover)));
+        line("file", format!("{}: {}", leftover.name, describe_file(leftover)));
     }
     for note in &journal.notes {
         line("note", note.clone());
@@ -297,14 +297,14 @@ fn describe_own(inspection: &Inspection, line: &mut impl FnMut(&str, String)) {
     }
 }
 
-fn mib(bytes: u64) -> String {
+fn format_mib(bytes: u64) -> String {
     format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20))
 }
 
-fn to_json(findings: &Findings) -> Value {
-    let inspection = &findings.own;
+fn to_json(findings: &DiskReport) -> Value {
+    let inspection = &findings.default_keyspace;
     let (journal, state) = (&inspection.journal, &inspection.state);
-    let (word, verdict, next) = findings.verdict();
+    let (verdict_name, verdict, next) = findings.verdict();
     let identity = journal.identity.as_ref().map(|identity| {
         json!({
             "cluster": identity.cluster,
@@ -316,10 +316,10 @@ fn to_json(findings: &Findings) -> Value {
     let heard: Vec<Value> = journal
         .heard
         .iter()
-        .map(|(of, extent)| {
+        .map(|(inspect, extent)| {
             json!({
-                "node": of.node.0,
-                "incarnation": of.incarnation.0,
+                "node": inspect.node.0,
+                "incarnation": inspect.incarnation.0,
                 "promised": extent.promised.to_string(),
                 "chosen": extent.chosen.0,
             })
@@ -328,7 +328,7 @@ fn to_json(findings: &Findings) -> Value {
     let leftovers: Vec<Value> = inspection
         .leftovers
         .iter()
-        .map(|leftover| json!({ "name": leftover.name, "what": what(leftover) }))
+        .map(|leftover| json!({ "name": leftover.name, "what": describe_file(leftover) }))
         .collect();
     json!({
         "dir": inspection.dir.display().to_string(),
@@ -363,14 +363,14 @@ fn to_json(findings: &Findings) -> Value {
         },
         "leftovers": leftovers,
         "keyspaces": Vec::from_iter(findings.keyspaces.iter().map(|checked| checked.json(findings.node()))),
-        "verdict": word,
+        "verdict": verdict_name,
         "verdict_text": verdict,
         "next": next,
     })
 }
 
 /// Describes a file other than the journal and the state. The store checks those two itself.
-fn what(leftover: &ExtraEntry) -> &'static str {
+fn describe_file(leftover: &ExtraEntry) -> &'static str {
     match leftover.name.as_str() {
         FILE_NAME => "the join document; the node needs it at every start",
         FOUNDED => "members and quorum system of the first start; the node needs them at every start",

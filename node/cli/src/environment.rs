@@ -11,17 +11,17 @@ use super::CommandLine;
 /// share one environment, and the node must not reject such variables as unknown settings.
 pub(super) fn environment() -> Vec<(OsString, OsString)> {
     let mut own = Vec::new();
-    gather(&CommandLine::command(), &mut own);
+    collect_variables(&CommandLine::command(), &mut own);
     let is_commands = |name: &OsString| own.contains(name) && !name.to_str().is_some_and(is_setting);
     std::env::vars_os().filter(|(name, _)| !is_commands(name)).collect()
 }
 
 /// Collects the variables that set an argument of `command` or of its subcommands.
-fn gather(command: &Command, into: &mut Vec<OsString>) {
+fn collect_variables(command: &Command, into: &mut Vec<OsString>) {
     let variables = command.get_arguments().filter_map(|argument| argument.get_env());
     into.extend(variables.map(ToOwned::to_owned));
     for sub in command.get_subcommands() {
-        gather(sub, into);
+        collect_variables(sub, into);
     }
 }
 
@@ -30,9 +30,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_commands_read_is_known_wherever_it_is_declared() {
+    fn variables_of_all_subcommands_are_collected() {
         let mut own = Vec::new();
-        gather(&CommandLine::command(), &mut own);
+        collect_variables(&CommandLine::command(), &mut own);
         for name in [
             "SYNOD_ENDPOINT",
             "SYNOD_ENDPOINTS",

@@ -40,8 +40,8 @@ mod tests {
 
     #[test]
     fn every_command_has_a_page_with_its_options_and_examples() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let dir = folder.path().join("man1");
+        let directory = tempfile::tempdir().expect("a folder");
+        let dir = directory.path().join("man1");
         write(&dir).expect("written");
         let page =
             |name: &str| std::fs::read_to_string(dir.join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));

@@ -65,7 +65,7 @@ async fn move_leader(arguments: &Arguments) -> Result<(u64, u64)> {
     let mut reasons = Vec::new();
     for endpoint in &arguments.endpoints {
         match find_leader(endpoint, arguments.timeout).await {
-            Ok((leader, at)) => return ask(leader, &at, arguments).await,
+            Ok((leader, at)) => return request_transfer(leader, &at, arguments).await,
             Err(reason) => reasons.push(format!("{reason:#}")),
         }
     }
@@ -98,11 +98,11 @@ async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String)>
     }
 }
 
-async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64, u64)> {
+async fn request_transfer(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64, u64)> {
     let named = |error: &dyn std::fmt::Display| anyhow!("{endpoint}: {error}");
     let channel = reach::channel(endpoint, arguments.timeout).await?;
     let target_id = match &arguments.to {
-        Some(node) => number_of(node, channel.clone()).await.map_err(|error| named(&error))?,
+        Some(node) => resolve_member(node, channel.clone()).await.map_err(|error| named(&error))?,
         None => 0,
     };
     let mut client = MaintenanceClient::new(channel);
@@ -118,7 +118,7 @@ async fn ask(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64,
 }
 
 /// Resolves a member's name or number to its number.
-async fn number_of(node: &str, channel: reach::AuthenticatedChannel) -> Result<u64> {
+async fn resolve_member(node: &str, channel: reach::AuthenticatedChannel) -> Result<u64> {
     if let Ok(number) = node.parse() {
         return Ok(number);
     }

@@ -52,11 +52,11 @@ mod tests {
     use anyhow::anyhow;
 
     use super::*;
-    use crate::quorum::danger::Accepted;
+    use crate::quorum::danger::RiskKind;
 
     #[test]
     fn a_rejection_lists_its_risks_in_json_and_in_the_message() {
-        let rejection = Error::new(UnacceptedRisksError(vec![Accepted::OneZone, Accepted::Behind]));
+        let rejection = Error::new(UnacceptedRisksError(vec![RiskKind::OneZone, RiskKind::Behind]));
         let message = rejection.to_string();
         assert!(
             message.ends_with("To accept it: --accept-risk one-zone --accept-risk behind"),

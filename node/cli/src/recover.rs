@@ -69,11 +69,11 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         );
         return ExitCode::from(2);
     }
-    let (keyspace, is_further) = (&arguments.keyspace, arguments.keyspace != DEFAULT);
+    let (keyspace, is_other_keyspace) = (&arguments.keyspace, arguments.keyspace != DEFAULT);
     eprintln!(
         "synod recover: UNSAFE. Writes may be lost if they exist only on disks that are not given with --from. No disk is changed."
     );
-    if is_further {
+    if is_other_keyspace {
         eprintln!(
             "synod recover: No node may serve {keyspace}, now or later. If the cluster runs, this command makes its nodes close the directories: \
              synod keyspace delete {keyspace} --accept-risk lost-writes"
@@ -81,7 +81,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     } else {
         eprintln!("synod recover: No node of this cluster may run, now or later.");
     }
-    match work(arguments) {
+    match recover_snapshot(arguments) {
         Ok((recovered, report)) => {
             print!("{}", recovered.report.text());
             println!("{}", next_steps(arguments, &report));
@@ -89,7 +89,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         }
         Err(reason) => {
             eprintln!("synod recover: {reason:#}");
-            if let Some(others) = others(arguments).filter(|_| !is_further) {
+            if let Some(others) = others(arguments).filter(|_| !is_other_keyspace) {
                 eprintln!("synod recover: {others}");
             }
             ExitCode::FAILURE
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     }
 }
 
-fn work(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> {
+fn recover_snapshot(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let layers = SettingsLayers::new()
         .with_file(&arguments.settings)?
@@ -106,13 +106,13 @@ fn work(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> {
     if let Some(disk) = arguments.from.first() {
         settings.load_initial_configuration(disk)?;
     }
-    let mut folders = arguments.from.clone();
+    let mut directories = arguments.from.clone();
     if arguments.keyspace != DEFAULT {
         let records = arguments.from.iter().map(|disk| record(disk, &arguments.keyspace));
         let records: Vec<KeyspaceRecord> = records.collect::<Result<_, _>>()?;
-        check_alike(&arguments.from, &records)?;
+        check_same_keyspace(&arguments.from, &records)?;
         settings = settings.for_keyspace(&records[0])?;
-        folders = arguments
+        directories = arguments
             .from
             .iter()
             .zip(&records)
@@ -132,16 +132,16 @@ fn work(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> {
         cluster: &settings.cluster,
         cluster_id: settings.cluster_id().0,
         genesis: &settings.genesis,
-        directories: &folders,
+        directories: &directories,
         keyspace: Some(arguments.keyspace.as_str()).filter(|name| *name != DEFAULT),
     };
     let bar = std::io::stderr().is_terminal().then(|| {
         let style = ProgressStyle::with_template("{msg} {bar:24} {bytes} of about {total_bytes}");
         ProgressBar::new(0).with_style(style.unwrap_or_else(|_| ProgressStyle::default_bar()))
     });
-    let recovered = recover(&wreck, &arguments.to, &mut |folder: &Path, looked| {
+    let recovered = recover(&wreck, &arguments.to, &mut |directory: &Path, looked| {
         if let Some(bar) = &bar {
-            bar.set_message(format!("{}/{}", folder.display(), looked.part));
+            bar.set_message(format!("{}/{}", directory.display(), looked.part));
             bar.set_length(looked.of.max(looked.bytes));
             bar.set_position(looked.bytes);
         }
@@ -192,7 +192,7 @@ fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
 
 /// Checks that all disks hold the same keyspace. A disk that was offline may still hold a purged keyspace whose name
 /// has since been reused.
-fn check_alike(disks: &[PathBuf], records: &[KeyspaceRecord]) -> Result<()> {
+fn check_same_keyspace(disks: &[PathBuf], records: &[KeyspaceRecord]) -> Result<()> {
     let newest = records.iter().map(KeyspaceRecord::number).max();
     let mut all = disks.iter().zip(records);
     match all.find(|(_, record)| Some(record.number()) != newest) {

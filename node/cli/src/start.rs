@@ -14,7 +14,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, reload};
 use transport::wire::VersionRange;
 
-use super::bootstrap::Bootstrap;
+use super::bootstrap::BootstrapMode;
 use super::environment::environment;
 use super::output::invalid_usage;
 
@@ -44,9 +44,9 @@ pub(super) struct Arguments {
     /// Starts on an empty disk as an initial member of a new cluster, and fails if the node has data. With a UTC
     /// deadline at most a day ahead, such as 2027-01-31T14:00:00Z, the flag applies only until then and is ignored if
     /// the node has data, so it can stay set
-    #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = Bootstrap::parse)]
+    #[arg(long, value_name = "UNTIL", env = "SYNOD_BOOTSTRAP", value_parser = BootstrapMode::parse)]
     #[arg(num_args = 0..=1, default_missing_value = "true")]
-    bootstrap: Option<Bootstrap>,
+    bootstrap: Option<BootstrapMode>,
     /// Joins a running cluster with the document that `synod member add` or `replace` wrote
     #[arg(long, value_name = "FILE")]
     join: Option<PathBuf>,
@@ -70,7 +70,7 @@ fn parse_versions(text: &str) -> Result<VersionRange> {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let settings = match resolve(arguments) {
+    let settings = match resolve_settings(arguments) {
         Ok(settings) => settings,
         Err(error) => return invalid_usage("start", error),
     };
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     for remark in settings.warnings() {
         tracing::warn!("{remark}");
     }
-    let bootstrap = match founds(arguments, &settings) {
+    let bootstrap = match should_bootstrap(arguments, &settings) {
         Ok(bootstrap) => bootstrap,
         Err(error) => return invalid_usage("start", error),
     };
@@ -90,33 +90,33 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         wire_versions: arguments.wire_versions,
     };
     match server::run(settings, start) {
-        Ok(()) => leave(0),
+        Ok(()) => exit_immediately(0),
         Err(error) => {
             tracing::error!(%error, "the node failed");
             eprintln!("synod start: {error}");
-            leave(1)
+            exit_immediately(1)
         }
     }
 }
 
 /// Returns whether this start bootstraps a new cluster.
-fn founds(arguments: &Arguments, settings: &Settings) -> Result<bool> {
+fn should_bootstrap(arguments: &Arguments, settings: &Settings) -> Result<bool> {
     let bootstrap = arguments.bootstrap.unwrap_or_default();
-    if bootstrap == Bootstrap::Now && arguments.join.is_some() {
+    if bootstrap == BootstrapMode::Now && arguments.join.is_some() {
         bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
     let has_data = settings.introduced.is_some() || Store::directory_status(&settings.data_dir) == DirectoryStatus::Something;
-    bootstrap.founds(has_data, OffsetDateTime::now_utc())
+    bootstrap.should_bootstrap(has_data, OffsetDateTime::now_utc())
 }
 
 /// Exits immediately, without running destructors. A failing disk may block threads that still use the journal or the
 /// state (A5). A normal exit would destroy RocksDB's globals under those threads, which sometimes crashes the process
 /// with a signal.
-fn leave(code: i32) -> ! {
+fn exit_immediately(code: i32) -> ! {
     signal_hook::low_level::exit(code)
 }
 
-fn resolve(arguments: &Arguments) -> Result<Settings> {
+fn resolve_settings(arguments: &Arguments) -> Result<Settings> {
     let mut layers = SettingsLayers::new();
     if let Some(path) = &arguments.settings {
         layers = layers.with_file(path)?;
@@ -125,11 +125,11 @@ fn resolve(arguments: &Arguments) -> Result<Settings> {
     if let Some(node) = &arguments.node {
         layers = layers.with_flag("node", node);
     }
-    if let Some(folder) = &arguments.data_dir {
-        layers = layers.with_flag("data_dir", named(folder)?);
+    if let Some(directory) = &arguments.data_dir {
+        layers = layers.with_flag("data_dir", path_as_str(directory)?);
     }
     if let Some(document) = &arguments.join {
-        layers = layers.with_flag("join", named(document)?);
+        layers = layers.with_flag("join", path_as_str(document)?);
     }
     for pair in &arguments.set {
         let (key, value) = pair
@@ -141,7 +141,7 @@ fn resolve(arguments: &Arguments) -> Result<Settings> {
 }
 
 /// Converts a path to a setting's value, which must be UTF-8.
-pub(super) fn named(path: &Path) -> Result<&str> {
+pub(super) fn path_as_str(path: &Path) -> Result<&str> {
     path.to_str()
         .with_context(|| format!("the path {} is not valid UTF-8", path.display()))
 }

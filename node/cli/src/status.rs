@@ -43,14 +43,14 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     let answered = asked.iter().any(|(_, response)| parse_status(response).is_some());
     match arguments.output {
         Format::Table => {
-            let mut rows: Vec<Row> = asked
+            let mut rows: Vec<NodeRow> = asked
                 .iter()
-                .map(|(endpoint, response)| Row::new(endpoint, response))
+                .map(|(endpoint, response)| NodeRow::new(endpoint, response))
                 .collect();
             let (sentence, keyspaces) = overview(&asked, arguments.admin.timeout, &mut rows);
             println!("{sentence}");
             if !keyspaces.is_empty() {
-                println!("{}", table_of(keyspaces));
+                println!("{}", keyspace_table(keyspaces));
             }
             println!("{}", Table::new(rows).with(Style::sharp()));
             for (endpoint, response) in &asked {
@@ -84,7 +84,7 @@ fn parse_status(response: &Result<String, RequestError>) -> Option<NodeStatus> {
 fn overview(
     asked: &[(&str, Result<String, RequestError>)],
     timeout: Duration,
-    rows: &mut Vec<Row>,
+    rows: &mut Vec<NodeRow>,
 ) -> (String, Vec<KeyspaceSummary>) {
     let nodes = asked
         .iter()
@@ -99,7 +99,7 @@ fn overview(
         Ok(mut live) => {
             live.discover_members(timeout);
             let found = live.nodes[named..].iter();
-            rows.extend(found.map(|(endpoint, status)| Row::of(endpoint, status)));
+            rows.extend(found.map(|(endpoint, status)| NodeRow::from_status(endpoint, status)));
             let now = Availability::evaluate(&live);
             // An unreachable endpoint already has a row and may be any of the missing members, so list them only if all
             // endpoints responded.
@@ -107,19 +107,19 @@ fn overview(
             let unheard = live.missing_members().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
                 let health = match now.abstention(member.node) {
-                    Some(reason) => abstains(reason),
+                    Some(reason) => format_abstention(reason),
                     None if now.down.contains(&member.node) => "down".to_owned(),
                     None => "no response; the other nodes do not report it down".to_owned(),
                 };
-                Row {
+                NodeRow {
                     node: format!("{} ({})", member.name, member.node),
                     region: member.region.clone(),
-                    ..Row::without("-", &health)
+                    ..NodeRow::without_status("-", &health)
                 }
             }));
             let keyspaces = keyspaces::summarize_all(&live, timeout);
             (
-                now.summary() + &worse_off(&keyspaces) + &reads(&live, &keyspaces),
+                now.summary() + &keyspace_warnings(&keyspaces) + &reads(&live, &keyspaces),
                 keyspaces,
             )
         }
@@ -138,7 +138,7 @@ fn reads(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
 }
 
 /// Returns a suffix for the summary, which describes `default`, if other keyspaces are in a worse condition.
-fn worse_off(keyspaces: &[KeyspaceSummary]) -> String {
+fn keyspace_warnings(keyspaces: &[KeyspaceSummary]) -> String {
     let Some((default, others)) = keyspaces.split_first() else {
         return String::new();
     };
@@ -158,7 +158,7 @@ fn worse_off(keyspaces: &[KeyspaceSummary]) -> String {
     text.collect()
 }
 
-fn table_of(keyspaces: Vec<KeyspaceSummary>) -> Table {
+fn keyspace_table(keyspaces: Vec<KeyspaceSummary>) -> Table {
     let known = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     let mut table = Builder::default();
     table.push_record([
@@ -208,7 +208,7 @@ fn to_json(endpoint: &str, response: &Result<String, RequestError>) -> serde_jso
 
 #[derive(Tabled)]
 #[tabled(rename_all = "lowercase")]
-struct Row {
+struct NodeRow {
     endpoint: String,
     node: String,
     region: String,
@@ -222,16 +222,16 @@ struct Row {
     health: String,
 }
 
-impl Row {
-    fn new(endpoint: &str, response: &Result<String, RequestError>) -> Row {
+impl NodeRow {
+    fn new(endpoint: &str, response: &Result<String, RequestError>) -> NodeRow {
         match response.as_deref().map(serde_json::from_str::<NodeStatus>) {
-            Ok(Ok(status)) => Row::of(endpoint, &status),
-            Ok(Err(_)) => Row::without(endpoint, "not a synod node"),
-            Err(_) => Row::without(endpoint, "unreachable"),
+            Ok(Ok(status)) => NodeRow::from_status(endpoint, &status),
+            Ok(Err(_)) => NodeRow::without_status(endpoint, "not a synod node"),
+            Err(_) => NodeRow::without_status(endpoint, "unreachable"),
         }
     }
 
-    fn of(endpoint: &str, status: &NodeStatus) -> Row {
+    fn from_status(endpoint: &str, status: &NodeStatus) -> NodeRow {
         let leader = status.leader.map_or_else(
             || "none".to_owned(),
             |leader| {
@@ -248,7 +248,7 @@ impl Row {
         };
         let health = match status.abstention(status.node) {
             // A disk becomes trusted as soon as there is a leader, so a missing leader is the more useful message.
-            Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => abstains(reason),
+            Some(reason) if reason != Abstention::Untrusted || status.leader.is_some() => format_abstention(reason),
             _ => health,
         };
         let health = match status.may_stop {
@@ -261,7 +261,7 @@ impl Row {
             (None, Some(copy)) => format!("catching up: snapshot {} %", copy.percent),
             (None, None) => health,
         };
-        Row {
+        NodeRow {
             endpoint: endpoint.to_owned(),
             node: format!("{} ({})", status.name, status.node),
             region: status.region.clone(),
@@ -276,9 +276,9 @@ impl Row {
         }
     }
 
-    fn without(endpoint: &str, health: &str) -> Row {
+    fn without_status(endpoint: &str, health: &str) -> NodeRow {
         let dash = || "-".to_owned();
-        Row {
+        NodeRow {
             endpoint: endpoint.to_owned(),
             node: dash(),
             region: dash(),
@@ -294,7 +294,7 @@ impl Row {
     }
 }
 
-fn abstains(reason: Abstention) -> String {
+fn format_abstention(reason: Abstention) -> String {
     format!("does not vote: {reason}")
 }
 
@@ -335,7 +335,7 @@ mod tests {
             applied: 7,
             ..NodeStatus::default()
         };
-        let row = Row::new("e", &Ok(serde_json::to_string(&status).expect("valid JSON")));
+        let row = NodeRow::new("e", &Ok(serde_json::to_string(&status).expect("valid JSON")));
         assert_eq!(
             (row.node.as_str(), row.leader.as_str(), row.lag.as_str()),
             ("b (2)", "1", "2")
@@ -348,14 +348,14 @@ mod tests {
             configuration: toml::from_str(text).expect("a proposal"),
         });
         learner.role = Role::Follower;
-        assert_eq!(Row::of("e", &learner).role, "learner");
+        assert_eq!(NodeRow::from_status("e", &learner).role, "learner");
         learner.node = 3;
-        assert_eq!(Row::of("e", &learner).role, "not a member");
+        assert_eq!(NodeRow::from_status("e", &learner).role, "not a member");
         let failure = RequestError::Unsupported {
             endpoint: "e".to_owned(),
         };
-        assert_eq!(Row::new("e", &Err(failure)).health, "unreachable");
-        assert_eq!(Row::new("e", &Ok("{}".to_owned())).health, "not a synod node");
+        assert_eq!(NodeRow::new("e", &Err(failure)).health, "unreachable");
+        assert_eq!(NodeRow::new("e", &Ok("{}".to_owned())).health, "not a synod node");
         assert!(
             parse_status(&Ok("{}".to_owned())).is_none(),
             "another server must not count as a node"

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use cli::certs::{Authority, CertificateFiles};
+use cli::certs::{CertificateAuthority, CertificateFiles};
 use quorum::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use transport::Identity;
@@ -108,7 +108,7 @@ async fn an_expired_authority_blocks_no_renewal_and_the_metrics_say_when_each_ce
     let settings = "[client_tls]\ncert_file = \"certs/node-7.pem\"\nkey_file = \"certs/node-7.key\"\n";
     let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
     let certs = cluster.folder.path().join("certs");
-    let authority = Authority::load(&certs, "test").expect("it was written");
+    let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
     let issue = |node, days| {
         let identity = Identity::new("test", NodeId(node), "region-1").expect("a name");
         let issued = authority.issue(&identity, &[], days).expect("issued");
@@ -121,7 +121,7 @@ async fn an_expired_authority_blocks_no_renewal_and_the_metrics_say_when_each_ce
     let old = old
         .self_signed(&KeyPair::generate().expect("a key"))
         .expect("a CA certificate");
-    let files = CertificateFiles::of_authority(&certs);
+    let files = CertificateFiles::for_ca(&certs);
     let both = std::fs::read_to_string(&files.certificate).expect("it was written") + &old.pem();
     std::fs::write(&files.certificate, both).expect("written");
     cluster.members[0].start(true);

@@ -5,7 +5,7 @@ mod refusals;
 use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use bytes::Bytes;
-use cli::certs::{Authority, CertificateFiles};
+use cli::certs::{CertificateAuthority, CertificateFiles};
 use prometheus::Registry;
 use quorum::NodeId;
 use relay::Relay;
@@ -21,19 +21,19 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// A CA in a temporary directory, which issues certificates for the tests.
 struct Office {
     dir: TempDir,
-    authority: Authority,
+    authority: CertificateAuthority,
 }
 
 impl Office {
     fn open(cluster: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary folder");
-        let authority = Authority::create(cluster, 1).expect("a CA");
+        let authority = CertificateAuthority::create(cluster, 1).expect("a CA");
         authority.write(dir.path(), false).expect("written");
         Self { dir, authority }
     }
 
     fn ca(&self) -> std::path::PathBuf {
-        CertificateFiles::of_authority(self.dir.path()).certificate
+        CertificateFiles::for_ca(self.dir.path()).certificate
     }
 
     fn credentials(&self, identity: &Identity) -> Credentials {

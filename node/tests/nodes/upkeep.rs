@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use cli::certs::Authority;
+use cli::certs::CertificateAuthority;
 use quorum::NodeId;
 use status::Role;
 use transport::Identity;
@@ -141,7 +141,7 @@ async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_no
     let certs = cluster.folder.path().join("certs");
     let bundle = certs.join("ca.pem");
     let old = std::fs::read_to_string(&bundle).expect("the CA certificate");
-    let authority = Authority::create("test", 30).expect("another CA");
+    let authority = CertificateAuthority::create("test", 30).expect("another CA");
     let files = authority
         .write(&cluster.folder.path().join("new"), false)
         .expect("written");

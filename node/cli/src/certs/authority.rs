@@ -21,7 +21,7 @@ use transport::{Identity, identity, pem};
 use x509_parser::parse_x509_certificate;
 
 /// New certificates are backdated by this much, so that machines with slow clocks accept them.
-const CLOCK_SLACK: Duration = Duration::from_secs(3600);
+const CLOCK_SKEW_ALLOWANCE: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// An error while creating certificates. No file has been written, unless the message says so.
@@ -29,13 +29,13 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 pub enum CertsError {
     /// The cluster, region or host is not valid in a certificate.
     #[error("{0}")]
-    Name(String),
+    InvalidName(String),
     /// A file exists already.
     #[error("{} already exists; --force replaces it", .0.display())]
     Exists(PathBuf),
     /// The directory contains no CA.
     #[error("there is no {}; create the CA first: synod certs ca --dir {} --cluster {cluster}", path.display(), dir.display())]
-    NoAuthority {
+    MissingCa {
         /// The missing file.
         path: PathBuf,
         /// The folder that was searched.
@@ -81,7 +81,7 @@ pub enum CertsError {
     },
     /// Generating or signing the certificate failed.
     #[error("cannot create the certificate")]
-    Make(#[from] rcgen::Error),
+    Generate(#[from] rcgen::Error),
 }
 
 /// The paths of a certificate and its key.
@@ -95,7 +95,7 @@ pub struct CertificateFiles {
 
 impl CertificateFiles {
     /// Returns the paths of the CA's files in `dir`.
-    pub fn of_authority(dir: &Path) -> Self {
+    pub fn for_ca(dir: &Path) -> Self {
         Self {
             certificate: dir.join("ca.pem"),
             key: dir.join("ca.key"),
@@ -103,7 +103,7 @@ impl CertificateFiles {
     }
 
     /// Returns the paths of a node's files in `dir`.
-    pub fn of_node(dir: &Path, node: NodeId) -> Self {
+    pub fn for_node(dir: &Path, node: NodeId) -> Self {
         Self {
             certificate: dir.join(format!("node-{}.pem", node.0)),
             key: dir.join(format!("node-{}.key", node.0)),
@@ -111,7 +111,7 @@ impl CertificateFiles {
     }
 
     /// Returns the paths of a client's files in `dir`.
-    pub fn of_client(dir: &Path, name: &str) -> Self {
+    pub fn for_client(dir: &Path, name: &str) -> Self {
         Self {
             certificate: dir.join(format!("client-{name}.pem")),
             key: dir.join(format!("client-{name}.key")),
@@ -120,12 +120,12 @@ impl CertificateFiles {
 }
 
 /// A PEM certificate and its key that have not been written to disk yet.
-pub struct Issued {
+pub struct IssuedCertificate {
     certificate: String,
     key: String,
 }
 
-impl Issued {
+impl IssuedCertificate {
     /// Writes both files, or neither if one exists.
     pub fn write_to(&self, files: &CertificateFiles, force: bool) -> Result<(), CertsError> {
         write_pair(files, &self.certificate, &self.key, force)
@@ -133,14 +133,14 @@ impl Issued {
 
     /// Writes the files of `identity`'s node into `dir`.
     pub fn write(&self, dir: &Path, identity: &Identity, force: bool) -> Result<CertificateFiles, CertsError> {
-        let files = CertificateFiles::of_node(dir, identity.node);
+        let files = CertificateFiles::for_node(dir, identity.node);
         write_pair(&files, &self.certificate, &self.key, force)?;
         Ok(files)
     }
 }
 
 /// A cluster's certificate authority.
-pub struct Authority {
+pub struct CertificateAuthority {
     cluster: String,
     /// The content of ca.pem. During a CA rotation it contains both the old and the new certificate.
     certificates: String,
@@ -149,13 +149,13 @@ pub struct Authority {
     key: KeyPair,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Creates a CA that is valid for `days` days.
     pub fn create(cluster: &str, days: u32) -> Result<Self, CertsError> {
-        identity::check_label("cluster name", cluster).map_err(|error| CertsError::Name(error.to_string()))?;
+        identity::check_label("cluster name", cluster).map_err(|error| CertsError::InvalidName(error.to_string()))?;
         let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
-        params.distinguished_name = common_name(&authority_name(cluster));
+        params.distinguished_name = common_name(&ca_common_name(cluster));
         // The CA may issue only end-entity certificates, so a stolen node certificate cannot sign others.
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -171,14 +171,14 @@ impl Authority {
 
     /// Loads the CA of `cluster` from ca.pem and ca.key in `dir`.
     pub fn load(dir: &Path, cluster: &str) -> Result<Self, CertsError> {
-        let files = CertificateFiles::of_authority(dir);
+        let files = CertificateFiles::for_ca(dir);
         let read = |path: &Path, other: &Path| {
             fs::read_to_string(path).map_err(|cause| match cause.kind() {
                 io::ErrorKind::NotFound if other.exists() => CertsError::Incomplete {
                     missing: path.into(),
                     present: other.into(),
                 },
-                io::ErrorKind::NotFound => CertsError::NoAuthority {
+                io::ErrorKind::NotFound => CertsError::MissingCa {
                     path: path.into(),
                     dir: dir.into(),
                     cluster: cluster.into(),
@@ -195,11 +195,11 @@ impl Authority {
             path: files.key.clone(),
             reason: error.to_string(),
         })?;
-        let (issuer, found) = certificate_of(&key, &certificates).map_err(|error| CertsError::Content {
+        let (issuer, found) = find_certificate(&key, &certificates).map_err(|error| CertsError::Content {
             path: files.certificate.clone(),
             reason: format!("{error:#}"),
         })?;
-        if found != authority_name(cluster) {
+        if found != ca_common_name(cluster) {
             return Err(CertsError::OtherCluster {
                 path: files.certificate,
                 found,
@@ -221,20 +221,20 @@ impl Authority {
             path: dir.into(),
             cause,
         })?;
-        let files = CertificateFiles::of_authority(dir);
+        let files = CertificateFiles::for_ca(dir);
         write_pair(&files, &self.certificates, &self.key.serialize_pem(), force)?;
         Ok(files)
     }
 
     /// Issues a certificate for `identity` that is valid for `days` days. The node can use it at both ends of a peer
     /// connection, and to serve clients under the names in `hosts` (DNS names or IP addresses).
-    pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<Issued, CertsError> {
+    pub fn issue(&self, identity: &Identity, hosts: &[String], days: u32) -> Result<IssuedCertificate, CertsError> {
         if identity.cluster != self.cluster {
             let text = format!(
                 "the CA of cluster {} cannot sign a certificate for {identity}",
                 self.cluster
             );
-            return Err(CertsError::Name(text));
+            return Err(CertsError::InvalidName(text));
         }
         let mut names = vec![identity.server_name()];
         for host in hosts {
@@ -250,15 +250,15 @@ impl Authority {
     }
 
     /// Issues a client certificate for `name`. Peers reject it, because it identifies no node.
-    pub fn issue_client(&self, name: &str, days: u32) -> Result<Issued, CertsError> {
-        identity::check_label("client's name", name).map_err(|error| CertsError::Name(error.to_string()))?;
+    pub fn issue_client(&self, name: &str, days: u32) -> Result<IssuedCertificate, CertsError> {
+        identity::check_label("client's name", name).map_err(|error| CertsError::InvalidName(error.to_string()))?;
         let mut params = CertificateParams::default();
         params.distinguished_name = common_name(name);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(params, days)
     }
 
-    fn sign(&self, mut params: CertificateParams, days: u32) -> Result<Issued, CertsError> {
+    fn sign(&self, mut params: CertificateParams, days: u32) -> Result<IssuedCertificate, CertsError> {
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
@@ -266,14 +266,14 @@ impl Authority {
         let key = KeyPair::generate()?;
         let issuer = Issuer::from_ca_cert_der(&self.issuer, &self.key)?;
         let certificate = params.signed_by(&key, &issuer)?.pem();
-        Ok(Issued {
+        Ok(IssuedCertificate {
             certificate,
             key: key.serialize_pem(),
         })
     }
 }
 
-fn authority_name(cluster: &str) -> String {
+fn ca_common_name(cluster: &str) -> String {
     format!("synod cluster {cluster}")
 }
 
@@ -286,7 +286,7 @@ fn common_name(name: &str) -> DistinguishedName {
 fn set_validity(params: &mut CertificateParams, days: u32) {
     let now = unix_time();
     let epoch = rcgen::date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + now.saturating_sub(CLOCK_SLACK);
+    params.not_before = epoch + now.saturating_sub(CLOCK_SKEW_ALLOWANCE);
     params.not_after = epoch + now + DAY * days;
 }
 
@@ -297,16 +297,16 @@ fn check_host(host: &str) -> Result<(), CertsError> {
     if is_name || host.parse::<IpAddr>().is_ok() {
         return Ok(());
     }
-    Err(CertsError::Name(format!(
+    Err(CertsError::InvalidName(format!(
         "host {host:?} is not valid in a certificate: give a DNS name or an IP address without port, brackets or final dot, and \
          each with its own --host"
     )))
 }
 
 /// Returns the certificate in `file` that belongs to `key`, and its common name.
-fn certificate_of(key: &KeyPair, file: &str) -> anyhow::Result<(CertificateDer<'static>, String)> {
+fn find_certificate(key: &KeyPair, file: &str) -> anyhow::Result<(CertificateDer<'static>, String)> {
     for certificate in pem::certificates("certificate", file.as_bytes())? {
-        if let Some(name) = name_with(key, &certificate)? {
+        if let Some(name) = common_name_if_key_matches(key, &certificate)? {
             return Ok((certificate, name));
         }
     }
@@ -314,7 +314,7 @@ fn certificate_of(key: &KeyPair, file: &str) -> anyhow::Result<(CertificateDer<'
 }
 
 /// Returns the common name of `certificate`, or `None` if the certificate is for another key.
-fn name_with(key: &KeyPair, certificate: &CertificateDer<'_>) -> anyhow::Result<Option<String>> {
+fn common_name_if_key_matches(key: &KeyPair, certificate: &CertificateDer<'_>) -> anyhow::Result<Option<String>> {
     let (_, certificate) =
         parse_x509_certificate(certificate).map_err(|error| anyhow!("cannot parse the certificate: {error}"))?;
     if *certificate.public_key().subject_public_key.data != *key.public_key_raw() {

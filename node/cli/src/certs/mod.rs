@@ -7,7 +7,7 @@ mod authority;
 
 use std::path::PathBuf;
 
-pub use authority::{Authority, CertificateFiles, CertsError, Issued};
+pub use authority::{CertificateAuthority, CertificateFiles, CertsError, IssuedCertificate};
 use clap::Subcommand;
 use quorum::NodeId;
 use transport::Identity;
@@ -109,8 +109,8 @@ struct ClientArgs {
 pub fn run(args: Args) -> Result<(), CertsError> {
     match args.command {
         Command::Ca(args) => {
-            let files = CertificateFiles::of_authority(&args.dir);
-            Authority::create(&args.cluster, args.days)?.write(&args.dir, args.force)?;
+            let files = CertificateFiles::for_ca(&args.dir);
+            CertificateAuthority::create(&args.cluster, args.days)?.write(&args.dir, args.force)?;
             println!("Wrote {} and {}", files.certificate.display(), files.key.display());
             println!(
                 "Every node needs {}. Keep {} secret.",
@@ -120,8 +120,8 @@ pub fn run(args: Args) -> Result<(), CertsError> {
         }
         Command::Node(args) => {
             let identity = Identity::new(&args.cluster, NodeId(args.node), &args.region)
-                .map_err(|error| CertsError::Name(error.to_string()))?;
-            let authority = Authority::load(&args.dir, &args.cluster)?;
+                .map_err(|error| CertsError::InvalidName(error.to_string()))?;
+            let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
             let files = authority
                 .issue(&identity, &args.host, args.days)?
                 .write(&args.dir, &identity, args.force)?;
@@ -132,9 +132,9 @@ pub fn run(args: Args) -> Result<(), CertsError> {
             );
         }
         Command::Client(args) => {
-            let authority = Authority::load(&args.dir, &args.cluster)?;
+            let authority = CertificateAuthority::load(&args.dir, &args.cluster)?;
             let issued = authority.issue_client(&args.name, args.days)?;
-            let files = CertificateFiles::of_client(&args.dir, &args.name);
+            let files = CertificateFiles::for_client(&args.dir, &args.name);
             issued.write_to(&files, args.force)?;
             println!(
                 "Wrote {} and {} for client {}",
@@ -181,8 +181,8 @@ mod tests {
         )
         .expect("a certificate");
         let (ca, node) = (
-            CertificateFiles::of_authority(dir.path()),
-            CertificateFiles::of_node(dir.path(), NodeId(3)),
+            CertificateFiles::for_ca(dir.path()),
+            CertificateFiles::for_node(dir.path(), NodeId(3)),
         );
         let credentials = Credentials::load(&ca.certificate, &node.certificate, &node.key).expect("loads");
         let identity = credentials.identity().expect("has an identity");
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_needs_the_authority_of_its_cluster() {
+    fn a_certificate_needs_the_ca_of_its_cluster() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let node = "node --cluster orders --node 1 --region eu-west-1";
         let error = certs(dir.path(), node).expect_err("no CA");
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn of_several_authorities_in_a_file_the_one_of_the_key_issues() {
+    fn the_ca_that_matches_the_key_is_chosen_from_a_bundle() {
         let (old, new) = (
             tempfile::tempdir().expect("a folder"),
             tempfile::tempdir().expect("a folder"),
@@ -251,16 +251,16 @@ mod tests {
     }
 
     #[test]
-    fn names_that_cannot_stand_in_a_certificate_are_refused() {
+    fn invalid_names_are_rejected() {
         let dir = tempfile::tempdir().expect("a temporary folder");
         assert!(matches!(
             certs(dir.path(), "ca --cluster Or/ders"),
-            Err(CertsError::Name(_))
+            Err(CertsError::InvalidName(_))
         ));
         certs(dir.path(), "ca --cluster orders").expect("a CA");
         let bad = "node --cluster orders --node 1 --region eu/west";
-        assert!(matches!(certs(dir.path(), bad), Err(CertsError::Name(_))));
-        let authority = Authority::load(dir.path(), "orders").expect("it was written");
+        assert!(matches!(certs(dir.path(), bad), Err(CertsError::InvalidName(_))));
+        let authority = CertificateAuthority::load(dir.path(), "orders").expect("it was written");
         let identity = Identity::new("orders", NodeId(1), "eu").expect("valid");
         let issue = |host: &str| authority.issue(&identity, &[host.to_owned()], 30);
         for host in ["db1", "*.example.com", "10.0.0.5", "fd00::1"] {
@@ -274,7 +274,7 @@ mod tests {
             "db1.example.com.",
             "*.10.0.0.5",
         ] {
-            assert!(matches!(issue(host), Err(CertsError::Name(_))), "{host}");
+            assert!(matches!(issue(host), Err(CertsError::InvalidName(_))), "{host}");
         }
     }
 }

@@ -18,26 +18,26 @@ use quorum::NodeId;
 use relay::Relay;
 use status::NodeStatus;
 
-use super::homes::keyspace_of;
-use super::plan::{CLUSTER, Plan, PlannedNode, PlannedSystem};
+use super::homes::keyspace_name;
+use super::plan::{CLUSTER_NAME, DemoPlan, PlannedNode, PlannedSystem};
 
 /// Timeout for the first leader election.
-const ELECTION_PATIENCE: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a node may take to stop before it is killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(50);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of log lines to show when a node exits unexpectedly.
-const LOG_TAIL: usize = 20;
+const LOG_TAIL_LINES: usize = 20;
 
 /// The node processes and the relay between them. Dropping the cluster stops them all.
-pub(super) struct Cluster {
-    processes: Vec<Process>,
+pub(super) struct DemoCluster {
+    processes: Vec<NodeProcess>,
     /// Dropped after the processes, so that they can close their connections.
     _relay: Option<Relay>,
 }
 
-struct Process {
+struct NodeProcess {
     node: NodeId,
     name: String,
     http: SocketAddr,
@@ -47,12 +47,12 @@ struct Process {
     stdin: Option<ChildStdin>,
 }
 
-impl Cluster {
+impl DemoCluster {
     /// Starts every node of the plan with the given quorum system. Settings, logs and data go into a subdirectory of
     /// `dir`, and certificates are read from `dir/certs`.
-    pub(super) fn start(plan: &Plan, system: &PlannedSystem, dir: &Path) -> Result<Self> {
-        let folder = dir.join(folder_name(system));
-        fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+    pub(super) fn start(plan: &DemoPlan, system: &PlannedSystem, dir: &Path) -> Result<Self> {
+        let directory = dir.join(directory_name(system));
+        fs::create_dir_all(&directory).with_context(|| format!("cannot create {}", directory.display()))?;
         let relay = match plan.table {
             Some(_) => Some(Relay::start().context("cannot start the relay")?),
             None => None,
@@ -63,9 +63,9 @@ impl Cluster {
         };
         for node in &plan.nodes {
             let settings = settings(plan, system, node, relay.as_ref(), &dir.join("certs"))?;
-            let path = folder.join(format!("node-{}.toml", node.node));
+            let path = directory.join(format!("node-{}.toml", node.node));
             fs::write(&path, settings).with_context(|| format!("cannot write {}", path.display()))?;
-            let process = Process::start(node, &path)
+            let process = NodeProcess::start(node, &path)
                 .with_context(|| format!("cannot start node {} from {}", node.node, path.display()))?;
             cluster.processes.push(process);
         }
@@ -74,33 +74,33 @@ impl Cluster {
     }
 
     /// Waits until all nodes follow one leader that has a phase 2 quorum, and returns that leader.
-    pub(super) async fn leader(&mut self) -> Result<NodeId> {
+    pub(super) async fn wait_for_leader(&mut self) -> Result<NodeId> {
         let start = Instant::now();
         loop {
-            self.check()?;
-            if let Some(leader) = self.agreed().await {
-                return Ok(leader);
+            self.check_running()?;
+            if let Some(wait_for_leader) = self.agreed_leader().await {
+                return Ok(wait_for_leader);
             }
-            if start.elapsed() > ELECTION_PATIENCE {
-                let logs: String = self.processes.iter().map(Process::tail).collect();
-                bail!("no leader within {ELECTION_PATIENCE:?}\n{logs}");
+            if start.elapsed() > ELECTION_TIMEOUT {
+                let logs: String = self.processes.iter().map(NodeProcess::log_tail).collect();
+                bail!("no leader within {ELECTION_TIMEOUT:?}\n{logs}");
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Fails if a node has exited. The error includes the tail of the node's log.
-    pub(super) fn check(&mut self) -> Result<()> {
+    pub(super) fn check_running(&mut self) -> Result<()> {
         for process in &mut self.processes {
             if let Ok(Some(status)) = process.child.try_wait() {
-                bail!(process.obituary(status));
+                bail!(process.exit_report(status));
             }
         }
         Ok(())
     }
 
     /// Removes the nodes that have exited, and returns a message for each. The other nodes keep running.
-    pub(super) fn bury(&mut self) -> Vec<String> {
+    pub(super) fn reap_exited(&mut self) -> Vec<String> {
         let mut dead = Vec::new();
         self.processes.retain_mut(|process| {
             let ended = process.child.try_wait().ok().flatten();
@@ -111,12 +111,12 @@ impl Cluster {
     }
 
     /// Returns whether all nodes have exited.
-    pub(super) fn is_extinct(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.processes.is_empty()
     }
 
-    async fn agreed(&self) -> Option<NodeId> {
-        let mut leader = None;
+    async fn agreed_leader(&self) -> Option<NodeId> {
+        let mut wait_for_leader = None;
         for process in &self.processes {
             let http = process.http.to_string();
             let response = tokio::task::spawn_blocking(move || get(&http, "/v1/status", STATUS_TIMEOUT))
@@ -125,23 +125,23 @@ impl Cluster {
                 .ok()?;
             let status: NodeStatus = serde_json::from_str(&response).ok()?;
             let named = status.leader.filter(|_| status.healthy && status.recovered)?;
-            if *leader.get_or_insert(named) != named {
+            if *wait_for_leader.get_or_insert(named) != named {
                 return None;
             }
         }
-        leader.map(NodeId)
+        wait_for_leader.map(NodeId)
     }
 }
 
-impl Drop for Cluster {
+impl Drop for DemoCluster {
     fn drop(&mut self) {
         for process in &mut self.processes {
             process.stdin = None;
         }
-        let deadline = Instant::now() + STOP_PATIENCE;
+        let deadline = Instant::now() + STOP_TIMEOUT;
         for process in &mut self.processes {
             while matches!(process.child.try_wait(), Ok(None)) && Instant::now() < deadline {
-                thread::sleep(POLL);
+                thread::sleep(POLL_INTERVAL);
             }
             if matches!(process.child.try_wait(), Ok(None)) {
                 // Killing fails only if the process has just exited.
@@ -152,7 +152,7 @@ impl Drop for Cluster {
     }
 }
 
-impl Process {
+impl NodeProcess {
     fn start(node: &PlannedNode, settings: &Path) -> io::Result<Self> {
         let log = settings.with_extension("log");
         let mut child = Command::new(std::env::current_exe()?)
@@ -179,26 +179,26 @@ impl Process {
         })
     }
 
-    fn obituary(&self, status: ExitStatus) -> String {
+    fn exit_report(&self, status: ExitStatus) -> String {
         format!(
             "node {} ({}) exited unexpectedly: {status}\n{}",
             self.node,
             self.name,
-            self.tail()
+            self.log_tail()
         )
     }
 
     /// Returns the last lines of the node's log.
-    fn tail(&self) -> String {
+    fn log_tail(&self) -> String {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
-        format!("--- last lines of {}\n{}\n", self.log.display(), tail.join("\n"))
+        let log_tail = &lines[lines.len().saturating_sub(LOG_TAIL_LINES)..];
+        format!("--- last lines of {}\n{}\n", self.log.display(), log_tail.join("\n"))
     }
 }
 
 /// Derives a directory name from the quorum system and, unless it is node 1, the leader.
-fn folder_name(system: &PlannedSystem) -> String {
+fn directory_name(system: &PlannedSystem) -> String {
     let words: Vec<&str> = system
         .text
         .split(|c: char| !c.is_ascii_alphanumeric())
@@ -213,7 +213,7 @@ fn folder_name(system: &PlannedSystem) -> String {
 
 /// Returns the settings file of one node, which connects to every other node through the relay.
 fn settings(
-    plan: &Plan,
+    plan: &DemoPlan,
     system: &PlannedSystem,
     node: &PlannedNode,
     relay: Option<&Relay>,
@@ -231,7 +231,7 @@ fn settings(
     let quoted = |path: PathBuf| toml::Value::from(path.to_string_lossy().into_owned());
     let certificate = |name: String| quoted(certificates.join(name));
     let mut text = format!(
-        "cluster = \"{CLUSTER}\"\nnode = {node}\ndata_dir = \"data-{node}\"\nreluctance = {reluctance}\nsystem = {system}\n\n\
+        "cluster = \"{CLUSTER_NAME}\"\nnode = {node}\ndata_dir = \"data-{node}\"\nreluctance = {reluctance}\nsystem = {system}\n\n\
          [listen]\npeers = \"127.0.0.1:{peers}\"\nclients = \"127.0.0.1:{clients}\"\nhttp = \"127.0.0.1:{http}\"\n{homes}\n\
          [certificates]\nauthority = {authority}\ncertificate = {own}\nkey = {key}\n\n\
          [timing]\nelection_timeout = \"{election_timeout}ms\"\n\n[canary]\ninterval = \"1s\"\n{members}",
@@ -242,7 +242,7 @@ fn settings(
         http = node.http,
         homes = format_args!(
             "keyspaces = \"{}=127.0.0.1:{}\"\n",
-            keyspace_of(&node.region),
+            keyspace_name(&node.region),
             node.home
         ),
         authority = certificate("ca.pem".to_owned()),

@@ -14,22 +14,22 @@ use tabled::settings::{Alignment, Style};
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::measure::{connect, key_of, median, read, write};
-use super::plan::{Plan, PlannedNode, PlannedSystem};
-use super::report::{Measured, cell};
+use super::measure::{connect, demo_key, median, read, write};
+use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
+use super::report::{SystemMeasurement, cell};
 use crate::keyspace::reads::request;
 
 /// Timeout for the leader to grant read leases to all nodes.
-const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(100);
+const READ_MODE_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A read starts at this interval even if the previous one is still running. Otherwise slow reads would be
 /// underrepresented.
-const READ_EVERY: Duration = Duration::from_millis(20);
+const READ_INTERVAL: Duration = Duration::from_millis(20);
 /// The duration of the read-only phase, in seconds.
-const QUIET: usize = 2;
+const READ_ONLY_SECONDS: usize = 2;
 
 /// The latencies of one region's clients, each as `[measured, predicted]`.
-pub(super) struct Figures {
+pub(super) struct LocalReadLatencies {
     /// The median read latency without concurrent writes.
     quiet_read: [Duration; 2],
     /// The mean latencies while all regions write.
@@ -38,7 +38,7 @@ pub(super) struct Figures {
 }
 
 /// Turns local reads on or off for `default`, and waits until the change has taken effect.
-pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<()> {
+pub(super) async fn set_local_reads(leader: &PlannedNode, everywhere: bool) -> Result<()> {
     let endpoint = format!("127.0.0.1:{}", leader.http);
     let request = request("default", everywhere.then_some(Duration::ZERO), false);
     let json = serde_json::to_string(&request)?;
@@ -46,34 +46,34 @@ pub(super) async fn switch(leader: &PlannedNode, everywhere: bool) -> Result<()>
     loop {
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = spawn_blocking(move || {
-            let text = get(&endpoint, "/v1/status", PATIENCE)?;
+            let text = get(&endpoint, "/v1/status", READ_MODE_TIMEOUT)?;
             let status: NodeStatus = serde_json::from_str(&text)?;
             if status.reads.everywhere != everywhere {
-                let (_, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), PATIENCE)?;
+                let (_, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), READ_MODE_TIMEOUT)?;
                 bail!(response);
             }
             let waiting = status.reads_everywhere().filter(|_| status.reads.lent_ms.is_none());
             waiting.map_or(Ok(()), |state| Err(anyhow!(state)))
         });
         match asked.await? {
-            Err(reason) if started_at.elapsed() > PATIENCE => {
+            Err(reason) if started_at.elapsed() > READ_MODE_TIMEOUT => {
                 bail!("cannot change the read mode of default: {reason:#}");
             }
-            Err(_) => sleep(POLL).await,
+            Err(_) => sleep(POLL_INTERVAL).await,
             Ok(()) => return Ok(()),
         }
     }
 }
 
 /// Measures all regions at once, with `writes` writes in each.
-pub(super) async fn play(
-    plan: &Plan,
+pub(super) async fn measure_regions(
+    plan: &DemoPlan,
     system: &PlannedSystem,
     leader: &PlannedNode,
     writes: usize,
-) -> Result<Vec<Figures>> {
+) -> Result<Vec<LocalReadLatencies>> {
     let nodes: Vec<&PlannedNode> = plan.regions.iter().map(|region| plan.nearest(region, leader)).collect();
-    let quiet = load_all(&nodes, QUIET, 0).await?;
+    let quiet = load_all(&nodes, READ_ONLY_SECONDS, 0).await?;
     let busy = load_all(&nodes, writes, writes).await?;
     let micros = |span: Duration| span.as_micros() as u64;
     let way = |node: &PlannedNode| micros(plan.round_trip(leader, node));
@@ -84,7 +84,7 @@ pub(super) async fn play(
     };
     let figures = nodes.iter().zip(quiet).zip(busy).map(|((node, mut quiet), busy)| {
         let predicted = predict(node, nodes.len());
-        Figures {
+        LocalReadLatencies {
             quiet_read: [median(&mut quiet.reads), Duration::from_micros(predict(node, 0).read)],
             read: [mean(&busy.reads), Duration::from_micros(predicted.read)],
             write: [mean(&busy.writes), Duration::from_micros(predicted.write)],
@@ -94,12 +94,12 @@ pub(super) async fn play(
 }
 
 /// The measured request latencies at one node.
-struct Times {
+struct RequestLatencies {
     reads: Vec<Duration>,
     writes: Vec<Duration>,
 }
 
-async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Result<Vec<Times>> {
+async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Result<Vec<RequestLatencies>> {
     let length = Duration::from_secs(seconds as u64);
     let loads = nodes
         .iter()
@@ -112,8 +112,8 @@ async fn load_all(nodes: &[&PlannedNode], seconds: usize, writes: usize) -> Resu
 }
 
 /// Reads continuously for `length`, and writes at random times.
-async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Times> {
-    let (client, key) = (connect(&node).await?, key_of(&node));
+async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<RequestLatencies> {
+    let (client, key) = (connect(&node).await?, demo_key(&node));
     let (started_at, random) = (Instant::now(), RandomState::new());
     let mut writing = JoinSet::new();
     for number in 0..writes {
@@ -129,10 +129,10 @@ async fn load(node: PlannedNode, length: Duration, writes: usize) -> Result<Time
     while moment < started_at + length {
         let (mut client, key) = (client.clone(), key.clone());
         reading.spawn(async move { read(&mut client, &key).await });
-        moment += READ_EVERY;
+        moment += READ_INTERVAL;
         sleep_until(moment).await;
     }
-    Ok(Times {
+    Ok(RequestLatencies {
         reads: reading.join_all().await.into_iter().collect::<Result<_, _>>()?,
         writes: writing.join_all().await.into_iter().collect::<Result<_, _>>()?,
     })
@@ -143,7 +143,7 @@ fn mean(times: &[Duration]) -> Duration {
 }
 
 /// Formats the table that compares reads at the leader with local reads.
-pub(super) fn report(plan: &Plan, at_leader: &Measured, everywhere: &[Figures]) -> String {
+pub(super) fn report(plan: &DemoPlan, at_leader: &SystemMeasurement, everywhere: &[LocalReadLatencies]) -> String {
     let mut table = Builder::default();
     table.push_record(
         ["one shared log, ms".to_owned()]
@@ -155,7 +155,7 @@ pub(super) fn report(plan: &Plan, at_leader: &Measured, everywhere: &[Figures]) 
         table.push_record([name.to_owned()].into_iter().chain(cells));
     };
     let asking = at_leader.samples.iter();
-    let of = |times: fn(&Figures) -> [Duration; 2]| everywhere.iter().map(times).collect();
+    let of = |times: fn(&LocalReadLatencies) -> [Duration; 2]| everywhere.iter().map(times).collect();
     row(
         "read, at the leader",
         asking.clone().map(|one| [one.read, one.predicted[1]]).collect(),

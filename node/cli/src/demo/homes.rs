@@ -10,18 +10,18 @@ use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
 
-use super::measure::{Sample, measure_node};
-use super::plan::{Plan, PlannedNode, PlannedSystem};
+use super::measure::{RegionLatency, measure_node};
+use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
 use super::report::milliseconds;
 
 /// Timeout for a keyspace to elect a leader in its home region.
-const PATIENCE: Duration = Duration::from_secs(60);
+const HOME_LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often to check for that leader.
-const POLL: Duration = Duration::from_millis(50);
-const ANSWER: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The latency of clients that write and read in their home region.
-pub(super) struct AtHome {
+pub(super) struct HomeLatency {
     region: String,
     keyspace: String,
     write: Duration,
@@ -29,7 +29,7 @@ pub(super) struct AtHome {
 }
 
 /// Returns the name of a region's keyspace, using only characters that are valid in host names.
-pub(super) fn keyspace_of(region: &str) -> String {
+pub(super) fn keyspace_name(region: &str) -> String {
     let letter = |letter: char| {
         if letter.is_ascii_alphanumeric() {
             letter.to_ascii_lowercase()
@@ -46,24 +46,24 @@ pub(super) fn keyspace_of(region: &str) -> String {
 }
 
 /// Creates a keyspace for each region, and measures clients in the region of its leader.
-pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) -> Result<Vec<AtHome>> {
+pub(super) async fn measure_regions(plan: &DemoPlan, system: &PlannedSystem, samples: usize) -> Result<Vec<HomeLatency>> {
     let mut found = Vec::new();
     for region in &plan.regions {
-        let name = keyspace_of(region);
-        let wish = KeyspaceRequest::Create {
+        let name = keyspace_name(region);
+        let request = KeyspaceRequest::Create {
             name: name.clone(),
             home: region.clone(),
             configuration: system.configuration.proposal().clone(),
             for_restore: false,
         };
-        let leader = create(plan, &name, region, &wish).await?;
+        let leader = create(plan, &name, region, &request).await?;
         // Clients reach the keyspace at its dedicated port.
         let there = PlannedNode {
             clients: leader.home,
             ..leader
         };
         let (write, read) = measure_node(&there, samples, || {}).await?;
-        found.push(AtHome {
+        found.push(HomeLatency {
             region: region.clone(),
             keyspace: name,
             write,
@@ -74,22 +74,22 @@ pub(super) async fn play(plan: &Plan, system: &PlannedSystem, samples: usize) ->
 }
 
 /// Creates a keyspace, waits for a leader in `region`, and returns that node.
-async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -> Result<PlannedNode> {
-    let json = serde_json::to_string(wish)?;
+async fn create(plan: &DemoPlan, name: &str, region: &str, request: &KeyspaceRequest) -> Result<PlannedNode> {
+    let json = serde_json::to_string(request)?;
     let started_at = Instant::now();
     let mut reason = "it has no leader yet".to_owned();
     let mut there = false;
     let endpoint = format!("127.0.0.1:{}", plan.nodes[0].http);
-    while started_at.elapsed() < PATIENCE {
+    while started_at.elapsed() < HOME_LEADER_TIMEOUT {
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = tokio::task::spawn_blocking(move || {
             if !there {
-                let (code, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), ANSWER)?;
+                let (code, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), REQUEST_TIMEOUT)?;
                 if code != 200 {
                     bail!(response);
                 }
             }
-            let shown = get(&endpoint, "/v1/keyspaces", ANSWER)?;
+            let shown = get(&endpoint, "/v1/keyspaces", REQUEST_TIMEOUT)?;
             serde_json::from_str::<Vec<KeyspaceStatus>>(&shown).map_err(anyhow::Error::from)
         });
         match asked.await? {
@@ -104,15 +104,15 @@ async fn create(plan: &Plan, name: &str, region: &str, wish: &KeyspaceRequest) -
             }
             Err(error) => reason = format!("{error:#}"),
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(anyhow!(
-        "the keyspace {name} has no leader in {region} after {PATIENCE:?}: {reason}"
+        "the keyspace {name} has no leader in {region} after {HOME_LEADER_TIMEOUT:?}: {reason}"
     ))
 }
 
 /// Formats the results side by side, followed by commands to try next.
-pub(super) fn report(plan: &Plan, shared: &[Sample], homes: &[AtHome], samples: usize) -> String {
+pub(super) fn report(plan: &DemoPlan, shared: &[RegionLatency], homes: &[HomeLatency], samples: usize) -> String {
     let mut table = Builder::default();
     table.push_record([
         "clients in",

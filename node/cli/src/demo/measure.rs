@@ -10,17 +10,17 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
-use super::plan::{Plan, PlannedNode, PlannedSystem};
+use super::plan::{DemoPlan, PlannedNode, PlannedSystem};
 
 /// The duration of the warm-up, which lets connections, caches and a newly elected leader settle.
-const WARM_UP: Duration = Duration::from_secs(1);
+const WARM_UP_DURATION: Duration = Duration::from_secs(1);
 /// Fast requests are repeated for at least this long, so that noise does not distort the median.
-const LEAST: Duration = Duration::from_secs(1);
+const MIN_MEASUREMENT_DURATION: Duration = Duration::from_secs(1);
 const VALUE_BYTES: usize = 256;
 
 /// The latency of one region's clients.
 #[derive(Clone, Debug)]
-pub(super) struct Sample {
+pub(super) struct RegionLatency {
     /// Whether the clients' node is the leader.
     pub(super) leads: bool,
     /// Median of the measured writes.
@@ -29,20 +29,20 @@ pub(super) struct Sample {
     pub(super) read: Duration,
     /// The predicted write and read latency, computed from the quorum system and the round-trip times. A read travels
     /// to the leader and back, and waits there for one round trip to a phase 2 quorum. A write may finish sooner
-    /// ([`Plan::write_cost`]).
+    /// ([`DemoPlan::write_cost`]).
     pub(super) predicted: [Duration; 2],
 }
 
 /// Measures all regions, concurrently or one after the other. `done` is called after each requested sample.
 pub(super) async fn measure(
-    plan: &Plan,
+    plan: &DemoPlan,
     system: &PlannedSystem,
     leader: &PlannedNode,
     samples: usize,
     done: impl Fn() + Clone + Send + 'static,
-) -> Result<Vec<Sample>> {
+) -> Result<Vec<RegionLatency>> {
     let commit = plan.commit_cost(system, leader);
-    let at_once = if plan.in_turn { 1 } else { plan.regions.len() };
+    let at_once = if plan.sequential { 1 } else { plan.regions.len() };
     let turns = Arc::new(Semaphore::new(at_once));
     let mut running = JoinSet::new();
     for (position, region) in plan.regions.iter().cloned().enumerate() {
@@ -58,7 +58,7 @@ pub(super) async fn measure(
             let (write, read) = measured.with_context(|| format!("node {} ({region})", node.node))?;
             anyhow::Ok((
                 position,
-                Sample {
+                RegionLatency {
                     leads,
                     write,
                     read,
@@ -82,21 +82,21 @@ pub(super) fn requests_per_region(samples: usize) -> usize {
 
 /// Returns the median write and read latency at `node`.
 pub(super) async fn measure_node(node: &PlannedNode, samples: usize, done: impl Fn()) -> Result<(Duration, Duration)> {
-    let (mut client, key) = (connect(node).await?, key_of(node));
+    let (mut client, key) = (connect(node).await?, demo_key(node));
     let started_at = Instant::now();
-    while started_at.elapsed() < WARM_UP {
+    while started_at.elapsed() < WARM_UP_DURATION {
         write(&mut client, &key).await?;
         read(&mut client, &key).await?;
     }
-    let mut writes = Times::of(samples);
-    while writes.are_few() {
-        if writes.take(write(&mut client, &key).await?) {
+    let mut writes = LatencySamples::new(samples);
+    while writes.needs_more() {
+        if writes.record(write(&mut client, &key).await?) {
             done();
         }
     }
-    let mut reads = Times::of(samples);
-    while reads.are_few() {
-        if reads.take(read(&mut client, &key).await?) {
+    let mut reads = LatencySamples::new(samples);
+    while reads.needs_more() {
+        if reads.record(read(&mut client, &key).await?) {
             done();
         }
     }
@@ -112,20 +112,20 @@ pub(super) async fn connect(node: &PlannedNode) -> Result<KvClient<Channel>> {
 }
 
 /// Returns the key that the clients of `node` read and write.
-pub(super) fn key_of(node: &PlannedNode) -> String {
+pub(super) fn demo_key(node: &PlannedNode) -> String {
     format!("demo/{}", node.region)
 }
 
 /// Collects request latencies until there are enough.
-struct Times {
+struct LatencySamples {
     list: Vec<Duration>,
     wanted: usize,
     started_at: Instant,
 }
 
-impl Times {
-    fn of(wanted: usize) -> Times {
-        Times {
+impl LatencySamples {
+    fn new(wanted: usize) -> LatencySamples {
+        LatencySamples {
             list: Vec::new(),
             wanted,
             started_at: Instant::now(),
@@ -133,13 +133,13 @@ impl Times {
     }
 
     /// Records a latency, and returns whether it was one of the requested samples.
-    fn take(&mut self, time: Duration) -> bool {
+    fn record(&mut self, time: Duration) -> bool {
         self.list.push(time);
         self.list.len() <= self.wanted
     }
 
-    fn are_few(&self) -> bool {
-        self.list.len() < self.wanted || self.started_at.elapsed() < LEAST
+    fn needs_more(&self) -> bool {
+        self.list.len() < self.wanted || self.started_at.elapsed() < MIN_MEASUREMENT_DURATION
     }
 }
 

@@ -34,17 +34,17 @@ use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::output::{exit_code, invalid_usage};
-use cluster::Cluster;
+use cluster::DemoCluster;
 use measure::{measure, requests_per_region};
-use plan::{Plan, PlannedNode, PlannedSystem};
-use prediction::Overhead;
-use report::{Measured, invitation, report};
+use plan::{DemoPlan, PlannedNode, PlannedSystem};
+use prediction::LocalOverhead;
+use report::{SystemMeasurement, usage_hints, report};
 
 /// How often the demo checks whether its nodes are still running.
-const WATCH: Duration = Duration::from_millis(500);
+const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The subdirectory for the baseline run, which has no network delay.
-const NEAR: &str = "without-distance";
+const BASELINE_DIR: &str = "without-distance";
 
 /// Starts a multi-region cluster on this machine
 ///
@@ -112,29 +112,29 @@ pub struct Args {
 
 /// Runs the demo until it finishes or receives a signal to stop.
 pub fn run(args: &Args) -> ExitCode {
-    let (plan, folder) = match prepare(args) {
+    let (plan, directory) = match prepare(args) {
         Ok(prepared) => prepared,
         Err(error) => return invalid_usage("demo", error),
     };
     let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime");
-    let result = runtime.and_then(|runtime| runtime.block_on(until_told(play(args, &plan, folder.path()))));
+    let result = runtime.and_then(|runtime| runtime.block_on(run_until_signal(run_demo(args, &plan, directory.path()))));
     // Remove the directory last, after every process that writes to it has stopped.
-    folder.close();
+    directory.close();
     exit_code("demo", result)
 }
 
-fn prepare(args: &Args) -> Result<(Plan, Folder)> {
-    let plan = Plan::new(args)?;
-    let folder = Folder::open(args)?;
-    plan.certify(&folder.path().join("certs"))?;
+fn prepare(args: &Args) -> Result<(DemoPlan, DemoDirectory)> {
+    let plan = DemoPlan::new(args)?;
+    let directory = DemoDirectory::open(args)?;
+    plan.issue_certificates(&directory.path().join("certs"))?;
     if args.planned {
-        plan.certify(&folder.path().join(NEAR).join("certs"))?;
+        plan.issue_certificates(&directory.path().join(BASELINE_DIR).join("certs"))?;
     }
-    Ok((plan, folder))
+    Ok((plan, directory))
 }
 
 /// Runs `work` until it finishes or Ctrl-C or SIGTERM arrives. Dropping `work` stops the nodes that it has started.
-async fn until_told(work: impl Future<Output = Result<()>>) -> Result<()> {
+async fn run_until_signal(work: impl Future<Output = Result<()>>) -> Result<()> {
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for signals")?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for signals")?;
     tokio::select! {
@@ -144,7 +144,7 @@ async fn until_told(work: impl Future<Output = Result<()>>) -> Result<()> {
     }
 }
 
-async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<()> {
+async fn run_demo(args: &Args, plan: &DemoPlan, dir: &Path) -> Result<()> {
     let samples = usize::from(args.samples);
     let mut measured = Vec::new();
     let mut overheads = Vec::new();
@@ -153,13 +153,13 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<()> {
         // Run one cluster at a time: the clusters use the same ports, and would compete for the CPU.
         drop(last.take());
         if args.planned {
-            let near = plan.without_distance();
-            let (_cluster, _leader, figures) = play_system(&near, system, &dir.join(NEAR), samples).await?;
-            overheads.push(Overhead::new(&figures));
+            let near = plan.without_delay();
+            let (_cluster, _leader, figures) = measure_system(&near, system, &dir.join(BASELINE_DIR), samples).await?;
+            overheads.push(LocalOverhead::new(&figures));
         }
-        let (cluster, leader, figures) = play_system(plan, system, dir, samples).await?;
+        let (cluster, leader, figures) = measure_system(plan, system, dir, samples).await?;
         last = Some((cluster, leader.clone()));
-        measured.push(Measured {
+        measured.push(SystemMeasurement {
             system: system.text.clone(),
             leader,
             samples: figures,
@@ -171,11 +171,11 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<()> {
     }
     if let (true, [shared], [system]) = (args.homes, &measured[..], &plan.systems[..]) {
         // Measure the home keyspaces while `default` has local reads, which must not slow them down.
-        everywhere::switch(&shared.leader, true).await?;
-        let homes = homes::play(plan, system, samples).await?;
+        everywhere::set_local_reads(&shared.leader, true).await?;
+        let homes = homes::measure_regions(plan, system, samples).await?;
         println!("{}", homes::report(plan, &shared.samples, &homes, samples));
-        let figures = everywhere::play(plan, system, &shared.leader, samples).await?;
-        everywhere::switch(&shared.leader, false).await?;
+        let figures = everywhere::measure_regions(plan, system, &shared.leader, samples).await?;
+        everywhere::set_local_reads(&shared.leader, false).await?;
         println!("{}", everywhere::report(plan, shared, &figures));
     } else {
         println!("{}", report(plan, &measured, samples));
@@ -183,15 +183,15 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<()> {
     let Some((mut cluster, leader)) = last.filter(|_| !args.once) else {
         return Ok(());
     };
-    println!("{}", invitation(plan, &leader));
+    println!("{}", usage_hints(plan, &leader));
     println!("Settings, logs and data: {}", dir.display());
     while !base::output::is_stdout_closed() {
-        tokio::time::sleep(WATCH).await;
+        tokio::time::sleep(LIVENESS_CHECK_INTERVAL).await;
         // Users may kill a node of the demo to see that the others continue.
-        for sentence in cluster.bury() {
+        for sentence in cluster.reap_exited() {
             println!("{sentence}");
         }
-        if cluster.is_extinct() {
+        if cluster.is_empty() {
             bail!("all nodes have exited");
         }
     }
@@ -199,17 +199,17 @@ async fn play(args: &Args, plan: &Plan, dir: &Path) -> Result<()> {
 }
 
 /// Starts the nodes with one quorum system, waits for a leader, and measures latency.
-async fn play_system(
-    plan: &Plan,
+async fn measure_system(
+    plan: &DemoPlan,
     system: &PlannedSystem,
     dir: &Path,
     samples: usize,
-) -> Result<(Cluster, PlannedNode, Vec<measure::Sample>)> {
+) -> Result<(DemoCluster, PlannedNode, Vec<measure::RegionLatency>)> {
     let progress = progress(plan.regions.len() * requests_per_region(samples));
     progress.set_message(format!("{}: starting {} nodes", system.text, plan.nodes.len()));
-    let mut cluster = Cluster::start(plan, system, dir)?;
+    let mut cluster = DemoCluster::start(plan, system, dir)?;
     progress.set_message(format!("{}: waiting for a leader", system.text));
-    let leader = cluster.leader().await?;
+    let leader = cluster.wait_for_leader().await?;
     let leader = plan.nodes.iter().find(|node| node.node == leader).cloned();
     let leader = leader.context("the nodes follow a leader that is not among them")?;
     progress.set_message(format!(
@@ -220,7 +220,7 @@ async fn play_system(
     let figures = measure(plan, system, &leader, samples, move || bar.inc(1)).await;
     progress.finish_and_clear();
     // If a node has exited, its log explains a failed request better than the request's error does.
-    cluster.check()?;
+    cluster.check_running()?;
     Ok((cluster, leader, figures?))
 }
 
@@ -233,12 +233,12 @@ fn progress(requests: usize) -> ProgressBar {
 }
 
 /// The directory that holds all files of the demo.
-enum Folder {
+enum DemoDirectory {
     Given(PathBuf),
     Temporary { dir: TempDir, keep: bool },
 }
 
-impl Folder {
+impl DemoDirectory {
     fn open(args: &Args) -> Result<Self> {
         let Some(path) = &args.dir else {
             let dir = tempfile::Builder::new().prefix("synod-demo-").tempdir();
@@ -263,20 +263,20 @@ impl Folder {
 
     fn path(&self) -> &Path {
         match self {
-            Folder::Given(path) => path,
-            Folder::Temporary { dir, .. } => dir.path(),
+            DemoDirectory::Given(path) => path,
+            DemoDirectory::Temporary { dir, .. } => dir.path(),
         }
     }
 
     /// Removes a temporary directory, or prints its path if `--keep` was given.
     fn close(self) {
         match self {
-            Folder::Temporary { dir, keep: false } => {
+            DemoDirectory::Temporary { dir, keep: false } => {
                 // Ignore errors: the system cleans up temporary directories eventually.
                 let _ = dir.close();
             }
-            Folder::Temporary { dir, keep: true } => eprintln!("Kept {}", dir.keep().display()),
-            Folder::Given(_) => {}
+            DemoDirectory::Temporary { dir, keep: true } => eprintln!("Kept {}", dir.keep().display()),
+            DemoDirectory::Given(_) => {}
         }
     }
 }

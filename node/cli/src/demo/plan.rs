@@ -17,10 +17,10 @@ use relay::rtt::RttTable;
 use transport::Identity;
 
 use super::Args;
-use crate::certs::Authority;
+use crate::certs::CertificateAuthority;
 
 /// The demo cluster's name, in settings and certificates.
-pub(super) const CLUSTER: &str = "demo";
+pub(super) const CLUSTER_NAME: &str = "demo";
 /// Maximum number of nodes.
 const MAX_NODES: usize = 25;
 /// The number of ports that each node reserves, counted from `--base-port`.
@@ -28,7 +28,7 @@ const PORTS_PER_NODE: u16 = 10;
 
 /// The validated nodes, round-trip times and quorum systems of a demo.
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
+pub(super) struct DemoPlan {
     /// Regions in the given order; the leader should be in the first.
     pub(super) regions: Vec<String>,
     /// All nodes, region by region.
@@ -36,9 +36,9 @@ pub(super) struct Plan {
     /// The round-trip times between regions, or `None` with `--no-wan`.
     pub(super) table: Option<RttTable>,
     /// Whether the relay runs without delay.
-    pub(super) side_by_side: bool,
+    pub(super) zero_delay: bool,
     /// Whether regions are measured one after the other, so that their clients do not compete for the CPU.
-    pub(super) in_turn: bool,
+    pub(super) sequential: bool,
     /// The quorum systems to measure, in order. The cluster keeps running with the last one.
     pub(super) systems: Vec<PlannedSystem>,
 }
@@ -68,7 +68,7 @@ pub(super) struct PlannedSystem {
     pub(super) leader: NodeId,
 }
 
-impl Plan {
+impl DemoPlan {
     /// Validates the arguments and builds the plan.
     pub(super) fn new(args: &Args) -> Result<Self> {
         let regions: Vec<String> = args.regions.iter().map(|region| region.trim().to_owned()).collect();
@@ -95,7 +95,7 @@ impl Plan {
         }
         let ports = match args.base_port {
             Some(base) => fixed_ports(base, total)?,
-            None => free_row(total)
+            None => consecutive_free_ports(total)
                 .map_or_else(|| free_ports(total), Ok)
                 .context("cannot find free ports on 127.0.0.1")?,
         };
@@ -104,7 +104,7 @@ impl Plan {
             for number in 1..=*count {
                 let node = NodeId(nodes.len() as u64 + 1);
                 let [peers, clients, http, home] = ports[nodes.len()];
-                Identity::new(CLUSTER, node, region)?;
+                Identity::new(CLUSTER_NAME, node, region)?;
                 let name = if *count == 1 {
                     region.clone()
                 } else {
@@ -124,8 +124,8 @@ impl Plan {
         let mut plan = Self {
             regions,
             nodes,
-            side_by_side: false,
-            in_turn: args.planned || table.is_none(),
+            zero_delay: false,
+            sequential: args.planned || table.is_none(),
             table,
             systems: Vec::new(),
         };
@@ -178,9 +178,9 @@ impl Plan {
     }
 
     /// Returns this plan without network delay between its nodes.
-    pub(super) fn without_distance(&self) -> Self {
+    pub(super) fn without_delay(&self) -> Self {
         Self {
-            side_by_side: true,
+            zero_delay: true,
             ..self.clone()
         }
     }
@@ -202,11 +202,11 @@ impl Plan {
     }
 
     /// Issues every node's certificate into `dir`.
-    pub(super) fn certify(&self, dir: &std::path::Path) -> Result<()> {
-        let authority = Authority::create(CLUSTER, 30)?;
+    pub(super) fn issue_certificates(&self, dir: &std::path::Path) -> Result<()> {
+        let authority = CertificateAuthority::create(CLUSTER_NAME, 30)?;
         authority.write(dir, false)?;
         for node in &self.nodes {
-            let identity = Identity::new(CLUSTER, node.node, &node.region)?;
+            let identity = Identity::new(CLUSTER_NAME, node.node, &node.region)?;
             authority.issue(&identity, &[], 30)?.write(dir, &identity, false)?;
         }
         Ok(())
@@ -216,7 +216,7 @@ impl Plan {
     /// region.
     pub(super) fn round_trip(&self, from: &PlannedNode, to: &PlannedNode) -> Duration {
         match &self.table {
-            Some(table) if from.node != to.node && !self.side_by_side => table
+            Some(table) if from.node != to.node && !self.zero_delay => table
                 .round_trip(&from.region, &to.region)
                 .expect("the plan has checked every region"),
             _ => Duration::ZERO,
@@ -345,7 +345,7 @@ fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>> {
 
 /// Finds consecutive free ports, laid out as with `--base-port`, so that a command that is given one node's port finds
 /// the others. The ports lie below the system's ephemeral range.
-fn free_row(nodes: usize) -> Option<Vec<[u16; 4]>> {
+fn consecutive_free_ports(nodes: usize) -> Option<Vec<[u16; 4]>> {
     const BASES: std::ops::Range<u64> = 1_500..3_000;
     let draw = || RandomState::new().build_hasher().finish();
     (0..20).find_map(|_| {
@@ -392,8 +392,8 @@ mod tests {
         args: Args,
     }
 
-    fn plan(line: &[&str]) -> Result<Plan> {
-        Plan::new(
+    fn plan(line: &[&str]) -> Result<DemoPlan> {
+        DemoPlan::new(
             &Cli::try_parse_from([&["demo"], line].concat())
                 .expect("a good command line")
                 .args,
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn the_planner_s_systems_are_led_from_where_it_says() {
+    fn planned_systems_use_the_planned_leader() {
         let plan = plan(&["--planned"]).expect("good");
         let systems: Vec<(&str, u64)> = plan.systems.iter().map(|it| (&*it.text, it.leader.0)).collect();
         assert_eq!(systems[..2], [("majority", 1), ("majority", 3)]);
@@ -450,11 +450,11 @@ mod tests {
     }
 
     #[test]
-    fn faults_are_found_before_anything_starts() {
+    fn invalid_arguments_are_rejected_before_anything_starts() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("binds");
         let base = taken.local_addr().expect("bound").port().min(65_000).to_string();
-        let folder = tempfile::tempdir().expect("a folder");
-        let table = folder.path().join("none.csv").display().to_string();
+        let directory = tempfile::tempdir().expect("a folder");
+        let table = directory.path().join("none.csv").display().to_string();
         for (line, expected) in [
             (&["--regions", "us-east-1,mars-1"][..], "there is no region \"mars-1\""),
             (

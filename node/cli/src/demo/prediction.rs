@@ -5,25 +5,25 @@ use std::time::Duration;
 
 use tabled::{builder::Builder, settings::Style};
 
-use super::measure::Sample;
-use super::plan::Plan;
-use super::report::{Measured, cell, milliseconds};
+use super::measure::RegionLatency;
+use super::plan::DemoPlan;
+use super::report::{SystemMeasurement, cell, milliseconds};
 
 /// A measurement matches its prediction if it differs by at most this much, or by at most 5 %.
-const CLOSE: Duration = Duration::from_millis(1);
+const PREDICTION_TOLERANCE: Duration = Duration::from_millis(1);
 
 /// The latency of the same nodes without network delay, which is the time spent on CPU and disk.
 #[derive(Copy, Clone, Debug)]
-pub(super) struct Overhead {
+pub(super) struct LocalOverhead {
     /// The write and read overhead at the leader.
     leader: [Duration; 2],
     /// The write and read overhead at any other node.
     others: [Duration; 2],
 }
 
-impl Overhead {
+impl LocalOverhead {
     /// Computes the overhead from measurements without network delay.
-    pub(super) fn new(samples: &[Sample]) -> Self {
+    pub(super) fn new(samples: &[RegionLatency]) -> Self {
         let of = |leads: bool| {
             let sample = samples.iter().find(|sample| sample.leads == leads);
             sample.map(|sample| [sample.write, sample.read])
@@ -36,7 +36,7 @@ impl Overhead {
     }
 
     /// Returns the predicted write and read latency, including this overhead.
-    fn with_distance(self, sample: &Sample) -> [Duration; 2] {
+    fn predict(self, sample: &RegionLatency) -> [Duration; 2] {
         let overhead = if sample.leads { self.leader } else { self.others };
         let [write, read] = sample.predicted;
         [write + overhead[0], read + overhead[1]]
@@ -44,7 +44,7 @@ impl Overhead {
 }
 
 /// Formats a table with one row per quorum system and one column per client region.
-pub(super) fn table(plan: &Plan, measured: &[Measured], overheads: &[Overhead], samples: usize) -> String {
+pub(super) fn table(plan: &DemoPlan, measured: &[SystemMeasurement], overheads: &[LocalOverhead], samples: usize) -> String {
     let mut table = Builder::default();
     let clients = plan.regions.iter().map(|region| format!("clients in\n{region}"));
     table.push_record(
@@ -63,7 +63,7 @@ pub(super) fn table(plan: &Plan, measured: &[Measured], overheads: &[Overhead], 
             format!("{write}, {read}"),
         ];
         for (region, sample) in plan.regions.iter().zip(&one.samples) {
-            let predicted = overhead.with_distance(sample);
+            let predicted = overhead.predict(sample);
             let pairs = [
                 ("write", sample.write, predicted[0]),
                 ("read", sample.read, predicted[1]),
@@ -100,7 +100,7 @@ pub(super) fn table(plan: &Plan, measured: &[Measured], overheads: &[Overhead], 
 }
 
 fn is_close(measured: Duration, predicted: Duration) -> bool {
-    measured.abs_diff(predicted) <= CLOSE.max(predicted / 20)
+    measured.abs_diff(predicted) <= PREDICTION_TOLERANCE.max(predicted / 20)
 }
 
 #[cfg(test)]
@@ -124,18 +124,18 @@ mod tests {
         }
     }
     #[test]
-    fn processors_and_disks_are_counted_where_the_request_goes() {
+    fn overhead_is_that_of_the_node_that_gets_the_request() {
         let ms = Duration::from_millis;
-        let sample = |leads, write, read, predicted| Sample {
+        let sample = |leads, write, read, predicted| RegionLatency {
             leads,
             write: ms(write),
             read: ms(read),
             predicted: [ms(predicted); 2],
         };
-        let overhead = Overhead::new(&[sample(true, 2, 1, 0), sample(false, 4, 3, 0)]);
-        assert_eq!(overhead.with_distance(&sample(true, 0, 0, 70)), [ms(72), ms(71)]);
-        assert_eq!(overhead.with_distance(&sample(false, 0, 0, 140)), [ms(144), ms(143)]);
-        let alone = Overhead::new(&[sample(true, 2, 1, 0)]);
-        assert_eq!(alone.with_distance(&sample(false, 0, 0, 70)), [ms(72), ms(71)]);
+        let overhead = LocalOverhead::new(&[sample(true, 2, 1, 0), sample(false, 4, 3, 0)]);
+        assert_eq!(overhead.predict(&sample(true, 0, 0, 70)), [ms(72), ms(71)]);
+        assert_eq!(overhead.predict(&sample(false, 0, 0, 140)), [ms(144), ms(143)]);
+        let alone = LocalOverhead::new(&[sample(true, 2, 1, 0)]);
+        assert_eq!(alone.predict(&sample(false, 0, 0, 70)), [ms(72), ms(71)]);
     }
 }

@@ -8,20 +8,20 @@ use tabled::{
 };
 
 use super::{
-    measure::Sample,
-    plan::{Plan, PlannedNode},
+    measure::RegionLatency,
+    plan::{DemoPlan, PlannedNode},
 };
 
 /// The measurements for one quorum system.
 #[derive(Debug)]
-pub(super) struct Measured {
+pub(super) struct SystemMeasurement {
     pub(super) system: String,
     pub(super) leader: PlannedNode,
-    pub(super) samples: Vec<Sample>,
+    pub(super) samples: Vec<RegionLatency>,
 }
 
 /// Formats a table of all quorum systems side by side, followed by a summary.
-pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> String {
+pub(super) fn report(plan: &DemoPlan, measured: &[SystemMeasurement], samples: usize) -> String {
     let mut builder = Builder::default();
     let mut header = vec!["clients in".to_owned()];
     for one in measured {
@@ -70,7 +70,7 @@ pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> Stri
         }
     }
     if let [before, after] = measured {
-        let (slow, fast) = (home(before), home(after));
+        let (slow, fast) = (leader_write_latency(before), leader_write_latency(after));
         if let Some((slow, fast)) = slow.zip(fast)
             && fast < slow
         {
@@ -90,7 +90,7 @@ pub(super) fn report(plan: &Plan, measured: &[Measured], samples: usize) -> Stri
 }
 
 /// Returns the write latency in the leader's region.
-fn home(measured: &Measured) -> Option<Duration> {
+fn leader_write_latency(measured: &SystemMeasurement) -> Option<Duration> {
     measured
         .samples
         .iter()
@@ -108,7 +108,7 @@ pub(super) fn milliseconds(time: Duration) -> String {
 }
 
 /// Returns commands that the user can try against the running cluster.
-pub(super) fn invitation(plan: &Plan, leader: &PlannedNode) -> String {
+pub(super) fn usage_hints(plan: &DemoPlan, leader: &PlannedNode) -> String {
     let mut text = String::from("The cluster stays up until Ctrl-C. Try, from the point of view of each region:\n");
     for region in &plan.regions {
         let node = plan.nearest(region, leader);

@@ -10,10 +10,10 @@ use server::keyspaces::KeyspaceRoster;
 use settings::keyspace::{KEYSPACES_DIR, KeyspaceRecord};
 use storage::{InspectError, Inspection, InspectionProgress, DiskHealth};
 
-use super::{faults, word};
+use super::{faults, verdict_name};
 
 /// The result of checking one keyspace.
-pub(super) struct Checked {
+pub(super) struct KeyspaceReport {
     number: u64,
     /// The name from the keyspace's record, if the record is readable.
     name: Option<String>,
@@ -27,14 +27,14 @@ pub(super) fn check(
     data_dir: &Path,
     node: Option<NodeId>,
     looked: &mut dyn FnMut(InspectionProgress),
-) -> Result<Vec<Checked>, InspectError> {
+) -> Result<Vec<KeyspaceReport>, InspectError> {
     let mut all = Vec::new();
     let enrolled = KeyspaceRoster::numbers_in(data_dir);
-    for number in &numbers(data_dir)? | &enrolled {
+    for number in &keyspace_numbers(data_dir)? | &enrolled {
         let (record, dir) = (KeyspaceRecord::find(data_dir, number), KeyspaceRecord::dir(data_dir, number));
         let (verdict, faults) = match Inspection::of(&dir, looked) {
             // A missing record is not an error: the node recreates it from an intact directory.
-            Ok(inspection) => judge(&inspection, node),
+            Ok(inspection) => evaluate(&inspection, node),
             Err(InspectError::Missing { .. } | InspectError::HalfMade { .. }) => {
                 if !enrolled.contains(&number) && !dir.with_extension("toml").exists() {
                     // The node never started this keyspace.
@@ -45,7 +45,7 @@ pub(super) fn check(
             }
             Err(error) => return Err(error),
         };
-        all.push(Checked {
+        all.push(KeyspaceReport {
             number,
             name: record.map(|record| record.name().to_owned()),
             dir,
@@ -56,7 +56,7 @@ pub(super) fn check(
     Ok(all)
 }
 
-fn judge(inspection: &Inspection, node: Option<NodeId>) -> (DiskHealth, Vec<String>) {
+fn evaluate(inspection: &Inspection, node: Option<NodeId>) -> (DiskHealth, Vec<String>) {
     let owner = inspection.journal.identity.as_ref().map(|identity| identity.node);
     match owner.zip(node) {
         Some((owner, node)) if owner != node => {
@@ -67,13 +67,13 @@ fn judge(inspection: &Inspection, node: Option<NodeId>) -> (DiskHealth, Vec<Stri
 }
 
 /// Returns the keyspace numbers that appear in the names of directories and records.
-fn numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
+fn keyspace_numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
     let path = data_dir.join(KEYSPACES_DIR);
     match std::fs::read_dir(&path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
         Ok(entries) => {
             let names = entries.iter().filter_map(|entry| entry.file_name().into_string().ok());
-            let numbers = names.filter_map(|name| name.trim_end_matches(".toml").parse().ok());
-            Ok(numbers.collect())
+            let keyspace_numbers = names.filter_map(|name| name.trim_end_matches(".toml").parse().ok());
+            Ok(keyspace_numbers.collect())
         }
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(BTreeSet::new()),
         Err(error) => Err(InspectError::Unreadable {
@@ -83,7 +83,7 @@ fn numbers(data_dir: &Path) -> Result<BTreeSet<u64>, InspectError> {
     }
 }
 
-impl Checked {
+impl KeyspaceReport {
     /// Returns the keyspace's name, or its number if the name is unknown.
     pub(super) fn title(&self) -> String {
         self.name.clone().unwrap_or_else(|| format!("number {}", self.number))
@@ -101,7 +101,7 @@ impl Checked {
     }
 
     /// Returns the next step, or `None` if the keyspace is healthy.
-    pub(super) fn next(&self, node: Option<NodeId>) -> Option<String> {
+    pub(super) fn next_step(&self, node: Option<NodeId>) -> Option<String> {
         let (title, dir) = (self.title(), self.dir.display());
         match self.verdict {
             DiskHealth::Healthy => None,
@@ -123,9 +123,9 @@ impl Checked {
             "number": self.number,
             "name": self.name,
             "dir": self.dir.display().to_string(),
-            "verdict": word(self.verdict),
+            "verdict": verdict_name(self.verdict),
             "faults": self.faults,
-            "next": self.next(node),
+            "next": self.next_step(node),
         })
     }
 }

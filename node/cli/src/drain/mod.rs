@@ -27,15 +27,15 @@ use storage::machine::PermitKind;
 
 use super::environment::environment;
 use super::output::exit_code;
-use leave::Departure;
-use shutdown::ShutdownWatch;
+use leave::DrainingNode;
+use shutdown::ShutdownDetector;
 use supervisor::Supervisor;
 
 /// The default address of the admin port.
-const USUAL: &str = "127.0.0.1:7480";
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:7480";
 
 /// Extra time to wait for a response, on top of the node's own timeout.
-const GRACE: Duration = Duration::from_secs(5);
+const RESPONSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Moves a node's clients to other nodes before it is stopped
 ///
@@ -95,21 +95,21 @@ fn parse_single_endpoint(text: &str) -> Result<String> {
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
     arguments.trust.install();
-    exit_code("drain", depart(arguments).map(|message| println!("{message}")))
+    exit_code("drain", prepare_stop(arguments).map(|message| println!("{message}")))
 }
 
-fn depart(arguments: &Arguments) -> Result<&'static str> {
-    let settings = arguments.settings.as_deref().and_then(of_node);
-    let (endpoint, operator) = whom(arguments, settings.as_ref());
-    let departure = Departure {
+fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
+    let settings = arguments.settings.as_deref().and_then(load_settings);
+    let (endpoint, operator) = resolve_target(arguments, settings.as_ref());
+    let departure = DrainingNode {
         endpoint: &endpoint,
         operator: &operator,
         started_at: Instant::now(),
-        longest: arguments.wait.unwrap_or_default(),
+        max_wait: arguments.wait.unwrap_or_default(),
         granted_until: Instant::now().into(),
     };
     if arguments.force {
-        departure.record_forced_leave();
+        departure.record_forced_permit();
         // The last nodes of a cluster cannot transfer leadership, and must stop regardless.
         if let Err(reason) = drain(arguments, &endpoint, &operator) {
             eprintln!("synod drain: {reason:#}");
@@ -121,10 +121,10 @@ fn depart(arguments: &Arguments) -> Result<&'static str> {
     if arguments.wait.is_none() {
         return drain(arguments, &endpoint, &operator);
     }
-    let mut watch = ShutdownWatch::new(Supervisor::detect(), arguments.cluster_stop_after);
-    let has_leave = departure.wait_for(PermitKind::Granted, &mut watch);
+    let mut watch = ShutdownDetector::new(Supervisor::detect(), arguments.cluster_stop_after);
+    let has_permit = departure.wait_for(PermitKind::Granted, &mut watch);
     let drained = drain(arguments, &endpoint, &operator);
-    if has_leave {
+    if has_permit {
         // V5: check again, because other nodes may have failed during the drain.
         departure.wait_for(PermitKind::Taken, &mut watch);
     }
@@ -133,13 +133,13 @@ fn depart(arguments: &Arguments) -> Result<&'static str> {
 
 fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> Result<&'static str> {
     let millis = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-    let wish = DrainRequest {
+    let request = DrainRequest {
         linger_ms: millis(arguments.linger),
         timeout_ms: millis(arguments.timeout),
     };
-    let json = serde_json::to_string(&wish)?;
-    let patience = arguments.timeout + GRACE;
-    let (code, body) = post(endpoint, "/v1/drain", &json, operator, patience)?;
+    let json = serde_json::to_string(&request)?;
+    let timeout = arguments.timeout + RESPONSE_GRACE_PERIOD;
+    let (code, body) = post(endpoint, "/v1/drain", &json, operator, timeout)?;
     if code != 200 {
         bail!("{endpoint}: HTTP status {code}: {}", body.trim());
     }
@@ -158,7 +158,7 @@ fn drain(arguments: &Arguments, endpoint: &str, operator: &AdminCredentials) -> 
 }
 
 /// Loads the node's settings. Errors are only printed, because a node with invalid settings must be stoppable too.
-fn of_node(file: &Path) -> Option<Settings> {
+fn load_settings(file: &Path) -> Option<Settings> {
     let layers = SettingsLayers::new().with_file(file).map_err(anyhow::Error::from);
     let settings = layers.and_then(|layers| {
         let layers = layers.with_environment(environment());
@@ -170,9 +170,9 @@ fn of_node(file: &Path) -> Option<Settings> {
 }
 
 /// Returns the endpoint and the admin credentials, from the arguments or else from the node's settings.
-fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, AdminCredentials) {
+fn resolve_target(arguments: &Arguments, settings: Option<&Settings>) -> (String, AdminCredentials) {
     let endpoint = arguments.endpoint.clone();
-    let endpoint = endpoint.or_else(|| settings.map(|settings| here(settings.listen.http).to_string()));
+    let endpoint = endpoint.or_else(|| settings.map(|settings| local_address(settings.listen.http).to_string()));
     let mut operator = arguments.operator.clone();
     if let Some(settings) = settings {
         // The environment variable may name a file that only root can read. The settings then have the path of the
@@ -187,11 +187,11 @@ fn whom(arguments: &Arguments, settings: Option<&Settings>) -> (String, AdminCre
             key: settings.certificates.key.clone(),
         });
     }
-    (endpoint.unwrap_or_else(|| USUAL.to_owned()), operator)
+    (endpoint.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned()), operator)
 }
 
 /// Returns the address at which this machine can connect to a listener.
-fn here(listen: SocketAddr) -> SocketAddr {
+fn local_address(listen: SocketAddr) -> SocketAddr {
     let address = match listen.ip() {
         IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(address) if address.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
@@ -207,30 +207,30 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct Line {
+    struct TestCli {
         #[command(flatten)]
         arguments: Arguments,
     }
 
-    fn asked(line: &[&str], settings: Option<&Settings>) -> (String, AdminCredentials) {
-        let line = Line::try_parse_from([&["drain"][..], line].concat()).expect("a good command line");
-        whom(&line.arguments, settings)
+    fn resolve(line: &[&str], settings: Option<&Settings>) -> (String, AdminCredentials) {
+        let line = TestCli::try_parse_from([&["drain"][..], line].concat()).expect("a good command line");
+        resolve_target(&line.arguments, settings)
     }
 
     #[test]
     fn a_node_is_found_by_its_settings_unless_an_endpoint_is_named() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (file, token) = (folder.path().join("synod.toml"), folder.path().join("token"));
+        let directory = tempfile::tempdir().expect("a folder");
+        let (file, token) = (directory.path().join("synod.toml"), directory.path().join("token"));
         let text = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
             listen = { http = \"0.0.0.0:9480\" }\noperators = { token_file = \"token\" }\n\
             certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\
             member = [{ node = 1, name = \"a\", region = \"r\", address = \"127.0.0.1:7401\" }]\n";
         std::fs::write(&file, text).expect("written");
-        assert!(of_node(&file).is_none(), "there is no token");
-        assert_eq!(asked(&[], None).0, USUAL);
+        assert!(load_settings(&file).is_none(), "there is no token");
+        assert_eq!(resolve(&[], None).0, DEFAULT_ENDPOINT);
         std::fs::write(&token, "0123456789abcdef").expect("written");
-        let settings = of_node(&file).expect("valid settings");
-        let (endpoint, operator) = asked(&[], Some(&settings));
+        let settings = load_settings(&file).expect("valid settings");
+        let (endpoint, operator) = resolve(&[], Some(&settings));
         assert_eq!(
             (endpoint.as_str(), operator.token_file),
             ("127.0.0.1:9480", Some(token))
@@ -238,9 +238,9 @@ mod tests {
         let shown = operator.shown.expect("the node has a certificate");
         assert_eq!(
             (shown.certificate, shown.key),
-            (folder.path().join("c"), folder.path().join("k"))
+            (directory.path().join("c"), directory.path().join("k"))
         );
-        let (endpoint, operator) = asked(&["--endpoints", "db:1", "--token-file", "mine"], Some(&settings));
+        let (endpoint, operator) = resolve(&["--endpoints", "db:1", "--token-file", "mine"], Some(&settings));
         assert_eq!((endpoint.as_str(), operator.token_file), ("db:1", Some("mine".into())));
     }
 
@@ -252,7 +252,7 @@ mod tests {
             ("10.1.0.1:7480", "10.1.0.1:7480"),
         ] {
             let listen: SocketAddr = listen.parse().expect("an address");
-            assert_eq!(here(listen).to_string(), reached);
+            assert_eq!(local_address(listen).to_string(), reached);
         }
     }
 }

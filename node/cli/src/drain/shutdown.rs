@@ -13,8 +13,8 @@ use client::survey::live::ClusterStatus;
 use server::http::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use status::{MemberStatus, NodeStatus};
 
-use super::GRACE;
-use super::leave::Departure;
+use super::RESPONSE_GRACE_PERIOD;
+use super::leave::DrainingNode;
 use super::supervisor::{Supervisor, resolves};
 
 /// How often DNS and the other nodes are checked.
@@ -56,9 +56,9 @@ pub(super) enum AnnounceError {
 }
 
 /// Sets the stop intent of the draining node.
-pub(super) fn announce(node: &Departure<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
+pub(super) fn announce(node: &DrainingNode<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
     let json = serde_json::json!(intent).to_string();
-    match post(node.endpoint, INTENT_PATH, &json, node.operator, GRACE).map_err(AnnounceError::Unreachable)? {
+    match post(node.endpoint, INTENT_PATH, &json, node.operator, RESPONSE_GRACE_PERIOD).map_err(AnnounceError::Unreachable)? {
         (200, _) => Ok(()),
         (404, _) => Err(AnnounceError::Unsupported),
         (code, body) => Err(AnnounceError::Refused {
@@ -69,12 +69,12 @@ pub(super) fn announce(node: &Departure<'_>, intent: StopIntent) -> Result<(), A
 }
 
 /// Returns a node's stop intent, or `None` if the node does not respond or is too old to have one.
-fn intent_of(endpoint: &str) -> Option<StopIntent> {
+fn fetch_intent(endpoint: &str) -> Option<StopIntent> {
     serde_json::from_str(&get(endpoint, INTENT_PATH, PEER_TIMEOUT).ok()?).ok()
 }
 
 /// Watches for signs of a cluster shutdown while a node waits for a permit.
-pub(super) struct ShutdownWatch {
+pub(super) struct ShutdownDetector {
     supervisor: Supervisor,
     /// How long all running nodes must have been waiting. A node that only restarts is back sooner than this.
     delay: Duration,
@@ -85,9 +85,9 @@ pub(super) struct ShutdownWatch {
     all_stopping_since: Option<Instant>,
 }
 
-impl ShutdownWatch {
-    pub(super) fn new(supervisor: Supervisor, delay: Duration) -> ShutdownWatch {
-        ShutdownWatch {
+impl ShutdownDetector {
+    pub(super) fn new(supervisor: Supervisor, delay: Duration) -> ShutdownDetector {
+        ShutdownDetector {
             supervisor,
             delay,
             next_check: Instant::now(),
@@ -98,12 +98,12 @@ impl ShutdownWatch {
     }
 
     /// Returns the reason to stop waiting, if there is one. Called after each rejected request for a permit.
-    pub(super) fn check(&mut self, node: &Departure<'_>) -> Option<ShutdownCause> {
+    pub(super) fn check(&mut self, node: &DrainingNode<'_>) -> Option<ShutdownCause> {
         if Instant::now() < self.next_check {
             return None;
         }
         self.next_check = Instant::now() + CHECK_INTERVAL;
-        if intent_of(node.endpoint) == Some(StopIntent::Force) {
+        if fetch_intent(node.endpoint) == Some(StopIntent::Force) {
             return Some(ShutdownCause::Forced);
         }
         if self.supervisor == Supervisor::Other {
@@ -121,7 +121,7 @@ impl ShutdownWatch {
         let mut live = ClusterStatus::from_statuses(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
         live.discover_members(PEER_TIMEOUT);
         let intents = live.nodes.iter();
-        let intents = intents.map(|(endpoint, other)| (other.node, intent_of(endpoint)));
+        let intents = intents.map(|(endpoint, other)| (other.node, fetch_intent(endpoint)));
         self.observe(&status, &intents.collect(), Instant::now(), resolves)
             .then_some(ShutdownCause::AllNodesStop)
     }
@@ -188,7 +188,7 @@ mod tests {
     /// Returns the result after `rounds`, which are `DELAY` apart. A round has one letter per node: `s`topping,
     /// `r`unning, connected but with an `u`nreachable admin port, `-` absent, or absent with a new `p`od.
     fn has_ended(supervisor: Supervisor, regions: &str, rounds: &[&str]) -> bool {
-        let (mut watch, mut now, mut verdict) = (ShutdownWatch::new(supervisor, DELAY), Instant::now(), false);
+        let (mut watch, mut now, mut verdict) = (ShutdownDetector::new(supervisor, DELAY), Instant::now(), false);
         for round in rounds {
             let (mut status, mut intents) = (NodeStatus::default(), BTreeMap::new());
             for ((node, state), region) in (1..).zip(round.chars()).zip(regions.chars()) {

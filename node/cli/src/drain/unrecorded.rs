@@ -15,20 +15,20 @@ use settings::keyspace::DEFAULT;
 use status::{KeyspaceStatus, NodeStatus};
 use storage::machine::{LogAvailability, PermitKind, MaintenancePermits};
 
-use super::leave::{Departure, Verdict};
+use super::leave::{DrainingNode, PermitDecision};
 
 /// Timeout for requests to other nodes.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PEER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Decides whether the node may stop now. `own` is its status in the keyspace `default`.
-pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind) -> Result<Verdict> {
+pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: PermitKind) -> Result<PermitDecision> {
     let me = own.node;
     let mut live = ClusterStatus::from_statuses(vec![(departure.endpoint.to_owned(), own)], Vec::new())?;
-    live.discover_members(PATIENCE);
+    live.discover_members(PEER_TIMEOUT);
     let is_away = |(endpoint, other): &&(String, NodeStatus)| {
         // If several nodes start draining at the same time, the one with the lowest number goes first.
-        let gives_way = kind == PermitKind::Taken && other.draining && other.node > me;
-        !gives_way && !matches!(fetch(endpoint, "/readyz", PATIENCE), Ok((200, _)))
+        let yields = kind == PermitKind::Taken && other.draining && other.node > me;
+        !yields && !matches!(fetch(endpoint, "/readyz", PEER_TIMEOUT), Ok((200, _)))
     };
     let away: BTreeSet<u64> = live.nodes[1..]
         .iter()
@@ -36,7 +36,7 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind
         .map(|(_, other)| other.node)
         .collect();
 
-    let listed = departure.page("/v1/keyspaces")?;
+    let listed = departure.fetch("/v1/keyspaces")?;
     let listed: Vec<KeyspaceStatus> = listed
         .and_then(|page| serde_json::from_str(&page).ok())
         .unwrap_or_default();
@@ -51,7 +51,7 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind
             format!("/keyspaces/{log}")
         };
         let own = departure.status(&pages)?;
-        let view = leaders_view(&live, &own, &pages).unwrap_or(own);
+        let view = leader_status(&live, &own, &pages).unwrap_or(own);
         let members = view.members.iter().map(|member| member.node);
         let heard = members.filter(|node| view.votes(*node) && !away.contains(node));
         hearings.push(LogAvailability {
@@ -61,14 +61,14 @@ pub(super) fn judge(departure: &Departure<'_>, own: NodeStatus, kind: PermitKind
         });
     }
     Ok(match MaintenancePermits::default().check(NodeId(me), &hearings) {
-        Ok(()) => Verdict::Go,
-        Err(reason) => Verdict::Wait(reason.to_string()),
+        Ok(()) => PermitDecision::Granted,
+        Err(reason) => PermitDecision::Wait(reason.to_string()),
     })
 }
 
 /// Returns the status of the node's leader in the keyspace with the URL prefix `pages`.
-fn leaders_view(live: &ClusterStatus, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
+fn leader_status(live: &ClusterStatus, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
     let mut others = live.nodes[1..].iter();
     let (endpoint, _) = others.find(|(_, other)| Some(other.node) == own.leader)?;
-    serde_json::from_str(&get(endpoint, &format!("{pages}/v1/status"), PATIENCE).ok()?).ok()
+    serde_json::from_str(&get(endpoint, &format!("{pages}/v1/status"), PEER_TIMEOUT).ok()?).ok()
 }

@@ -10,17 +10,17 @@ use server::http::keyspaces::KeyspaceRequest;
 use settings::keyspace::DEFAULT;
 use status::KeyspaceStatus;
 
-use super::Whom;
-use super::reads::{self, ASSUMED_WRITES, Writes};
+use super::AdminTarget;
+use super::reads::{self, DEFAULT_WRITE_RATE, WriteOptions};
 use crate::Format;
 use crate::output::print_step;
-use crate::quorum::apply::object;
-use crate::quorum::comparison::Comparison;
-use crate::quorum::danger::Accepted;
+use crate::quorum::apply::check_risks;
+use crate::quorum::comparison::ConfigComparison;
+use crate::quorum::danger::RiskKind;
 use crate::quorum::target::target;
 
 #[derive(Debug, Args)]
-pub(super) struct Create {
+pub(super) struct CreateArgs {
     /// The name of the keyspace: lowercase letters, digits and -
     pub(super) name: String,
     /// The home region, where the leader runs
@@ -34,27 +34,27 @@ pub(super) struct Create {
     #[arg(long = "local-reads", alias = "read-everywhere")]
     everywhere: bool,
     #[command(flatten)]
-    writes: Writes,
+    writes: WriteOptions,
     /// Shows the latency and fault tolerance, without creating the keyspace
     #[arg(long)]
     dry_run: bool,
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
-    accept: Vec<Accepted>,
+    accept: Vec<RiskKind>,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
-impl Create {
+impl CreateArgs {
     pub(super) fn run(&self, output: Format) -> Result<()> {
-        let wanted = Wanted {
+        let wanted = KeyspaceSpec {
             name: &self.name,
             home: Some(&self.home),
             system: self.system.as_deref(),
             accept: &self.accept,
             dry_run: self.dry_run,
             for_restore: false,
-            nodes_check: false,
+            validate_on_nodes: false,
             everywhere: self.everywhere.then_some(&self.writes),
             output,
         };
@@ -63,17 +63,17 @@ impl Create {
         }
         let (nodes, write_within) = (self.admin.nodes(), Some(self.writes.write_within.unwrap_or_default()));
         // Validate the read mode first, so that nothing is created if the cluster rejects it.
-        nodes.ask(&reads::request(DEFAULT, write_within, true))?;
+        nodes.send(&reads::request(DEFAULT, write_within, true))?;
         wanted.create(&self.admin)?;
         if self.dry_run {
             return Ok(());
         }
-        reads::place(&nodes, &self.name, write_within, output)
+        reads::set_read_mode(&nodes, &self.name, write_within, output)
     }
 }
 
 /// Describes a keyspace that must exist.
-pub(crate) struct Wanted<'a> {
+pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) name: &'a str,
     /// The home region. With `None`, an existing keyspace may have any home, and a new one gets the region of the
     /// leader of `default`.
@@ -81,24 +81,24 @@ pub(crate) struct Wanted<'a> {
     /// The quorum system. With `None`, an existing keyspace may have any system, and a new one gets the planner's
     /// choice.
     pub(crate) system: Option<&'a str>,
-    pub(crate) accept: &'a [Accepted],
+    pub(crate) accept: &'a [RiskKind],
     pub(crate) dry_run: bool,
     /// Whether a new keyspace rejects clients until a backup or a live etcd has been copied into it.
     pub(crate) for_restore: bool,
     /// Whether a dry run asks the nodes to validate the request. Nodes of version 0.2.0 do not support this.
-    pub(crate) nodes_check: bool,
+    pub(crate) validate_on_nodes: bool,
     /// If set, the cost of local reads under this write load is shown too.
-    pub(crate) everywhere: Option<&'a Writes>,
+    pub(crate) everywhere: Option<&'a WriteOptions>,
     /// The format of the progress messages.
     pub(crate) output: Format,
 }
 
-impl Wanted<'_> {
+impl KeyspaceSpec<'_> {
     /// Creates the keyspace unless it exists, waits until it has a leader, and prints the progress.
-    pub(crate) fn create(&self, admin: &Whom) -> Result<()> {
+    pub(crate) fn create(&self, admin: &AdminTarget) -> Result<()> {
         let (name, nodes) = (self.name, admin.nodes());
         let present = nodes.find(name);
-        if let Some(present) = present.as_ref().filter(|present| self.is_met_by(present)) {
+        if let Some(present) = present.as_ref().filter(|present| self.matches(present)) {
             self.print(
                 "info",
                 &format!(
@@ -108,20 +108,20 @@ impl Wanted<'_> {
             );
         } else {
             let live = ClusterStatus::fetch_all(&nodes.admin)?;
-            let home = self.home.map_or_else(|| led_from(&live), Ok)?;
+            let home = self.home.map_or_else(|| default_leader_region(&live), Ok)?;
             let configuration = self.configuration(&live, home)?;
             // If the name is taken, the nodes reject the request and explain what to do.
             if present.is_none() || self.dry_run {
-                self.show(&live, &configuration, home)?;
+                self.preview(&live, &configuration, home)?;
             }
-            if self.dry_run && self.nodes_check {
-                nodes.ask(&KeyspaceRequest::CheckCreate {
+            if self.dry_run && self.validate_on_nodes {
+                nodes.send(&KeyspaceRequest::CheckCreate {
                     name: name.to_owned(),
                     home: home.to_owned(),
                     configuration: configuration.proposal().clone(),
                 })?;
             }
-            let wish = KeyspaceRequest::Create {
+            let request = KeyspaceRequest::Create {
                 name: name.to_owned(),
                 home: home.to_owned(),
                 configuration: configuration.proposal().clone(),
@@ -129,8 +129,8 @@ impl Wanted<'_> {
             };
             // A concurrent command may have created the keyspace, possibly with other defaults.
             if !self.dry_run
-                && let Err(reason) = nodes.ask(&wish)
-                && !nodes.find(name).is_some_and(|present| self.is_met_by(&present))
+                && let Err(reason) = nodes.send(&request)
+                && !nodes.find(name).is_some_and(|present| self.matches(&present))
             {
                 return Err(reason);
             }
@@ -150,7 +150,7 @@ impl Wanted<'_> {
         }
     }
 
-    fn is_met_by(&self, present: &KeyspaceStatus) -> bool {
+    fn matches(&self, present: &KeyspaceStatus) -> bool {
         present.deleted.is_none()
             && self.home.is_none_or(|home| home == present.home)
             && self.system.is_none_or(|system| system == present.quorum_system)
@@ -178,34 +178,34 @@ impl Wanted<'_> {
     }
 
     /// Prints the configuration next to that of `default`, and fails if it has risks that are not accepted.
-    fn show(&self, live: &ClusterStatus, wanted: &Configuration, home: &str) -> Result<()> {
+    fn preview(&self, live: &ClusterStatus, wanted: &Configuration, home: &str) -> Result<()> {
         let round_trips = live.round_trips();
-        let comparison = Comparison {
+        let comparison = ConfigComparison {
             before: live.newest(),
             after: wanted,
             round_trips: &round_trips,
             down: &Availability::evaluate(live).unavailable(),
         };
-        self.print("info", comparison.table_of(["default", self.name]).trim_end());
+        self.print("info", comparison.table_with_titles(["default", self.name]).trim_end());
         let mut members = wanted.members().iter();
         if let Some(writes) = self.everywhere
             && let Some(leader) = members.find(|member| member.role.leads() && member.region == home)
         {
             let (known, rate) = (
                 &live.nodes[0].1.reads,
-                writes.writes_per_second.unwrap_or(ASSUMED_WRITES),
+                writes.writes_per_second.unwrap_or(DEFAULT_WRITE_RATE),
             );
             let planned = known.planned(rate, Some(writes.write_within.unwrap_or_default()));
             let trades = planned.compare_read_modes(wanted, leader, &round_trips, known.leases);
             self.print("info", &reads::table(&trades, &planned));
         }
         // The dry run of a migration must reject everything that the real run would reject.
-        object(&comparison, self.accept, self.dry_run && !self.for_restore)
+        check_risks(&comparison, self.accept, self.dry_run && !self.for_restore)
     }
 }
 
 /// Returns the region of the leader of `default`.
-fn led_from(live: &ClusterStatus) -> Result<&str> {
+fn default_leader_region(live: &ClusterStatus) -> Result<&str> {
     let mut statuses = live.nodes.iter().map(|(_, status)| status);
     let leader = statuses.find_map(|status| status.member(status.leader?));
     let region = leader.map(|leader| leader.region.as_str());

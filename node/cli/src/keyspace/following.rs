@@ -10,20 +10,20 @@ use quorum::NodeId;
 use server::http::keyspaces::no_quorum_advice;
 use status::{KeyspaceStatus, Role};
 
-use super::nodes::seen_by;
+use super::nodes::list_keyspaces;
 
 /// How long a keyspace may lack a leader or a required learner before it counts as stuck. This allows for several
 /// elections.
-const ABSENCE: Duration = Duration::from_secs(10);
+const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a keyspace may make no progress, for no known reason, before it counts as stuck.
-const STANDSTILL: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-const DOWN: &str = "it is down: start it";
+const NODE_DOWN_ADVICE: &str = "it is down: start it";
 
 /// A keyspace that cannot adopt the new members without the administrator's help.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Stuck {
+pub(crate) struct StuckKeyspace {
     pub(crate) name: String,
     /// The cause, and the next step.
     pub(crate) reason: String,
@@ -33,67 +33,67 @@ pub(crate) struct Stuck {
 
 /// Records each keyspace's epoch and blocker, and since when both have been unchanged.
 #[derive(Default)]
-pub(crate) struct Following(BTreeMap<String, (u64, Hindrance, Instant)>);
+pub(crate) struct MembershipTracker(BTreeMap<String, (u64, Blocker, Instant)>);
 
 /// The reason why a keyspace has not made its next membership change.
 #[derive(Clone, Debug, PartialEq)]
-enum Hindrance {
+enum Blocker {
     /// The keyspace's quorum system does not allow the change.
     System,
     NoLeader,
     /// A learner that must catch up is unavailable. The fields are its name and the reason.
-    Absent(String, String),
+    LearnerUnavailable(String, String),
     /// A learner is catching up, which may take hours.
     CatchingUp,
     Unknown,
 }
 
 /// The keyspace lists of the nodes that responded, the most up-to-date first.
-struct Lists(Vec<(u64, Vec<KeyspaceStatus>)>);
+struct KeyspaceLists(Vec<(u64, Vec<KeyspaceStatus>)>);
 
-impl Following {
+impl MembershipTracker {
     /// Returns the stuck keyspaces, once every keyspace has either adopted the change or is stuck.
     ///
     /// Until then, the error describes what is still pending.
-    pub(crate) fn look(&mut self, live: &ClusterStatus, timeout: Duration) -> Result<Vec<Stuck>> {
-        let lists = Lists::of(live, timeout)?;
+    pub(crate) fn poll(&mut self, live: &ClusterStatus, timeout: Duration) -> Result<Vec<StuckKeyspace>> {
+        let lists = KeyspaceLists::fetch(live, timeout)?;
         let now = Availability::evaluate(live);
         let absent = |node: u64| {
             let member = live.newest().member(NodeId(node))?;
             let why = match now.abstention(member.node) {
                 Some(reason) => Some(format!("{reason}. {}", reason.remedy())),
-                None => now.down.contains(&member.node).then(|| DOWN.to_owned()),
+                None => now.down.contains(&member.node).then(|| NODE_DOWN_ADVICE.to_owned()),
             };
             Some((member.name.clone(), why))
         };
-        self.judge(&lists, &absent, Instant::now())
+        self.evaluate(&lists, &absent, Instant::now())
     }
 
     /// Evaluates one round of keyspace lists. `member` returns a node's name and, if the node is unavailable, the
     /// reason.
-    fn judge(
+    fn evaluate(
         &mut self,
-        lists: &Lists,
+        lists: &KeyspaceLists,
         member: &dyn Fn(u64) -> Option<(String, Option<String>)>,
         now: Instant,
-    ) -> Result<Vec<Stuck>> {
+    ) -> Result<Vec<StuckKeyspace>> {
         let (mut stuck, mut moving) = (Vec::new(), Vec::new());
         for shown in lists.0.iter().take(1).flat_map(|(_, list)| list) {
             let Some(changes) = &shown.following else { continue };
-            let hindrance = lists.hindrance(shown, member);
+            let blocker = lists.blocker(shown, member);
             let since = match self.0.get(&shown.name) {
-                Some((epoch, known, since)) if (*epoch, known) == (shown.epoch, &hindrance) => *since,
+                Some((epoch, known, since)) if (*epoch, known) == (shown.epoch, &blocker) => *since,
                 _ => now,
             };
-            match hindrance.verdict(&shown.name, changes, now - since) {
-                Some(reason) => stuck.push(Stuck {
+            match blocker.stuck_reason(&shown.name, changes, now - since) {
+                Some(reason) => stuck.push(StuckKeyspace {
                     name: shown.name.clone(),
                     reason,
                     leaving: shown.leaving.clone(),
                 }),
                 None => moving.push(format!("{}: {changes}", shown.name)),
             }
-            self.0.insert(shown.name.clone(), (shown.epoch, hindrance, since));
+            self.0.insert(shown.name.clone(), (shown.epoch, blocker, since));
         }
         if moving.is_empty() {
             Ok(stuck)
@@ -103,17 +103,17 @@ impl Following {
     }
 }
 
-impl Hindrance {
+impl Blocker {
     /// Returns the cause and the next step if this blocker has lasted too long.
-    fn verdict(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
+    fn stuck_reason(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
         match self {
-            Hindrance::System => Some(changes.to_owned()),
-            Hindrance::NoLeader if lasted >= ABSENCE => Some(format!("it has no quorum. {}", no_quorum_advice(name))),
-            Hindrance::Absent(learner, why) if lasted >= ABSENCE => {
+            Blocker::System => Some(changes.to_owned()),
+            Blocker::NoLeader if lasted >= UNAVAILABLE_TIMEOUT => Some(format!("it has no quorum. {}", no_quorum_advice(name))),
+            Blocker::LearnerUnavailable(learner, why) if lasted >= UNAVAILABLE_TIMEOUT => {
                 Some(format!("{learner} must catch up in it, but {why}"))
             }
-            Hindrance::Unknown if lasted >= STANDSTILL => Some(format!(
-                "it has made no progress for {STANDSTILL:?} (remaining: {changes}). `synod member list --keyspace {name}` shows the members \
+            Blocker::Unknown if lasted >= STALL_TIMEOUT => Some(format!(
+                "it has made no progress for {STALL_TIMEOUT:?} (remaining: {changes}). `synod member list --keyspace {name}` shows the members \
                  that are behind, and the leader's log shows what it is waiting for"
             )),
             _ => None,
@@ -121,8 +121,8 @@ impl Hindrance {
     }
 }
 
-impl Lists {
-    fn of(live: &ClusterStatus, timeout: Duration) -> Result<Lists> {
+impl KeyspaceLists {
+    fn fetch(live: &ClusterStatus, timeout: Duration) -> Result<KeyspaceLists> {
         let mut nodes: Vec<_> = live.nodes.iter().collect();
         // Ask the leader first and removed nodes last, because a removed node gets no more updates about keyspaces.
         nodes.sort_by_key(|(_, status)| {
@@ -131,7 +131,7 @@ impl Lists {
         });
         let mut lists = Vec::new();
         for (endpoint, status) in nodes {
-            match seen_by(endpoint, timeout) {
+            match list_keyspaces(endpoint, timeout) {
                 Ok(list) => lists.push((status.node, list)),
                 Err(reason) if lists.is_empty() => return Err(reason),
                 Err(_) => {}
@@ -140,10 +140,10 @@ impl Lists {
                 break;
             }
         }
-        Ok(Lists(lists))
+        Ok(KeyspaceLists(lists))
     }
 
-    fn hindrance(&self, shown: &KeyspaceStatus, member: &dyn Fn(u64) -> Option<(String, Option<String>)>) -> Hindrance {
+    fn blocker(&self, shown: &KeyspaceStatus, member: &dyn Fn(u64) -> Option<(String, Option<String>)>) -> Blocker {
         let views = || {
             self.0.iter().filter_map(|(node, list)| {
                 let view = list.iter().find(|view| view.number == shown.number)?;
@@ -151,10 +151,10 @@ impl Lists {
             })
         };
         if !views().any(|(_, view)| view.has_working_leader()) {
-            return Hindrance::NoLeader;
+            return Blocker::NoLeader;
         }
         if shown.blocked {
-            return Hindrance::System;
+            return Blocker::System;
         }
         let absent = shown.awaited.iter().find_map(|learner| {
             let (name, away) = member(*learner)?;
@@ -164,12 +164,12 @@ impl Lists {
                 Some(reason) => format!("it reports: {reason}"),
                 None => away?,
             };
-            Some(Hindrance::Absent(name, why))
+            Some(Blocker::LearnerUnavailable(name, why))
         });
         absent.unwrap_or(if shown.awaited.is_empty() {
-            Hindrance::Unknown
+            Blocker::Unknown
         } else {
-            Hindrance::CatchingUp
+            Blocker::CatchingUp
         })
     }
 }
@@ -197,19 +197,19 @@ mod tests {
     /// Returns the result after these polls. Each poll has a time in seconds, and the views of nodes 1 and 4. Node 5 is
     /// down.
     fn verdict(looks: &[(u64, [KeyspaceStatus; 2])]) -> Option<String> {
-        let (mut following, started_at) = (Following::default(), Instant::now());
+        let (mut following, started_at) = (MembershipTracker::default(), Instant::now());
         let mut last = None;
         for (second, [first, fourth]) in looks {
-            let lists = Lists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
-            let member = |node| Some((format!("n{node}"), (node == 5).then(|| DOWN.to_owned())));
+            let lists = KeyspaceLists(vec![(1, vec![first.clone()]), (4, vec![fourth.clone()])]);
+            let member = |node| Some((format!("n{node}"), (node == 5).then(|| NODE_DOWN_ADVICE.to_owned())));
             let now = started_at + Duration::from_secs(*second);
-            last = following.judge(&lists, &member, now).ok();
+            last = following.evaluate(&lists, &member, now).ok();
         }
         last.map(|stuck| stuck.into_iter().map(|stuck| stuck.reason).collect())
     }
 
     #[test]
-    fn a_keyspace_is_stuck_only_while_nothing_moves() {
+    fn a_keyspace_is_stuck_only_without_progress() {
         let leaderless = changed(|shown| shown.leader = None);
         let alone = changed(|shown| shown.leader_lacks_quorum = true);
         let awaits = |node| changed(|shown| shown.awaited = vec![node]);

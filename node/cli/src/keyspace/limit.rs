@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::{ArgGroup, Args};
 use server::http::keyspaces::KeyspaceRequest;
 
-use super::Whom;
+use super::AdminTarget;
 use crate::Format;
 use crate::output::print_step;
 
@@ -19,7 +19,7 @@ keyspace list` shows the limits.
 Examples:
   synod keyspace limit orders --writes 500
   synod keyspace limit orders --none")]
-pub(super) struct Limit {
+pub(super) struct LimitArgs {
     /// The keyspace; may be `default`
     name: String,
     /// The maximum number of writes per second
@@ -29,7 +29,7 @@ pub(super) struct Limit {
     #[arg(long, group = "limit")]
     none: bool,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
 fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
@@ -37,10 +37,10 @@ fn writes(text: &str) -> Result<NonZeroU32, &'static str> {
         .map_err(|_| "expected a whole number of 1 or more, such as 500; --none removes the limit")
 }
 
-impl Limit {
+impl LimitArgs {
     pub(super) fn run(&self, output: Format) -> Result<()> {
         let (name, writes) = (self.name.clone(), self.writes);
-        self.admin.nodes().ask(&KeyspaceRequest::Limit { name, writes })?;
+        self.admin.nodes().send(&KeyspaceRequest::Limit { name, writes })?;
         let text = match writes {
             Some(writes) => format!("{} is limited to {writes} writes per second", self.name),
             None => format!("{} has no limit", self.name),

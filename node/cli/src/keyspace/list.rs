@@ -8,18 +8,18 @@ use status::KeyspaceStatus;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::nodes::{older, seen_by};
+use super::nodes::{unsupported_error, list_keyspaces};
 use crate::Format;
 
 #[derive(Debug, Args)]
-pub(super) struct List {
+pub(super) struct ListArgs {
     #[command(flatten)]
     admin: Endpoints,
 }
 
-impl List {
+impl ListArgs {
     pub(super) fn run(&self, output: Format) -> Result<()> {
-        let all = self.first_answer()?;
+        let all = self.fetch_keyspaces()?;
         if output == Format::Json {
             println!("{:#}", json!(all));
             return Ok(());
@@ -36,7 +36,7 @@ impl List {
         ]);
         for shown in all {
             let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
-            let remark = remark(&shown);
+            let notes = notes(&shown);
             table.push_record([
                 shown.name,
                 known(Some(shown.home).filter(|home| !home.is_empty())),
@@ -44,7 +44,7 @@ impl List {
                 known(shown.leader.map(|leader| leader.to_string())),
                 shown.quorum_system,
                 shown.revision.to_string(),
-                remark,
+                notes,
             ]);
         }
         println!("{}", table.build().with(Style::sharp()));
@@ -52,12 +52,12 @@ impl List {
     }
 
     /// Returns all keyspaces, as reported by the first node that responds.
-    fn first_answer(&self) -> Result<Vec<KeyspaceStatus>> {
+    fn fetch_keyspaces(&self) -> Result<Vec<KeyspaceStatus>> {
         self.admin.trust.install();
         let mut reasons = Vec::new();
         for endpoint in &self.admin.endpoints {
-            match seen_by(endpoint, self.admin.timeout) {
-                Ok(all) if all.is_empty() => reasons.push(older(endpoint)),
+            match list_keyspaces(endpoint, self.admin.timeout) {
+                Ok(all) if all.is_empty() => reasons.push(unsupported_error(endpoint)),
                 Ok(all) => return Ok(all),
                 Err(reason) => reasons.push(format!("{reason:#}")),
             }
@@ -67,7 +67,7 @@ impl List {
 }
 
 /// Returns the notes column: everything unusual about a keyspace.
-fn remark(shown: &KeyspaceStatus) -> String {
+fn notes(shown: &KeyspaceStatus) -> String {
     if shown.deleted.is_some() {
         return "deleted".to_owned();
     }

@@ -12,9 +12,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
-pub(super) use create::Wanted;
-pub(super) use following::{Following, Stuck};
-pub(super) use nodes::seen_by;
+pub(super) use create::KeyspaceSpec;
+pub(super) use following::{MembershipTracker, StuckKeyspace};
+pub(super) use nodes::list_keyspaces;
 
 use client::survey::get::AdminCredentials;
 use server::http::keyspaces::{KeyspaceRequest, DeletionRisk};
@@ -23,11 +23,11 @@ use settings::keyspace::check_name;
 use super::Format;
 use super::output::{change_exit_code, exit_code, invalid_usage, print_step};
 use super::quorum::live::Endpoints;
-use create::Create;
-use limit::Limit;
-use list::List;
-use nodes::Nodes;
-use reads::Reads;
+use create::CreateArgs;
+use limit::LimitArgs;
+use list::ListArgs;
+use nodes::KeyspaceClient;
+use reads::ReadsArgs;
 
 /// Manages keyspaces: independent etcd stores in one cluster, each with a home region
 #[derive(Debug, Args)]
@@ -58,21 +58,21 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Shows a new keyspace's latency and fault tolerance, and creates it; succeeds if an equal keyspace already exists
-    Create(Create),
+    Create(CreateArgs),
     /// Lists all keyspaces
-    List(List),
+    List(ListArgs),
     /// Moves a keyspace's leader to another home region
     Move(MoveArgs),
     /// Shows the cost of local reads and of reads at the leader, and switches between the two
-    Reads(Reads),
+    Reads(ReadsArgs),
     /// Sets or removes a keyspace's write rate limit
-    Limit(Limit),
+    Limit(LimitArgs),
     /// Deletes a keyspace; clients lose access immediately, and the data is erased after a day
     Delete(DeleteArgs),
     /// Restores a deleted keyspace
-    Undelete(Named),
+    Undelete(NameArgs),
     /// Erases a deleted keyspace now, on all nodes, and frees its name. CANNOT BE UNDONE
-    Purge(Named),
+    Purge(NameArgs),
 }
 
 #[derive(Debug, Args)]
@@ -83,7 +83,7 @@ struct MoveArgs {
     #[arg(long, value_name = "REGION")]
     home: String,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
 #[derive(Debug, Args)]
@@ -100,20 +100,20 @@ struct DeleteArgs {
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
     accept: Vec<DeletionRisk>,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
 #[derive(Debug, Args)]
-struct Named {
+struct NameArgs {
     /// The keyspace
     name: String,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
 /// The nodes to send a change to, and the admin credentials.
 #[derive(Debug, Args)]
-pub(super) struct Whom {
+pub(super) struct AdminTarget {
     #[command(flatten)]
     pub(super) operator: AdminCredentials,
     #[command(flatten)]
@@ -140,26 +140,26 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
     change_exit_code("keyspace", output, done)
 }
 
-impl Whom {
+impl AdminTarget {
     /// Deletes and purges a keyspace.
-    pub(super) fn erase(&self, name: &str) -> Result<()> {
+    pub(super) fn delete_and_purge(&self, name: &str) -> Result<()> {
         let (name, accept) = (name.to_owned(), Vec::new());
-        self.nodes().ask(&KeyspaceRequest::Delete {
+        self.nodes().send(&KeyspaceRequest::Delete {
             name: name.clone(),
             accept,
         })?;
-        self.nodes().ask(&KeyspaceRequest::Purge { name }).map(drop)
+        self.nodes().send(&KeyspaceRequest::Purge { name }).map(drop)
     }
 
-    fn nodes(&self) -> Nodes<'_> {
-        Nodes::new(&self.nodes, &self.operator)
+    fn nodes(&self) -> KeyspaceClient<'_> {
+        KeyspaceClient::new(&self.nodes, &self.operator)
     }
 }
 
 impl MoveArgs {
     fn run(&self, output: Format) -> Result<()> {
         let (name, home, nodes) = (self.name.clone(), self.home.clone(), self.admin.nodes());
-        nodes.ask(&KeyspaceRequest::Move { name, home })?;
+        nodes.send(&KeyspaceRequest::Move { name, home })?;
         print_step(output, "done", &nodes.wait_for_leader(&self.name, Some(&self.home))?);
         Ok(())
     }
@@ -168,7 +168,7 @@ impl MoveArgs {
 impl DeleteArgs {
     fn run(&self, output: Format) -> Result<()> {
         let name = &self.name;
-        let warning = self.admin.nodes().ask(&KeyspaceRequest::Delete {
+        let warning = self.admin.nodes().send(&KeyspaceRequest::Delete {
             name: name.clone(),
             accept: self.accept.clone(),
         })?;
@@ -184,17 +184,17 @@ impl DeleteArgs {
     }
 }
 
-impl Named {
+impl NameArgs {
     fn undelete(&self, output: Format) -> Result<()> {
         let name = self.name.clone();
-        self.admin.nodes().ask(&KeyspaceRequest::Undelete { name })?;
+        self.admin.nodes().send(&KeyspaceRequest::Undelete { name })?;
         print_step(output, "done", &format!("{} is restored", self.name));
         Ok(())
     }
 
     fn purge(&self, output: Format) -> Result<()> {
         let name = self.name.clone();
-        let remark = self.admin.nodes().ask(&KeyspaceRequest::Purge { name })?;
+        let remark = self.admin.nodes().send(&KeyspaceRequest::Purge { name })?;
         let purged = || {
             format!(
                 "{} is purged: each node erases its data, and the name is free",

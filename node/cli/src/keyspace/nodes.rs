@@ -10,40 +10,40 @@ use server::http::keyspaces::{KeyspaceRequest, no_quorum_advice};
 use status::KeyspaceStatus;
 
 /// Timeout for the response to a change. It is longer than the node's own timeout.
-const ANSWER: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often to check whether a keyspace has a leader.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a new keyspace may take to elect a leader.
-const FIRST_LEADER: Duration = Duration::from_secs(20);
+const FIRST_LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client for the keyspace routes of the admin API.
-pub(super) struct Nodes<'a> {
+pub(super) struct KeyspaceClient<'a> {
     pub(super) admin: Endpoints,
     operator: &'a AdminCredentials,
 }
 
-impl<'a> Nodes<'a> {
-    pub(super) fn new(named: &Endpoints, operator: &'a AdminCredentials) -> Nodes<'a> {
+impl<'a> KeyspaceClient<'a> {
+    pub(super) fn new(named: &Endpoints, operator: &'a AdminCredentials) -> KeyspaceClient<'a> {
         let mut admin = named.clone();
         // An endpoint may name a keyspace, but these routes belong to the node as a whole.
         for endpoint in &mut admin.endpoints {
             *endpoint = split_keyspace(endpoint).0.to_owned();
         }
-        Nodes { admin, operator }
+        KeyspaceClient { admin, operator }
     }
 
     /// Tries each node until one accepts the request or rejects it permanently. Returns the node's remark, if it made
     /// one.
-    pub(super) fn ask(&self, wish: &KeyspaceRequest) -> Result<Option<String>> {
+    pub(super) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
         self.admin.trust.install();
-        let json = serde_json::to_string(wish)?;
+        let json = serde_json::to_string(request)?;
         let mut reasons = Vec::new();
         for endpoint in &self.admin.endpoints {
-            let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, ANSWER) {
+            let reason = match post(endpoint, "/v1/keyspaces", &json, self.operator, REQUEST_TIMEOUT) {
                 Err(error) => error.to_string(),
-                Ok((404 | 422, _)) => older(endpoint),
+                Ok((404 | 422, _)) => unsupported_error(endpoint),
                 Ok((code, body)) => {
                     let response: Value = serde_json::from_str(&body).unwrap_or_default();
                     let text = |key: &str| response[key].as_str().map(str::to_owned);
@@ -78,7 +78,7 @@ impl<'a> Nodes<'a> {
     fn views(&self, name: &str) -> impl Iterator<Item = Option<KeyspaceStatus>> {
         self.admin.trust.install();
         let endpoints = self.admin.endpoints.iter();
-        let lists = endpoints.filter_map(|endpoint| seen_by(endpoint, self.admin.timeout).ok());
+        let lists = endpoints.filter_map(|endpoint| list_keyspaces(endpoint, self.admin.timeout).ok());
         lists.map(move |list| list.into_iter().find(|shown| shown.name == name))
     }
 
@@ -93,12 +93,12 @@ impl<'a> Nodes<'a> {
         let started_at = Instant::now();
         let is_at_home = |shown: &KeyspaceStatus| shown.led_from.as_deref() == Some(home.unwrap_or(&shown.home));
         let led = loop {
-            if started_at.elapsed() > FIRST_LEADER {
+            if started_at.elapsed() > FIRST_LEADER_TIMEOUT {
                 break self.views(name).flatten().find(KeyspaceStatus::has_working_leader);
             }
             match self.find(name) {
                 Some(shown) if shown.has_working_leader() && is_at_home(&shown) => break Some(shown),
-                _ => std::thread::sleep(POLL),
+                _ => std::thread::sleep(POLL_INTERVAL),
             }
         };
         let leader = led.as_ref().and_then(|led| led.led_from.as_ref().zip(led.leader));
@@ -120,7 +120,7 @@ impl<'a> Nodes<'a> {
 
 /// Returns all keyspaces that a node knows. The list is empty, without even `default`, if the node's version has no
 /// keyspaces.
-pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>> {
+pub(crate) fn list_keyspaces(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceStatus>> {
     match fetch(split_keyspace(endpoint).0, "/v1/keyspaces", timeout)? {
         (200, text) => {
             serde_json::from_str(&text).map_err(|_| anyhow!("{endpoint}: the response is not a list of keyspaces"))
@@ -131,7 +131,7 @@ pub(crate) fn seen_by(endpoint: &str, timeout: Duration) -> Result<Vec<KeyspaceS
 }
 
 /// Returns the error for a node that is too old to know a request.
-pub(super) fn older(endpoint: &str) -> String {
+pub(super) fn unsupported_error(endpoint: &str) -> String {
     format!(
         "{endpoint} runs an older version that does not support this command: upgrade it, or use another node (--endpoints)"
     )

@@ -14,20 +14,20 @@ use tabled::builder::Builder;
 use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
 
-use super::Whom;
-use super::nodes::Nodes;
+use super::AdminTarget;
+use super::nodes::KeyspaceClient;
 use crate::Format;
 use crate::output::print_step;
-use crate::quorum::comparison::millis;
+use crate::quorum::comparison::format_millis;
 
 /// The number of writes per second to assume if no rate was measured.
-pub(crate) const ASSUMED_WRITES: f64 = 1.0;
+pub(crate) const DEFAULT_WRITE_RATE: f64 = 1.0;
 
 /// How long the command waits for the leader to apply a change of the read mode.
-const SETTLING: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How often the command checks whether the change has been applied.
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -39,7 +39,7 @@ Examples:
   synod keyspace reads flags --local
   synod keyspace reads services --local --max-write-delay 1s --dry-run
   synod keyspace reads flags --at-leader")]
-pub(super) struct Reads {
+pub(super) struct ReadsArgs {
     /// The keyspace; may be `default`
     name: String,
     /// Lets every node serve reads locally; each write then waits about one round trip to the farthest node
@@ -49,17 +49,17 @@ pub(super) struct Reads {
     #[arg(long, conflicts_with = "everywhere")]
     at_leader: bool,
     #[command(flatten)]
-    writes: Writes,
+    writes: WriteOptions,
     /// Shows the effect on read and write latency, without changing anything
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
 /// The write options of a keyspace with local reads.
 #[derive(Debug, Args)]
-pub(crate) struct Writes {
+pub(crate) struct WriteOptions {
     /// Lets a write wait up to this long, so that writes become visible in batches and reads wait less often
     #[arg(long = "max-write-delay", alias = "write-within", value_name = "TIME", value_parser = parse_duration, requires = "everywhere")]
     pub(crate) write_within: Option<Duration>,
@@ -73,27 +73,27 @@ fn rate(text: &str) -> Result<f64> {
     rate.context("expected a number from 0 to a million, such as 0.5")
 }
 
-impl Reads {
+impl ReadsArgs {
     pub(super) fn run(&self, output: Format) -> Result<()> {
         let (name, nodes) = (self.name.as_str(), self.admin.nodes());
         let write_within = self.everywhere.then(|| self.writes.write_within.unwrap_or_default());
         let changes = self.everywhere || self.at_leader;
         if changes {
             // Validate first, so that a rejection is reported with the node's own message.
-            nodes.ask(&request(name, write_within, true))?;
+            nodes.send(&request(name, write_within, true))?;
         }
         let live = nodes.live(name)?;
-        let status = best_informed(&live);
+        let status = most_current_status(&live);
         let counted = || writes_per_second(&live, nodes.admin.timeout);
-        let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(ASSUMED_WRITES);
+        let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(DEFAULT_WRITE_RATE);
         let planned = status.reads.planned(rate, write_within);
         if let Some(trades) = trade_offs(status, &planned, &live.round_trips()) {
             print_step(output, "info", &table(&trades, &planned));
         }
         if changes && !self.dry_run {
-            return place(&nodes, name, write_within, output);
+            return set_read_mode(&nodes, name, write_within, output);
         }
-        print_step(output, "done", &sentence(name, status));
+        print_step(output, "done", &describe_read_mode(name, status));
         Ok(())
     }
 }
@@ -109,8 +109,8 @@ pub(crate) fn request(name: &str, write_within: Option<Duration>, dry_run: bool)
 
 /// Enables local reads if `write_within` is set, and otherwise reads at the leader. Waits until the leader has applied
 /// the change, and prints the resulting read mode.
-pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration>, output: Format) -> Result<()> {
-    nodes.ask(&request(name, write_within, false))?;
+pub(super) fn set_read_mode(nodes: &KeyspaceClient<'_>, name: &str, write_within: Option<Duration>, output: Format) -> Result<()> {
+    nodes.send(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {
         let reads = &status.reads;
         let current = reads.everywhere.then_some(u128::from(reads.write_within_ms));
@@ -119,22 +119,22 @@ pub(super) fn place(nodes: &Nodes<'_>, name: &str, write_within: Option<Duration
     let started_at = Instant::now();
     loop {
         let live = nodes.live(name)?;
-        let status = best_informed(&live);
-        if is_settled(status) || started_at.elapsed() > SETTLING {
-            print_step(output, "done", &sentence(name, status));
+        let status = most_current_status(&live);
+        if is_settled(status) || started_at.elapsed() > APPLY_TIMEOUT {
+            print_step(output, "done", &describe_read_mode(name, status));
             return Ok(());
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn best_informed(live: &ClusterStatus) -> &NodeStatus {
+fn most_current_status(live: &ClusterStatus) -> &NodeStatus {
     live.leader().unwrap_or(&live.nodes[0].1)
 }
 
-fn sentence(name: &str, status: &NodeStatus) -> String {
-    let place = status.reads_everywhere();
-    format!("{name} is read {}", place.as_deref().unwrap_or("at its leader"))
+fn describe_read_mode(name: &str, status: &NodeStatus) -> String {
+    let set_read_mode = status.reads_everywhere();
+    format!("{name} is read {}", set_read_mode.as_deref().unwrap_or("at its leader"))
 }
 
 /// Formats the latencies of both read modes side by side.
@@ -150,7 +150,7 @@ pub(crate) fn table(trades: &[ReadModeComparison], planned: &LocalReadModel) -> 
     for trade in trades {
         let both = |wait: fn(MeanLatency) -> u64| {
             [trade.at_leader, trade.everywhere]
-                .map(|waits| waits.map_or("not known".to_owned(), |waits| millis(wait(waits))))
+                .map(|waits| waits.map_or("not known".to_owned(), |waits| format_millis(wait(waits))))
         };
         let cells = [both(|waits| waits.read), both(|waits| waits.write)];
         table.push_record([trade.region.clone()].into_iter().chain(cells.concat()));

@@ -10,12 +10,12 @@ use serde_json::json;
 use settings::join::JoinDocument;
 use settings::spelling::{host_and_port, trimmed};
 
-use super::activity::{self, Activity};
-use super::goal::{Goal, Newcomer};
-use super::{AddArgs, JoinAgain, ReplaceArgs, go};
+use super::activity::{self, MemberActivity};
+use super::goal::{MemberEditor, NewMember};
+use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
 use crate::Format;
 use crate::output::print_step;
-use crate::quorum::apply::walk;
+use crate::quorum::apply::reconfigure;
 
 pub(super) fn add(add: &AddArgs) -> Result<()> {
     let (options, name) = (&add.options, trimmed(&add.name));
@@ -33,15 +33,15 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
             );
         }
         has_run = activity::has_run(&ClusterStatus::fetch_all(admin)?, known);
-        if has_run && activity::ask(admin, name)?.1 != Activity::Running {
+        if has_run && activity::query(admin, name)?.1 != MemberActivity::Running {
             bail!(
                 "{name} is already a member, and has run. Start it with its data; if its disk is lost: {}",
-                replacing(admin, name)
+                replace_command(admin, name)
             );
         }
     } else {
-        check_vacant(live.newest(), add)?;
-        let new = Newcomer {
+        check_unused(live.newest(), add)?;
+        let new = NewMember {
             name,
             node: add.node.map(NodeId),
             region: &add.region,
@@ -49,7 +49,7 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
             address: &add.address,
             client_url: &add.client_url,
         };
-        go(options, |goal| goal.add(&new))?;
+        change_member(options, |goal| goal.add(&new))?;
     }
     if options.dry_run {
         return Ok(());
@@ -57,27 +57,27 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
     if has_run {
         let words = format!(
             "{name} runs already, and needs no join document. If it loses its disk: {}",
-            replacing(admin, name)
+            replace_command(admin, name)
         );
         print_step(options.output, "running", &words);
     } else {
         write(
             &ClusterStatus::fetch(admin)?,
             name,
-            Disk::Empty,
+            DiskState::Empty,
             add.out.as_deref(),
             options.output,
         )?;
     }
     if add.voter {
-        go(options, |goal| goal.give_role(name, Role::Voter))?;
+        change_member(options, |goal| goal.set_role(name, Role::Voter))?;
     }
     Ok(())
 }
 
 /// Rejects a number or address that is in use. A node that lost its disk must not rejoin as a second member next to its
 /// old entry.
-fn check_vacant(newest: &Configuration, add: &AddArgs) -> Result<()> {
+fn check_unused(newest: &Configuration, add: &AddArgs) -> Result<()> {
     let is_taken = |known: &&Member| Some(known.node.0) == add.node || known.address == host_and_port(&add.address);
     match newest.members().iter().find(is_taken) {
         None => Ok(()),
@@ -85,49 +85,49 @@ fn check_vacant(newest: &Configuration, add: &AddArgs) -> Result<()> {
             name, node, address, ..
         }) => Err(anyhow!(
             "{name} is node {node}, at {address}: a new member needs another number and address. If {name} has lost its disk: {}",
-            replacing(&add.options.common.admin, name)
+            replace_command(&add.options.common.admin, name)
         )),
     }
 }
 
 pub(super) fn replace(replace: &ReplaceArgs) -> Result<()> {
     let (options, address) = (&replace.options, replace.address.as_deref());
-    let (live, activity) = activity::ask(&options.common.admin, &replace.member)?;
-    let goal = Goal::new(live.newest());
+    let (live, activity) = activity::query(&options.common.admin, &replace.member)?;
+    let goal = MemberEditor::new(live.newest());
     let member = goal.find(&replace.member)?;
-    let (name, life) = (&member.name, member.incarnation);
+    let (name, incarnation) = (&member.name, member.incarnation);
     let stays = address.is_none_or(|address| host_and_port(address) == member.address);
     let after = match activity {
-        Activity::Running if stays => {
+        MemberActivity::Running if stays => {
             let words = format!(
-                "{name} runs, as incarnation {life}, and is not replaced. To give it an empty disk, stop it first"
+                "{name} runs, as incarnation {incarnation}, and is not replaced. To give it an empty disk, stop it first"
             );
             if keyspace(&options.common.admin).is_none() {
                 // Fail, because the caller expects a join document.
                 bail!(words);
             }
             print_step(options.output, "running", &words);
-            return walk(&live, live.newest(), &options.common, options.dry_run, options.output);
+            return reconfigure(&live, live.newest(), &options.common, options.dry_run, options.output);
         }
         // The incarnation has never been used, so it can be kept.
-        Activity::Unstarted => goal.update(name, |member| {
+        MemberActivity::Unstarted => goal.update(name, |member| {
             if let Some(address) = address {
                 host_and_port(address).clone_into(&mut member.address);
             }
         })?,
-        Activity::Running | Activity::Away => goal.replace(name, address)?,
+        MemberActivity::Running | MemberActivity::Stopped => goal.replace(name, address)?,
     };
-    walk(&live, &after, &options.common, options.dry_run, options.output)?;
+    reconfigure(&live, &after, &options.common, options.dry_run, options.output)?;
     if options.dry_run {
         return Ok(());
     }
     let live = ClusterStatus::fetch(&options.common.admin)?;
-    write(&live, name, Disk::Empty, replace.out.as_deref(), options.output)
+    write(&live, name, DiskState::Empty, replace.out.as_deref(), options.output)
 }
 
-pub(super) fn again(join: &JoinAgain) -> Result<()> {
+pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
     let live = ClusterStatus::fetch_all(&join.admin)?;
-    let goal = Goal::new(live.newest());
+    let goal = MemberEditor::new(live.newest());
     let member = goal.find(&join.member)?;
     let name = &member.name;
     if !join.has_data && activity::has_run(&live, member) {
@@ -137,16 +137,16 @@ pub(super) fn again(join: &JoinAgain) -> Result<()> {
         };
         bail!(
             "{name} has run, or is an initial member: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
-            replacing(&join.admin, name)
+            replace_command(&join.admin, name)
         );
     }
-    let disk = if join.has_data { Disk::Kept } else { Disk::Empty };
+    let disk = if join.has_data { DiskState::Kept } else { DiskState::Empty };
     write(&live, name, disk, join.out.as_deref(), Format::Table)
 }
 
 /// The state of the disk that a join document is meant for.
 #[derive(Copy, Clone)]
-enum Disk {
+enum DiskState {
     Empty,
     Kept,
 }
@@ -156,15 +156,15 @@ fn keyspace(admin: &Endpoints) -> Option<&str> {
 }
 
 /// Returns the command line that gives a member a new incarnation.
-fn replacing(admin: &Endpoints, name: &str) -> String {
+fn replace_command(admin: &Endpoints, name: &str) -> String {
     let keyspace = keyspace(admin).map(|keyspace| format!(" --keyspace {keyspace}"));
     format!("synod member replace {name}{}", keyspace.unwrap_or_default())
 }
 
 /// Writes a member's join document.
-fn write(live: &ClusterStatus, member: &str, disk: Disk, out: Option<&Path>, output: Format) -> Result<()> {
+fn write(live: &ClusterStatus, member: &str, disk: DiskState, out: Option<&Path>, output: Format) -> Result<()> {
     let newest = live.newest();
-    let goal = Goal::new(newest);
+    let goal = MemberEditor::new(newest);
     let member = goal.find(member)?;
     let (node, name) = (member.node, &member.name);
     let (endpoint, status) = &live.nodes[0];
@@ -192,8 +192,8 @@ fn write(live: &ClusterStatus, member: &str, disk: Disk, out: Option<&Path>, out
         anyhow!("cannot write {shown}: {error}. `synod member join {name} --out FILE` writes the document elsewhere")
     })?;
     let disk = match disk {
-        Disk::Empty => "on an empty disk",
-        Disk::Kept => "on its data folder, never on an empty one,",
+        DiskState::Empty => "on an empty disk",
+        DiskState::Kept => "on its data folder, never on an empty one,",
     };
     match output {
         Format::Table => println!(

@@ -11,7 +11,7 @@ use crate::Format;
 use crate::quorum::live::ClusterStatus;
 
 #[derive(Debug, Args)]
-pub(super) struct List {
+pub(super) struct ListArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
@@ -19,7 +19,7 @@ pub(super) struct List {
     admin: KeyspaceEndpoints,
 }
 
-pub(super) fn run(list: &List) -> Result<()> {
+pub(super) fn run(list: &ListArgs) -> Result<()> {
     let live = ClusterStatus::fetch_all(&list.admin)?;
     match list.output {
         Format::Table => {

@@ -1,6 +1,6 @@
 //! `synod member`: lists and changes the members of a running cluster.
 //!
-//! Each change is shorthand for a reconfiguration ([`walk`]) that affects one member.
+//! Each change is shorthand for a reconfiguration ([`reconfigure`]) that affects one member.
 
 mod activity;
 mod goal;
@@ -18,9 +18,9 @@ use settings::spelling::{host_and_port, trimmed};
 
 use super::Format;
 use super::output::{change_exit_code, exit_code};
-use super::quorum::apply::{Going, walk};
+use super::quorum::apply::{ReconfigureOptions, reconfigure};
 use super::quorum::live::ClusterStatus;
-use goal::Goal;
+use goal::MemberEditor;
 
 /// Shows and changes the members of a running cluster
 #[derive(Debug, Args)]
@@ -32,23 +32,23 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Lists the members and their progress
-    List(list::List),
+    List(list::ListArgs),
     /// Adds a node as a learner, and writes its join document
     Add(AddArgs),
     /// Promotes a learner to a voter, once it has caught up
-    Promote(Change),
+    Promote(MemberArgs),
     /// Demotes a voter to a learner
-    Demote(Change),
+    Demote(MemberArgs),
     /// Sets the role of a member: voter, acceptor (never leads) or learner
-    Role(GiveRole),
+    Role(RoleArgs),
     /// Removes a node
-    Remove(Change),
+    Remove(MemberArgs),
     /// Replaces a node that has lost its disk, under the same number, and writes its new join document
     Replace(ReplaceArgs),
     /// Changes the address, region, zone or URL of a member
     Update(UpdateArgs),
     /// Writes the join document of a member that has not started yet
-    Join(JoinAgain),
+    Join(JoinArgs),
 }
 
 #[derive(Debug, Args)]
@@ -85,15 +85,15 @@ struct AddArgs {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    options: How,
+    options: MemberChangeOptions,
 }
 
 #[derive(Debug, Args)]
-struct Change {
+struct MemberArgs {
     /// The member, by name or number
     member: String,
     #[command(flatten)]
-    options: How,
+    options: MemberChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -104,14 +104,14 @@ Example, for a node far from all writers that should vote but never lead:
 
 As with `promote`, a learner must catch up before it can vote. A leader that becomes an acceptor transfers its \
 leadership.")]
-struct GiveRole {
+struct RoleArgs {
     /// The member, by name or number
     member: String,
     /// The new role
     #[arg(value_enum)]
     role: RoleName,
     #[command(flatten)]
-    options: How,
+    options: MemberChangeOptions,
 }
 
 /// The command-line spelling of a [`Role`].
@@ -154,7 +154,7 @@ struct ReplaceArgs {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    options: How,
+    options: MemberChangeOptions,
 }
 
 #[derive(Debug, Args)]
@@ -174,11 +174,11 @@ struct UpdateArgs {
     #[arg(long, value_name = "URL")]
     client_url: Option<String>,
     #[command(flatten)]
-    options: How,
+    options: MemberChangeOptions,
 }
 
 #[derive(Debug, Args)]
-struct JoinAgain {
+struct JoinArgs {
     /// The member, by name or number
     member: String,
     /// The file to write [default: standard output]
@@ -194,7 +194,7 @@ struct JoinAgain {
 
 /// The options that all member changes share.
 #[derive(Debug, Args)]
-struct How {
+struct MemberChangeOptions {
     /// Shows the effect of the change without making it
     #[arg(long)]
     dry_run: bool,
@@ -202,14 +202,14 @@ struct How {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    common: Going,
+    common: ReconfigureOptions,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let set_role = |options: &How, member: &str, role| go(options, |goal| goal.give_role(member, role));
+    let set_role = |options: &MemberChangeOptions, member: &str, role| change_member(options, |goal| goal.set_role(member, role));
     let (options, result) = match &arguments.command {
         Command::List(args) => return exit_code("member", list::run(args)),
-        Command::Join(args) => return exit_code("member", join::again(args)),
+        Command::Join(args) => return exit_code("member", join::reissue(args)),
         Command::Add(args) => (&args.options, join::add(args)),
         Command::Promote(args) => (&args.options, set_role(&args.options, &args.member, Role::Voter)),
         Command::Demote(args) => (&args.options, set_role(&args.options, &args.member, Role::Learner)),
@@ -222,28 +222,28 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 /// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
-fn go(options: &How, edit: impl Fn(&Goal<'_>) -> Result<Configuration>) -> Result<()> {
+fn change_member(options: &MemberChangeOptions, edit: impl Fn(&MemberEditor<'_>) -> Result<Configuration>) -> Result<()> {
     let live = ClusterStatus::fetch_all(&options.common.admin)?;
-    let after = edit(&Goal::new(live.newest()))?;
-    walk(&live, &after, &options.common, options.dry_run, options.output)
+    let after = edit(&MemberEditor::new(live.newest()))?;
+    reconfigure(&live, &after, &options.common, options.dry_run, options.output)
 }
 
-fn run_remove(change: &Change) -> Result<()> {
+fn run_remove(change: &MemberArgs) -> Result<()> {
     let options = &change.options;
     let live = ClusterStatus::fetch_all(&options.common.admin)?;
-    let is_gone = Goal::new(live.newest()).find(&change.member).is_err();
+    let is_gone = MemberEditor::new(live.newest()).find(&change.member).is_err();
     let was_there = live
         .previous()
-        .is_some_and(|older| Goal::new(&older).find(&change.member).is_ok());
+        .is_some_and(|older| MemberEditor::new(&older).find(&change.member).is_ok());
     if is_gone && was_there {
         // The command is being repeated, and the earlier change has not finished.
-        return walk(&live, live.newest(), &options.common, options.dry_run, options.output);
+        return reconfigure(&live, live.newest(), &options.common, options.dry_run, options.output);
     }
-    go(options, |goal| goal.remove(&change.member))
+    change_member(options, |goal| goal.remove(&change.member))
 }
 
 fn run_update(update: &UpdateArgs) -> Result<()> {
-    go(&update.options, |goal| {
+    change_member(&update.options, |goal| {
         goal.update(&update.member, |member| {
             for (value, new, meant) in [
                 (&mut member.address, &update.address, host_and_port as fn(&str) -> &str),

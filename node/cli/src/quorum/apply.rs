@@ -12,12 +12,12 @@ use quorum::{Configuration, ChangeObstacle};
 
 use settings::{parse_duration, text};
 
-use super::comparison::Comparison;
-use super::danger::{Accepted, Danger, UnacceptedRisksError};
+use super::comparison::ConfigComparison;
+use super::danger::{RiskKind, ChangeRisk, UnacceptedRisksError};
 use super::live::ClusterStatus;
 use super::now::Availability;
-use super::show::standing;
-use super::steps::Way;
+use super::show::activation_status;
+use super::steps::Reconfiguration;
 use super::target::target;
 use crate::Format;
 use crate::output::{change_exit_code, invalid_usage};
@@ -43,7 +43,7 @@ Examples:
 
 Exit codes: 0 the change is complete (with --dry-run: possible); 1 the change was rejected, or no node responded; 2 \
 the file cannot be read.")]
-pub(super) struct Apply {
+pub(super) struct ApplyArgs {
     /// The file with the new configuration
     #[arg(required_unless_present = "system")]
     file: Option<PathBuf>,
@@ -57,17 +57,17 @@ pub(super) struct Apply {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten)]
-    common: Going,
+    common: ReconfigureOptions,
 }
 
 /// The options that all reconfigurations share, including those of `synod member`.
 #[derive(Debug, Args)]
-pub(crate) struct Going {
+pub(crate) struct ReconfigureOptions {
     #[command(flatten)]
     pub(crate) operator: AdminCredentials,
     /// Accepts a risk; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
-    pub(crate) accept: Vec<Accepted>,
+    pub(crate) accept: Vec<RiskKind>,
     /// How long to wait for the change to finish. After that the command fails, and running it again resumes the change
     #[arg(long, alias = "patience", value_name = "TIME", value_parser = parse_duration, default_value = "1h")]
     pub(crate) wait: Duration,
@@ -75,8 +75,8 @@ pub(crate) struct Going {
     pub(crate) admin: KeyspaceEndpoints,
 }
 
-pub(super) fn run(apply: &Apply) -> ExitCode {
-    let (name, text) = match read(apply) {
+pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
+    let (name, text) = match read_input(apply) {
         Ok(input) => input,
         Err(error) => return invalid_usage("quorum apply", error),
     };
@@ -87,25 +87,25 @@ pub(super) fn run(apply: &Apply) -> ExitCode {
                 let faults: Vec<String> = faults.iter().map(|fault| format!("\n  {fault}")).collect();
                 anyhow!("{name} cannot be used:{}", faults.concat())
             })?;
-            walk(&live, &after, &apply.common, apply.dry_run, apply.output)
+            reconfigure(&live, &after, &apply.common, apply.dry_run, apply.output)
         });
     change_exit_code("quorum apply", apply.output, done)
 }
 
 /// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
-pub(crate) fn walk(live: &ClusterStatus, after: &Configuration, common: &Going, dry_run: bool, output: Format) -> Result<()> {
+pub(crate) fn reconfigure(live: &ClusterStatus, after: &Configuration, common: &ReconfigureOptions, dry_run: bool, output: Format) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
         if output == Format::Table {
             println!(
                 "epoch {} is that configuration already: {}",
                 before.epoch(),
-                standing(live)
+                activation_status(live)
             );
         }
     } else {
         let round_trips = live.round_trips();
-        let comparison = Comparison {
+        let comparison = ConfigComparison {
             before,
             after,
             round_trips: &round_trips,
@@ -116,47 +116,47 @@ pub(crate) fn walk(live: &ClusterStatus, after: &Configuration, common: &Going, 
             Format::Json if dry_run => println!("{:#}", comparison.json()),
             Format::Json => println!("{}", comparison.json()),
         }
-        object(&comparison, &common.accept, dry_run)?;
+        check_risks(&comparison, &common.accept, dry_run)?;
     }
     if dry_run {
         return Ok(());
     }
-    let way = Way {
-        whom: &live.known_endpoints(&common.admin),
-        named: &common.admin,
+    let way = Reconfiguration {
+        polled: &live.known_endpoints(&common.admin),
+        targets: &common.admin,
         operator: &common.operator,
         accept: &common.accept,
-        patience: common.wait,
+        timeout: common.wait,
         output,
     };
-    way.go(before, live.previous().as_ref().unwrap_or(before), after)
+    way.run(before, live.previous().as_ref().unwrap_or(before), after)
 }
 
 /// Fails if the change is invalid, or has risks that are not accepted. New voters are not an obstacle, because they
 /// join as learners first.
-pub(crate) fn object(change: &Comparison<'_>, accept: &[Accepted], dry_run: bool) -> Result<()> {
+pub(crate) fn check_risks(change: &ConfigComparison<'_>, accept: &[RiskKind], dry_run: bool) -> Result<()> {
     for obstacle in change.after.obstacles(change.before) {
         if !matches!(obstacle, ChangeObstacle::Risk { .. } | ChangeObstacle::Unready { .. }) {
             bail!("rejected: {obstacle}");
         }
     }
     let open = change.dangers().into_iter();
-    let open: Vec<Danger> = open.filter(|danger| !danger.is_accepted(accept)).collect();
+    let open: Vec<ChangeRisk> = open.filter(|danger| !danger.is_accepted(accept)).collect();
     if open.is_empty() || dry_run {
         return Ok(());
     }
     // Accepting the first risk may include the others.
-    let mut names: Vec<Accepted> = Vec::new();
+    let mut names: Vec<RiskKind> = Vec::new();
     for danger in &open {
         if !danger.is_accepted(&names) {
-            names.push(danger.name);
+            names.push(danger.kind);
         }
     }
     Err(UnacceptedRisksError(names).into())
 }
 
 /// Returns the name and the TOML text of the requested configuration.
-fn read(apply: &Apply) -> Result<(String, String)> {
+fn read_input(apply: &ApplyArgs) -> Result<(String, String)> {
     match (&apply.file, &apply.system) {
         (_, Some(system)) => Ok((
             "--system".to_owned(),

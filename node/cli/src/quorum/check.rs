@@ -21,7 +21,7 @@ Examples:
   synod quorum check cluster.toml -o json
 
 Exit codes: 0 the configuration is safe; 1 it is unsafe, or the file is invalid; 2 the file cannot be read.")]
-pub(super) struct Check {
+pub(super) struct CheckArgs {
     /// The file to check
     file: PathBuf,
     /// Output format
@@ -29,7 +29,7 @@ pub(super) struct Check {
     output: Format,
 }
 
-pub(super) fn run(check: &Check) -> ExitCode {
+pub(super) fn run(check: &CheckArgs) -> ExitCode {
     let text = match text::read(&check.file) {
         Ok(text) => text,
         Err(reason) => {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_region_that_holds_a_commit_is_warned_of_although_every_node_has_its_zone() {
+    fn a_commit_quorum_within_one_region_warns_despite_distinct_zones() {
         let mut text = file("counts 4/2");
         for node in 1..=5 {
             text = text.replace(
@@ -134,7 +134,7 @@ mod tests {
 
     /// Three nodes in one region, whose name has stray white space as if pasted from a spreadsheet.
     #[test]
-    fn blanks_make_no_regions_and_capitals_are_told() {
+    fn white_space_is_ignored_and_case_differences_warn() {
         let cells = ["us-east-1", "us-east-1 ", "\u{a0}us-east-1"];
         let members = |regions: [&str; 3]| {
             let member = |(node, region): (u64, &&str)| {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_of_the_file_is_found() {
+    fn every_error_in_the_file_is_reported() {
         let text = file("counts 3/2")
             .replace("node = 4", "node = 3")
             .replace("name = \"ap-5\"", "name = \"us-1\"")
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_settings_file_will_do() {
+    fn a_full_settings_file_is_accepted() {
         let sample = include_str!("../../../../deploy/synod.toml");
         assert!(read(Path::new("deploy/synod.toml"), sample).is_ok());
     }

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::danger::{Danger, dangers};
+use super::danger::{ChangeRisk, added_risks};
 use super::describe;
 use super::estimate::predict;
 
 /// The configurations before and after a change.
-pub(crate) struct Comparison<'a> {
+pub(crate) struct ConfigComparison<'a> {
     pub(crate) before: &'a Configuration,
     pub(crate) after: &'a Configuration,
     pub(crate) round_trips: &'a RoundTrips,
@@ -22,16 +22,16 @@ pub(crate) struct Comparison<'a> {
     pub(crate) down: &'a [NodeId],
 }
 
-impl Comparison<'_> {
+impl ConfigComparison<'_> {
     /// Formats the comparison as a table.
     pub(crate) fn table(&self) -> String {
         let now = format!("now (epoch {})", self.before.epoch());
         let after = format!("after (epoch {})", self.after.epoch());
-        self.table_of([&now, &after])
+        self.table_with_titles([&now, &after])
     }
 
     /// Formats the comparison as a table with these column titles.
-    pub(crate) fn table_of(&self, titles: [&str; 2]) -> String {
+    pub(crate) fn table_with_titles(&self, titles: [&str; 2]) -> String {
         let mut text = String::new();
         // Writing to a `String` cannot fail.
         let _ = self.write(titles, &mut text);
@@ -79,14 +79,14 @@ impl Comparison<'_> {
                 writeln!(out, "{} (node {}) {fate}", member.name, member.node)?;
             }
         }
-        let newcomers = self.newcomers();
-        if !newcomers.is_empty() {
-            writeln!(out, "must catch up before it counts: {}", newcomers.join(", "))?;
+        let new_voter_names = self.new_voter_names();
+        if !new_voter_names.is_empty() {
+            writeln!(out, "must catch up before it counts: {}", new_voter_names.join(", "))?;
         }
-        for refusal in self.refusals() {
+        for refusal in self.hard_obstacles() {
             writeln!(out, "REFUSED: {refusal}")?;
         }
-        for Danger { sentence, name } in self.dangers() {
+        for ChangeRisk { description: sentence, kind: name } in self.dangers() {
             writeln!(out, "RISK: {sentence}")?;
             writeln!(out, "      to accept it, add --accept-risk {}", name.name())?;
         }
@@ -95,20 +95,20 @@ impl Comparison<'_> {
 
     /// Returns the obstacles that `--accept-risk` cannot override. New voters are not among them, because they join as
     /// learners first.
-    fn refusals(&self) -> Vec<ChangeObstacle> {
+    fn hard_obstacles(&self) -> Vec<ChangeObstacle> {
         let mut obstacles = self.after.obstacles(self.before);
         obstacles.retain(|obstacle| !matches!(obstacle, ChangeObstacle::Risk { .. } | ChangeObstacle::Unready { .. }));
         obstacles
     }
 
     /// Returns the risks that must be accepted with `--accept-risk`.
-    pub(crate) fn dangers(&self) -> Vec<Danger> {
-        dangers(self.before, self.after, self.down)
+    pub(crate) fn dangers(&self) -> Vec<ChangeRisk> {
+        added_risks(self.before, self.after, self.down)
     }
 
-    fn newcomers(&self) -> Vec<String> {
-        let newcomers = self.after.new_voters(self.before);
-        newcomers.iter().map(|member| member.name.clone()).collect()
+    fn new_voter_names(&self) -> Vec<String> {
+        let new_voter_names = self.after.new_voters(self.before);
+        new_voter_names.iter().map(|member| member.name.clone()).collect()
     }
 
     /// Returns the regions of both configurations, in order of appearance.
@@ -127,7 +127,7 @@ impl Comparison<'_> {
     fn predicted(&self, of: &Configuration, region: &str, time: fn(&LatencyPrediction) -> Option<u64>) -> String {
         let predictions = predict(of, self.round_trips);
         match predictions.iter().find(|prediction| prediction.region == region) {
-            Some(prediction) => time(prediction).map_or_else(|| "not known".to_owned(), millis),
+            Some(prediction) => time(prediction).map_or_else(|| "not known".to_owned(), format_millis),
             None => "no member may lead".to_owned(),
         }
     }
@@ -138,10 +138,10 @@ impl Comparison<'_> {
             let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
             json!({ "node": member.node, "name": member.name, "fates": fates })
         });
-        let refusals = self.refusals().into_iter();
-        let refusals = refusals.map(|refusal| json!({ "reason": refusal.to_string(), "accept_risk": null }));
+        let hard_obstacles = self.hard_obstacles().into_iter();
+        let hard_obstacles = hard_obstacles.map(|refusal| json!({ "reason": refusal.to_string(), "accept_risk": null }));
         let dangers = self.dangers().into_iter();
-        let dangers = dangers.map(|danger| json!({ "reason": danger.sentence, "accept_risk": danger.name.name() }));
+        let dangers = dangers.map(|danger| json!({ "reason": danger.description, "accept_risk": danger.kind.name() }));
         let side = |configuration: &Configuration| {
             let mut side = describe::to_json(configuration);
             side["epoch"] = json!(configuration.epoch());
@@ -152,8 +152,8 @@ impl Comparison<'_> {
             "before": side(self.before),
             "after": side(self.after),
             "fates": fates.collect::<Vec<_>>(),
-            "must_catch_up": self.newcomers(),
-            "obstacles": refusals.chain(dangers).collect::<Vec<_>>(),
+            "must_catch_up": self.new_voter_names(),
+            "obstacles": hard_obstacles.chain(dangers).collect::<Vec<_>>(),
         })
     }
 }
@@ -174,7 +174,7 @@ fn survives(configuration: &Configuration, phase: Phase, domain: FailureDomain) 
 }
 
 /// Formats microseconds as milliseconds.
-pub(crate) fn millis(micros: u64) -> String {
+pub(crate) fn format_millis(micros: u64) -> String {
     format!("{:.1} ms", micros as f64 / 1000.0)
 }
 
@@ -218,7 +218,7 @@ mod tests {
         for far in &members[2..] {
             round_trips.record(&members[0], far, 80_000);
         }
-        let comparison = Comparison {
+        let comparison = ConfigComparison {
             before: &before,
             after: &after,
             round_trips: &round_trips,
@@ -248,7 +248,7 @@ mod tests {
         let after = configuration(2, "majority");
         let mut alone = configuration(1, "majority").proposal().clone();
         alone.members.truncate(1);
-        let comparison = Comparison {
+        let comparison = ConfigComparison {
             before: &Configuration::new(alone).expect("safe"),
             after: &after,
             round_trips: &RoundTrips::default(),

@@ -13,7 +13,7 @@ use server::http::reconfigure::ChangeRisk;
 
 /// A value of `--accept-risk`.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Accepted {
+pub(crate) enum RiskKind {
     /// Too few new members have caught up, so commits may wait until they have
     Behind,
     /// The loss of one disk can lose acknowledged writes
@@ -30,13 +30,13 @@ pub(crate) enum Accepted {
     OneRegionStops,
 }
 
-impl Accepted {
+impl RiskKind {
     /// Returns the accepted risks that the nodes check too, for the reconfiguration request.
-    pub(crate) fn to_nodes(accepted: &[Accepted]) -> Vec<ChangeRisk> {
+    pub(crate) fn to_request(accepted: &[RiskKind]) -> Vec<ChangeRisk> {
         let risks = accepted.iter().filter_map(|accepted| match accepted {
-            Accepted::Behind => Some(ChangeRisk::Behind),
-            Accepted::OneDisk => Some(ChangeRisk::OneDisk),
-            Accepted::OneZone => Some(ChangeRisk::OneZone),
+            RiskKind::Behind => Some(ChangeRisk::Behind),
+            RiskKind::OneDisk => Some(ChangeRisk::OneDisk),
+            RiskKind::OneZone => Some(ChangeRisk::OneZone),
             _ => None,
         });
         risks.collect()
@@ -48,40 +48,40 @@ impl Accepted {
         value.map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    fn loses(domain: FailureDomain) -> Accepted {
+    fn data_loss(domain: FailureDomain) -> RiskKind {
         match domain {
-            FailureDomain::Node => Accepted::OneDisk,
-            FailureDomain::Zone => Accepted::OneZone,
-            FailureDomain::Region => Accepted::OneRegion,
+            FailureDomain::Node => RiskKind::OneDisk,
+            FailureDomain::Zone => RiskKind::OneZone,
+            FailureDomain::Region => RiskKind::OneRegion,
         }
     }
 
-    fn stops(domain: FailureDomain) -> Accepted {
+    fn outage(domain: FailureDomain) -> RiskKind {
         match domain {
-            FailureDomain::Node => Accepted::OneNodeStops,
-            FailureDomain::Zone => Accepted::OneZoneStops,
-            FailureDomain::Region => Accepted::OneRegionStops,
+            FailureDomain::Node => RiskKind::OneNodeStops,
+            FailureDomain::Zone => RiskKind::OneZoneStops,
+            FailureDomain::Region => RiskKind::OneRegionStops,
         }
     }
 
     /// Returns the failure domain of the risk, and whether the risk is data loss.
-    fn meaning(self) -> Option<(FailureDomain, bool)> {
+    fn scope(self) -> Option<(FailureDomain, bool)> {
         Some(match self {
-            Accepted::Behind => return None,
-            Accepted::OneDisk => (FailureDomain::Node, true),
-            Accepted::OneZone => (FailureDomain::Zone, true),
-            Accepted::OneRegion => (FailureDomain::Region, true),
-            Accepted::OneNodeStops => (FailureDomain::Node, false),
-            Accepted::OneZoneStops => (FailureDomain::Zone, false),
-            Accepted::OneRegionStops => (FailureDomain::Region, false),
+            RiskKind::Behind => return None,
+            RiskKind::OneDisk => (FailureDomain::Node, true),
+            RiskKind::OneZone => (FailureDomain::Zone, true),
+            RiskKind::OneRegion => (FailureDomain::Region, true),
+            RiskKind::OneNodeStops => (FailureDomain::Node, false),
+            RiskKind::OneZoneStops => (FailureDomain::Zone, false),
+            RiskKind::OneRegionStops => (FailureDomain::Region, false),
         })
     }
 
     /// Returns whether accepting this risk implies accepting `other`. For example, accepting data loss with one disk
     /// implies accepting data loss with its zone, and an outage without that disk.
-    fn covers(self, other: Accepted) -> bool {
-        match (self.meaning(), other.meaning()) {
-            (Some((mine, loses)), Some((theirs, lost))) => mine <= theirs && (loses || !lost),
+    fn covers(self, other: RiskKind) -> bool {
+        match (self.scope(), other.scope()) {
+            (Some((mine, data_loss)), Some((theirs, lost))) => mine <= theirs && (data_loss || !lost),
             _ => self == other,
         }
     }
@@ -92,7 +92,7 @@ impl Accepted {
 /// The Kubernetes operator of version 0.2.0 looks for "To accept it:" in the message, so that phrase must not change.
 #[derive(Debug, thiserror::Error)]
 #[error("rejected because of the risks shown above. To accept it: --accept-risk {}", self.names().join(" --accept-risk "))]
-pub(crate) struct UnacceptedRisksError(pub(crate) Vec<Accepted>);
+pub(crate) struct UnacceptedRisksError(pub(crate) Vec<RiskKind>);
 
 impl UnacceptedRisksError {
     /// Returns the values for `--accept-risk` that would let the change pass.
@@ -103,44 +103,44 @@ impl UnacceptedRisksError {
 
 /// A risk that a change adds, and that the administrator must accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Danger {
+pub(crate) struct ChangeRisk {
     /// The description of the risk.
-    pub(crate) sentence: String,
+    pub(crate) description: String,
     /// The `--accept-risk` value that accepts it.
-    pub(crate) name: Accepted,
+    pub(crate) kind: RiskKind,
 }
 
-impl Danger {
+impl ChangeRisk {
     /// Returns whether any of `accepted` covers this risk.
-    pub(crate) fn is_accepted(&self, accepted: &[Accepted]) -> bool {
-        accepted.iter().any(|accepted| accepted.covers(self.name))
+    pub(crate) fn is_accepted(&self, accepted: &[RiskKind]) -> bool {
+        accepted.iter().any(|accepted| accepted.covers(self.kind))
     }
 }
 
 /// Returns the risks that the change adds. `down` lists the nodes that are unreachable or do not vote.
-pub(crate) fn dangers(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<Danger> {
-    let mut dangers = Vec::new();
+pub(crate) fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<ChangeRisk> {
+    let mut added_risks = Vec::new();
     for obstacle in after.obstacles(before) {
         if let ChangeObstacle::Risk { domain, .. } = &obstacle {
-            dangers.push(Danger {
-                sentence: obstacle.to_string(),
-                name: Accepted::loses(*domain),
+            added_risks.push(ChangeRisk {
+                description: obstacle.to_string(),
+                kind: RiskKind::data_loss(*domain),
             });
         }
     }
-    if let Some(sentence) = new_region_risk(before, after) {
-        dangers.push(Danger {
-            sentence,
-            name: Accepted::OneRegion,
+    if let Some(description) = new_region_risk(before, after) {
+        added_risks.push(ChangeRisk {
+            description,
+            kind: RiskKind::OneRegion,
         });
     }
-    dangers.extend(stop(before, after, down));
-    dangers
+    added_risks.extend(outage_risk(before, after, down));
+    added_risks
 }
 
 /// Returns the risk for the smallest failure domain whose loss would stop the cluster after the change, but not before
 /// it.
-fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<Danger> {
+fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<ChangeRisk> {
     // Removing a failed member does not reduce the present availability.
     let leaves = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
     let there = before
@@ -162,18 +162,18 @@ fn stop(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Optio
         (!worse.is_empty()).then(|| (domain, worse.join(" and ")))
     };
     let (domain, what) = FailureDomain::ALL.into_iter().find_map(stops)?;
-    Some(Danger {
-        sentence: format!(
+    Some(ChangeRisk {
+        description: format!(
             "the loss of one {domain}{} would stop {what}; now it would not",
-            named(after, domain)
+            critical_units(after, domain)
         ),
-        name: Accepted::stops(domain),
+        kind: RiskKind::outage(domain),
     })
 }
 
 /// Lists the units of `domain` whose loss alone stops the cluster. Returns an empty string if they are unknown, or if
 /// that is true of every unit.
-fn named(configuration: &Configuration, domain: FailureDomain) -> String {
+fn critical_units(configuration: &Configuration, domain: FailureDomain) -> String {
     let units = configuration.units(domain);
     let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));
     let mut fatal: Vec<usize> = Vec::new();
@@ -213,30 +213,30 @@ mod tests {
 
     fn names(before: &Configuration, after: &Configuration, down: &[u64]) -> Vec<String> {
         let down: Vec<NodeId> = down.iter().copied().map(NodeId).collect();
-        let dangers = dangers(before, after, &down);
-        dangers.iter().map(|danger| danger.name.name()).collect()
+        let added_risks = added_risks(before, after, &down);
+        added_risks.iter().map(|danger| danger.kind.name()).collect()
     }
 
     #[test]
-    fn a_region_that_holds_a_commit_is_asked_for_although_every_node_has_its_zone() {
+    fn a_commit_quorum_within_one_region_is_a_risk_despite_distinct_zones() {
         let (before, after) = (cluster(1, "majority", &FIVE), cluster(2, "counts 4/2", &FIVE));
-        let found = dangers(&before, &after, &[]);
-        assert_eq!(found[0].name.name(), "one-region");
+        let found = added_risks(&before, &after, &[]);
+        assert_eq!(found[0].kind.name(), "one-region");
         assert!(
             found[0]
-                .sentence
+                .description
                 .starts_with("phase 2 quorum {n1, n2} lies within one region: losing us"),
             "{found:?}"
         );
         // An election needs four nodes, and two of the regions have two nodes each.
         assert_eq!(names(&before, &after, &[]), ["one-region", "one-region-stops"]);
-        for accepted in [Accepted::OneRegion, Accepted::OneZone, Accepted::OneDisk] {
+        for accepted in [RiskKind::OneRegion, RiskKind::OneZone, RiskKind::OneDisk] {
             assert!(
                 found.iter().all(|danger| danger.is_accepted(&[accepted])),
                 "{accepted:?}"
             );
         }
-        let stops = [Accepted::OneNodeStops, Accepted::Behind];
+        let stops = [RiskKind::OneNodeStops, RiskKind::Behind];
         assert!(!found[0].is_accepted(&stops) && found[1].is_accepted(&stops));
         // A risk that the cluster already has counts as accepted.
         assert_eq!(
@@ -246,22 +246,22 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_would_stop_at_the_first_dead_node_is_asked_for() {
+    fn an_outage_after_one_node_failure_is_a_risk() {
         let before = cluster(1, "majority", &FIVE);
-        let found = dangers(&before, &cluster(2, "counts 1/5", &FIVE), &[]);
+        let found = added_risks(&before, &cluster(2, "counts 1/5", &FIVE), &[]);
         assert_eq!(found.len(), 1, "{found:?}");
         assert_eq!(
-            found[0].sentence,
+            found[0].description,
             "the loss of one node would stop writes; now it would not"
         );
         // With three of six nodes in one region, the other three are not a majority.
         let six = cluster(2, "majority", &["us", "us", "eu", "eu", "ap", "us"]);
-        let found = dangers(&before, &six, &[]);
+        let found = added_risks(&before, &six, &[]);
         assert_eq!(
-            found[0].sentence,
+            found[0].description,
             "the loss of one region (us) would stop elections and writes; now it would not"
         );
-        assert_eq!(found[0].name.name(), "one-region-stops");
+        assert_eq!(found[0].kind.name(), "one-region-stops");
         let even = cluster(2, "majority", &["us", "us", "eu", "eu", "ap", "ap"]);
         assert_eq!(names(&before, &even, &[]), Vec::<String>::new());
     }

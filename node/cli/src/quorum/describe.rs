@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use settings::spelling::trimmed;
 
 /// The maximum number of fatal failure sets in the text output. JSON lists all of them.
-const SHOWN_SETS: usize = 8;
+const MAX_SHOWN_SETS: usize = 8;
 
 /// Describes the failures that a configuration tolerates.
 pub(super) fn describe(configuration: &Configuration) -> String {
@@ -55,7 +55,7 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
     for hazard in configuration.hazards_with_regions() {
         writeln!(out, "\nwarning: {hazard}")?;
     }
-    for regions in lookalikes(configuration) {
+    for regions in similar_region_names(configuration) {
         writeln!(
             out,
             "\nwarning: the regions {regions} count as different regions: if they are the same, spell them identically"
@@ -78,20 +78,20 @@ fn report_tolerance(configuration: &Configuration, phase: Phase, domain: Failure
         let units = configuration.units(domain);
         let least = fatal.first().map_or(0, Vec::len);
         let worst: Vec<_> = fatal.iter().filter(|set| set.len() == least).collect();
-        let named = worst.iter().take(SHOWN_SETS).map(|set| {
+        let named = worst.iter().take(MAX_SHOWN_SETS).map(|set| {
             let names: Vec<&str> = set.iter().map(|position| units[*position].name.as_str()).collect();
             format!("{{{}}}", names.join(", "))
         });
         write!(out, "; fatal: {}", named.collect::<Vec<_>>().join(" "))?;
-        if worst.len() > SHOWN_SETS {
-            write!(out, " and {} more", worst.len() - SHOWN_SETS)?;
+        if worst.len() > MAX_SHOWN_SETS {
+            write!(out, " and {} more", worst.len() - MAX_SHOWN_SETS)?;
         }
     }
     writeln!(out)
 }
 
 /// Returns the pairs of region names that differ only in case or white space.
-fn lookalikes(configuration: &Configuration) -> Vec<String> {
+fn similar_region_names(configuration: &Configuration) -> Vec<String> {
     let regions = configuration.units(FailureDomain::Region);
     let mut found = Vec::new();
     for (position, region) in regions.iter().enumerate() {

@@ -27,13 +27,13 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Proves that a quorum system is safe, or shows two quorums that do not intersect
-    Check(check::Check),
+    Check(check::CheckArgs),
     /// Finds the best quorum system and leader region, and shows their latency and fault tolerance
-    Plan(plan::Plan),
+    Plan(plan::PlanArgs),
     /// Shows the quorum system of a running cluster, with its fault tolerance and latency
-    Show(show::Show),
+    Show(show::ShowArgs),
     /// Changes the quorum system or the members of a running cluster, after showing the effect
-    Apply(apply::Apply),
+    Apply(apply::ApplyArgs),
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {

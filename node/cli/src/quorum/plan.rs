@@ -20,7 +20,7 @@ use status::ReadsStatus;
 use super::live::ClusterStatus;
 use super::plan_table::{commands, table};
 use crate::Format;
-use crate::keyspace::reads::{ASSUMED_WRITES, Writes};
+use crate::keyspace::reads::{DEFAULT_WRITE_RATE, WriteOptions};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -40,7 +40,7 @@ Examples:
   synod quorum plan cluster.toml --elections-survive node --commits-survive 'region, 2 nodes'
 
 Exit codes: 0 a plan was found; 1 the requirements cannot be met, or no node responded; 2 invalid usage.")]
-pub(super) struct Plan {
+pub(super) struct PlanArgs {
     /// A file with the members; by default the members of the running cluster
     #[arg(conflicts_with = "regions")]
     file: Option<PathBuf>,
@@ -68,7 +68,7 @@ pub(super) struct Plan {
     #[arg(long = "local-reads", alias = "read-everywhere")]
     everywhere: bool,
     #[command(flatten)]
-    writes: Writes,
+    writes: WriteOptions,
     /// The failures that elections and commits must survive [default: a region and a node if there are three regions,
     /// otherwise a node]
     #[arg(long, value_name = "FAILURES")]
@@ -93,11 +93,11 @@ pub(super) struct Plan {
 }
 
 /// The nodes to plan for, and what is known about the running cluster.
-pub(super) struct Ground {
+pub(super) struct PlanInput {
     members: Vec<Member>,
     measured: Option<RoundTrips>,
     /// The current configuration, if there is a running cluster.
-    pub(super) now: Option<Configuration>,
+    pub(super) current: Option<Configuration>,
     /// The region of the current leader, if it is known.
     pub(super) led_from: Option<String>,
     /// The keyspace, if it is not `default`.
@@ -107,29 +107,29 @@ pub(super) struct Ground {
     writes_per_second: f64,
 }
 
-impl Ground {
+impl PlanInput {
     /// Creates the input for a cluster that does not exist yet.
-    fn planned(members: Vec<Member>) -> Ground {
-        Ground {
+    fn hypothetical(members: Vec<Member>) -> PlanInput {
+        PlanInput {
             members,
             measured: None,
-            now: None,
+            current: None,
             led_from: None,
             keyspace: None,
             reads: ReadsStatus::default(),
-            writes_per_second: ASSUMED_WRITES,
+            writes_per_second: DEFAULT_WRITE_RATE,
         }
     }
 }
 
-pub(super) fn run(plan: &Plan) -> ExitCode {
-    match plan.make() {
-        Ok((ground, wish, planned)) => {
+pub(super) fn run(plan: &PlanArgs) -> ExitCode {
+    match plan.compute() {
+        Ok((input, requirements, planned)) => {
             match plan.output {
-                Format::Table => print!("{}", table(&ground, &wish, &planned)),
+                Format::Table => print!("{}", table(&input, &requirements, &planned)),
                 Format::Json => println!(
                     "{:#}",
-                    json!({ "wish": wish, "plan": planned, "apply": commands(&ground, &wish, &planned) })
+                    json!({ "wish": requirements, "plan": planned, "apply": commands(&input, &requirements, &planned) })
                 ),
             }
             ExitCode::SUCCESS
@@ -144,31 +144,31 @@ pub(super) fn run(plan: &Plan) -> ExitCode {
     }
 }
 
-impl Plan {
-    fn make(&self) -> Result<(Ground, PlanRequest, Planned)> {
-        let ground = self.ground()?;
-        let wish = self.wish(&ground)?;
-        let mut planned = plan(&wish)?;
-        let now = ground
-            .now
+impl PlanArgs {
+    fn compute(&self) -> Result<(PlanInput, PlanRequest, Planned)> {
+        let input = self.input()?;
+        let requirements = self.requirements(&input)?;
+        let mut hypothetical = plan(&requirements)?;
+        let current = input
+            .current
             .iter()
-            .map(|now| (now.spec().to_string(), ground.led_from.as_ref()));
-        for (text, region) in now.chain(self.systems.iter().map(|text| (text.clone(), None))) {
-            let choice = appraised(&wish, &text, region).with_context(|| text.clone())?;
+            .map(|current| (current.spec().to_string(), input.led_from.as_ref()));
+        for (text, region) in current.chain(self.systems.iter().map(|text| (text.clone(), None))) {
+            let choice = evaluate_system(&requirements, &text, region).with_context(|| text.clone())?;
             let known = |known: &PlanChoice| (&known.system, &known.region) == (&choice.system, &choice.region);
-            if !planned.choices.iter().any(known) {
-                planned.choices.push(choice);
+            if !hypothetical.choices.iter().any(known) {
+                hypothetical.choices.push(choice);
             }
         }
-        Ok((ground, wish, planned))
+        Ok((input, requirements, hypothetical))
     }
 
-    fn ground(&self) -> Result<Ground> {
+    fn input(&self) -> Result<PlanInput> {
         if !self.regions.is_empty() {
-            return Ok(Ground::planned(on_paper(&self.regions, &self.nodes)?));
+            return Ok(PlanInput::hypothetical(hypothetical_members(&self.regions, &self.nodes)?));
         }
         if let Some(file) = &self.file {
-            return Ok(Ground::planned(in_file(file)?));
+            return Ok(PlanInput::hypothetical(members_in_file(file)?));
         }
         let live = ClusterStatus::fetch(&self.admin).map_err(|error| {
             anyhow!(
@@ -179,40 +179,40 @@ impl Plan {
         let leader = live
             .leader()
             .and_then(|status| live.newest().member(NodeId(status.node)));
-        Ok(Ground {
+        Ok(PlanInput {
             led_from: leader.map(|leader| leader.region.clone()),
             members: live.newest().members().to_vec(),
             measured: Some(live.round_trips()),
-            now: Some(live.newest().clone()),
+            current: Some(live.newest().clone()),
             keyspace: keyspace_of(&live.nodes[0].0).map(str::to_owned),
             reads: live.nodes[0].1.reads.clone(),
-            writes_per_second: writes_per_second(&live, self.admin.timeout).unwrap_or(ASSUMED_WRITES),
+            writes_per_second: writes_per_second(&live, self.admin.timeout).unwrap_or(DEFAULT_WRITE_RATE),
         })
     }
 
-    fn wish(&self, ground: &Ground) -> Result<PlanRequest> {
+    fn requirements(&self, input: &PlanInput) -> Result<PlanRequest> {
         let mut regions: Vec<String> = Vec::new();
-        let homes = ground.members.iter().map(|member| &member.region);
+        let homes = input.members.iter().map(|member| &member.region);
         for region in homes.chain(self.clients.iter().map(|clients| &clients.region)) {
             if !regions.contains(region) {
                 regions.push(region.clone());
             }
         }
-        let round_trips = match (&self.rtt, &ground.measured) {
-            (None, Some(measured)) => trips_measured(&regions, &ground.members, measured)?,
-            (named, _) => trips_of_table(named.as_deref().unwrap_or("aws"), &regions)?,
+        let round_trips = match (&self.rtt, &input.measured) {
+            (None, Some(measured)) => measured_round_trips(&regions, &input.members, measured)?,
+            (named, _) => round_trips_from_table(named.as_deref().unwrap_or("aws"), &regions)?,
         };
-        let survive = self.survive.unwrap_or_else(|| FailureCounts::default_for(&ground.members));
-        let rate = self.writes.writes_per_second.unwrap_or(ground.writes_per_second);
-        let everywhere = self.everywhere || ground.reads.everywhere;
+        let survive = self.survive.unwrap_or_else(|| FailureCounts::default_for(&input.members));
+        let rate = self.writes.writes_per_second.unwrap_or(input.writes_per_second);
+        let everywhere = self.everywhere || input.reads.everywhere;
         Ok(PlanRequest {
-            members: ground.members.clone(),
+            members: input.members.clone(),
             regions,
             round_trips,
             clients: self.clients.clone(),
             reads: self.reads,
             leases: self.leases,
-            everywhere: everywhere.then(|| ground.reads.planned(rate, self.writes.write_within)),
+            everywhere: everywhere.then(|| input.reads.planned(rate, self.writes.write_within)),
             electing: self.electing.unwrap_or(survive),
             committing: self.committing.unwrap_or(survive),
             commit_within: self
@@ -223,7 +223,7 @@ impl Plan {
 }
 
 /// Evaluates a quorum system with its leader in `region`, or else in the best region.
-fn appraised(wish: &PlanRequest, text: &str, region: Option<&String>) -> Result<PlanChoice> {
+fn evaluate_system(wish: &PlanRequest, text: &str, region: Option<&String>) -> Result<PlanChoice> {
     let system = SystemSpec::read(text, &wish.members)?;
     let choices = evaluate(wish, &system)?;
     let elsewhere = |choice: &PlanChoice| region.is_some_and(|region| *region != choice.region);
@@ -243,7 +243,7 @@ fn clients(text: &str) -> Result<ClientShare> {
 }
 
 /// Returns hypothetical members, named like those of `synod demo`.
-fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>> {
+fn hypothetical_members(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>> {
     let count = |position: usize| match nodes {
         [] => Ok(1),
         [all] => Ok(*all),
@@ -281,7 +281,7 @@ fn on_paper(regions: &[String], nodes: &[usize]) -> Result<Vec<Member>> {
     Ok(members)
 }
 
-fn in_file(path: &Path) -> Result<Vec<Member>> {
+fn members_in_file(path: &Path) -> Result<Vec<Member>> {
     let name = path.display().to_string();
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
     let (mut values, faults) = document::parse(&name, &text);
@@ -301,7 +301,7 @@ fn in_file(path: &Path) -> Result<Vec<Member>> {
     }
 }
 
-fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>> {
+fn round_trips_from_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>> {
     let table = RttTable::named(name)?;
     let trip = |from: &String, to: &String| {
         let trip = table.round_trip(from, to)?;
@@ -314,7 +314,7 @@ fn trips_of_table(name: &str, regions: &[String]) -> Result<Vec<Vec<u64>>> {
 }
 
 /// Returns the shortest measured round-trip time for each pair of regions.
-fn trips_measured(regions: &[String], members: &[Member], measured: &RoundTrips) -> Result<Vec<Vec<u64>>> {
+fn measured_round_trips(regions: &[String], members: &[Member], measured: &RoundTrips) -> Result<Vec<Vec<u64>>> {
     let trip = |from: &String, to: &String| {
         let of = |region: &String| {
             members
@@ -360,12 +360,12 @@ mod tests {
     #[derive(Parser)]
     struct Cli {
         #[command(flatten)]
-        plan: Plan,
+        plan: PlanArgs,
     }
 
-    fn planned(line: &[&str]) -> Result<(Ground, PlanRequest, Planned)> {
+    fn planned(line: &[&str]) -> Result<(PlanInput, PlanRequest, Planned)> {
         let cli = Cli::try_parse_from([&["plan"], line].concat());
-        cli?.plan.make()
+        cli?.plan.compute()
     }
 
     #[test]
@@ -395,7 +395,7 @@ mod tests {
                 .concat()
                 .contains("--accept-risk one-zone")
         );
-        let orders = Ground {
+        let orders = PlanInput {
             keyspace: Some("orders".to_owned()),
             ..ground
         };
@@ -415,8 +415,8 @@ mod tests {
                 "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\nzone = \"z{node}\"\naddress = \"h:{node}\"\n"
             );
         }
-        let folder = tempfile::tempdir().expect("a folder");
-        let file = folder.path().join("cluster.toml");
+        let directory = tempfile::tempdir().expect("a folder");
+        let file = directory.path().join("cluster.toml");
         std::fs::write(&file, text).expect("written");
         let file = file.to_str().expect("a plain name");
         let (ground, wish, plan) = planned(&[file, "--survive", "node"]).expect("possible");
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_everywhere_are_shown_beside_reads_at_the_leader() {
+    fn local_reads_are_compared_with_reads_at_the_leader() {
         let three = ["--regions", "us-east-1,eu-west-1,ap-northeast-1", "--nodes", "2,2,1"];
         let more = ["--local-reads", "--writes-per-second", "3", "--max-write-delay", "1s"];
         let (ground, wish, plan) = planned(&[&three[..], &more].concat()).expect("possible");
@@ -447,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn invalid_input_is_explained() {
         let three = "us-east-1,eu-west-1,ap-northeast-1";
         for (line, reason) in [
             (&["--regions", "us-east-1,mars-1"][..], "there is no region \"mars-1\""),
@@ -490,14 +490,14 @@ mod tests {
     }
 
     #[test]
-    fn measured_round_trips_are_taken_as_they_are_known() {
+    fn measured_round_trips_are_used_in_either_direction() {
         let regions = ["us", "us", "eu", "ap"].map(str::to_owned);
-        let members = on_paper(&["us", "eu", "ap"].map(str::to_owned), &[2, 1, 1]).expect("members");
+        let members = hypothetical_members(&["us", "eu", "ap"].map(str::to_owned), &[2, 1, 1]).expect("members");
         let mut measured = RoundTrips::default();
         measured.record(&members[0], &members[1], 300);
         measured.record(&members[0], &members[2], 70_000);
         measured.record(&members[1], &members[3], 150_000);
-        let unknown = trips_measured(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
+        let unknown = measured_round_trips(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
         assert!(
             unknown
                 .to_string()
@@ -505,7 +505,7 @@ mod tests {
             "{unknown}"
         );
         measured.record(&members[3], &members[2], 210_000);
-        let trips = trips_measured(&regions[1..], &members, &measured).expect("all known");
+        let trips = measured_round_trips(&regions[1..], &members, &measured).expect("all known");
         assert_eq!(
             trips,
             [[300, 70_000, 150_000], [70_000, 0, 210_000], [150_000, 210_000, 0]]

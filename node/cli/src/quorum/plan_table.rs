@@ -9,25 +9,25 @@ use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::comparison::millis;
-use super::danger::dangers;
-use super::plan::Ground;
+use super::comparison::format_millis;
+use super::danger::added_risks;
+use super::plan::PlanInput;
 use crate::keyspace::reads;
 
 /// The failure domains, in the order in which they are printed.
-const KINDS: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::Zone, FailureDomain::Node];
+const DOMAIN_ORDER: [FailureDomain; 3] = [FailureDomain::Region, FailureDomain::Zone, FailureDomain::Node];
 
 /// Formats the plan as text and tables.
-pub(super) fn table(ground: &Ground, wish: &PlanRequest, plan: &Plan) -> String {
+pub(super) fn table(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> String {
     let mut text = String::new();
     // Writing to a `String` cannot fail.
     let _ = write(ground, wish, plan, &mut text);
     text
 }
 
-fn write(ground: &Ground, wish: &PlanRequest, plan: &Plan, out: &mut String) -> std::fmt::Result {
+fn write(ground: &PlanInput, wish: &PlanRequest, plan: &Plan, out: &mut String) -> std::fmt::Result {
     let best = &plan.choices[0];
-    writeln!(out, "{}", places(wish))?;
+    writeln!(out, "{}", format_placement(wish))?;
     if wish.electing == wish.committing {
         writeln!(
             out,
@@ -50,7 +50,7 @@ fn write(ground: &Ground, wish: &PlanRequest, plan: &Plan, out: &mut String) -> 
     for (number, choice) in (1..).zip(&plan.choices) {
         writeln!(out, "{number}: {}: {}", reason(ground, choice), choice.why)?;
     }
-    let what = if tells_reads_apart(wish) {
+    let what = if has_separate_read_latency(wish) {
         "a write / a read"
     } else {
         "a write, or a linearizable read"
@@ -67,7 +67,7 @@ fn write(ground: &Ground, wish: &PlanRequest, plan: &Plan, out: &mut String) -> 
         writeln!(out, "\nwarning: {hazard}")?;
     }
     let commands = commands(ground, wish, plan);
-    let heading = match &ground.now {
+    let heading = match &ground.current {
         Some(_) if commands.is_empty() => "the cluster already has this system",
         Some(_) => "to apply it:",
         None => "to apply it to a running cluster:",
@@ -76,7 +76,7 @@ fn write(ground: &Ground, wish: &PlanRequest, plan: &Plan, out: &mut String) -> 
     for command in commands {
         writeln!(out, "  {command}")?;
     }
-    if ground.now.is_none() {
+    if ground.current.is_none() {
         writeln!(
             out,
             "for a new cluster, in the settings of every initial member:\n  system = {}",
@@ -86,12 +86,12 @@ fn write(ground: &Ground, wish: &PlanRequest, plan: &Plan, out: &mut String) -> 
     Ok(())
 }
 
-fn tells_reads_apart(wish: &PlanRequest) -> bool {
+fn has_separate_read_latency(wish: &PlanRequest) -> bool {
     wish.leases || wish.everywhere.is_some()
 }
 
 /// Formats the voters per region, such as `nodes: 2 in us-east-1, 1 in eu-west-1`.
-fn places(wish: &PlanRequest) -> String {
+fn format_placement(wish: &PlanRequest) -> String {
     let count = |region: &String| {
         let voters = wish
             .members
@@ -123,17 +123,17 @@ fn costs(plan: &Plan) -> String {
         "busiest\nnode",
     ]);
     for (number, choice) in (1..).zip(&plan.choices) {
-        let after = |cost: Option<u64>| cost.map_or_else(|| "may stop".to_owned(), millis);
+        let after = |cost: Option<u64>| cost.map_or_else(|| "may stop".to_owned(), format_millis);
         table.push_record([
             number.to_string(),
             choice.system.to_string(),
             choice.region.clone(),
-            millis(choice.commit),
+            format_millis(choice.commit),
             after(choice.commit_without_node),
             after(choice.commit_without_region),
-            millis(choice.election),
-            short(choice.electing),
-            short(choice.committing),
+            format_millis(choice.election),
+            format_losses(choice.electing),
+            format_losses(choice.committing),
             choice
                 .capacity
                 .map_or_else(|| "?".to_owned(), |capacity| format!("{:.0} %", 100.0 / capacity)),
@@ -154,9 +154,9 @@ fn waits(wish: &PlanRequest, plan: &Plan) -> String {
     );
     for (number, choice) in (1..).zip(&plan.choices) {
         let waits = choice.clients.iter().map(|wait| {
-            let write = millis(wait.write);
-            if tells_reads_apart(wish) {
-                format!("{write} / {}", millis(wait.read))
+            let write = format_millis(wait.write);
+            if has_separate_read_latency(wish) {
+                format!("{write} / {}", format_millis(wait.read))
             } else {
                 write
             }
@@ -165,15 +165,15 @@ fn waits(wish: &PlanRequest, plan: &Plan) -> String {
             [number.to_string()]
                 .into_iter()
                 .chain(waits)
-                .chain([millis(choice.mean)]),
+                .chain([format_millis(choice.mean)]),
         );
     }
     table.build().with(Style::sharp()).to_string()
 }
 
 /// Formats tolerated failures with the largest domain first. Zones appear only if they differ from regions.
-fn short(losses: FailureCounts) -> String {
-    let there = KINDS.into_iter().filter(|domain| losses.of(*domain) > 0);
+fn format_losses(losses: FailureCounts) -> String {
+    let there = DOMAIN_ORDER.into_iter().filter(|domain| losses.of(*domain) > 0);
     let mut last = 0;
     let parts = there.filter_map(|domain| {
         let count = losses.of(domain);
@@ -189,11 +189,11 @@ fn short(losses: FailureCounts) -> String {
     }
 }
 
-fn reason(ground: &Ground, choice: &PlanChoice) -> String {
+fn reason(ground: &PlanInput, choice: &PlanChoice) -> String {
     match &choice.reason {
         ChoiceReason::Recommended => "recommended".to_owned(),
         ChoiceReason::Led { region } => format!("the best with the leader in {region}"),
-        ChoiceReason::Asked if ground.now.as_ref().is_some_and(|now| *now.spec() == choice.system) => {
+        ChoiceReason::Asked if ground.current.as_ref().is_some_and(|now| *now.spec() == choice.system) => {
             "as it is now".to_owned()
         }
         ChoiceReason::Asked => "as you asked".to_owned(),
@@ -207,12 +207,12 @@ fn reason(ground: &Ground, choice: &PlanChoice) -> String {
 }
 
 /// Returns the commands that change a running cluster to the recommended choice.
-pub(super) fn commands(ground: &Ground, wish: &PlanRequest, plan: &Plan) -> Vec<String> {
+pub(super) fn commands(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> Vec<String> {
     let best = &plan.choices[0];
     let mut commands = Vec::new();
     let keyspace = ground.keyspace.as_ref();
     let of = keyspace.map_or(String::new(), |name| format!(" --keyspace {name}"));
-    let there = ground.now.as_ref().is_some_and(|now| *now.spec() == best.system);
+    let there = ground.current.as_ref().is_some_and(|now| *now.spec() == best.system);
     if !there {
         let mut system = best.system.to_string();
         if system.contains(|c: char| !c.is_ascii_alphanumeric()) {
@@ -244,8 +244,8 @@ pub(super) fn commands(ground: &Ground, wish: &PlanRequest, plan: &Plan) -> Vec<
 
 /// Returns the risks that `synod quorum apply` will ask to accept: those that the change adds or, without a current
 /// configuration, all risks of the system.
-fn risks(ground: &Ground, best: &PlanChoice) -> Vec<String> {
-    let Some(now) = &ground.now else {
+fn risks(ground: &PlanInput, best: &PlanChoice) -> Vec<String> {
+    let Some(now) = &ground.current else {
         return best.risk.iter().cloned().collect();
     };
     let proposal = Proposal {
@@ -255,8 +255,8 @@ fn risks(ground: &Ground, best: &PlanChoice) -> Vec<String> {
     let Ok(after) = now.followed_by(proposal) else {
         return Vec::new();
     };
-    dangers(now, &after, &[])
+    added_risks(now, &after, &[])
         .iter()
-        .map(|danger| danger.name.name())
+        .map(|danger| danger.kind.name())
         .collect()
 }

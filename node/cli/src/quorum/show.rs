@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::comparison::{millis, predictions_json};
+use super::comparison::{format_millis, predictions_json};
 use super::describe;
 use super::estimate::predict;
 use super::live::ClusterStatus;
@@ -27,7 +27,7 @@ Examples:
   synod quorum show --endpoints 10.1.0.1:7480,10.2.0.1:7480 -o json
 
 Exit codes: 0 at least one node responded; 1 no node responded.")]
-pub(super) struct Show {
+pub(super) struct ShowArgs {
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
@@ -35,7 +35,7 @@ pub(super) struct Show {
     admin: KeyspaceEndpoints,
 }
 
-pub(super) fn run(show: &Show) -> ExitCode {
+pub(super) fn run(show: &ShowArgs) -> ExitCode {
     let live = match ClusterStatus::fetch_all(&show.admin) {
         Ok(live) => live,
         Err(reason) => {
@@ -64,7 +64,7 @@ fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
     let newest = live.newest();
     let now = Availability::evaluate(live);
     writeln!(out, "{}", now.summary())?;
-    writeln!(out, "epoch {}: {}", newest.epoch(), standing(live))?;
+    writeln!(out, "epoch {}: {}", newest.epoch(), activation_status(live))?;
     let mut members = Builder::default();
     members.push_record(["member", "region", "zone", "role", "incarnation", "peer address"]);
     for member in newest.members() {
@@ -92,13 +92,13 @@ fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
         .iter()
         .any(|prediction| prediction.commit.is_none() || prediction.election.is_none());
     for prediction in predictions {
-        let time = |micros: Option<u64>| micros.map_or_else(|| "not known".to_owned(), millis);
+        let time = |micros: Option<u64>| micros.map_or_else(|| "not known".to_owned(), format_millis);
         times.push_record([prediction.region, time(prediction.commit), time(prediction.election)]);
     }
     writeln!(
         out,
         "\npredicted from the round trips measured now by {}:",
-        counted(live.nodes.len())
+        format_node_count(live.nodes.len())
     )?;
     writeln!(out, "{}", times.build().with(Style::sharp()))?;
     let unheard: Vec<&str> = live.missing_members().iter().map(|member| member.name.as_str()).collect();
@@ -112,7 +112,7 @@ fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-fn counted(nodes: usize) -> String {
+fn format_node_count(nodes: usize) -> String {
     match nodes {
         1 => "1 node".to_owned(),
         _ => format!("{nodes} nodes"),
@@ -120,7 +120,7 @@ fn counted(nodes: usize) -> String {
 }
 
 /// Describes whether the newest configuration is in force yet.
-pub(super) fn standing(live: &ClusterStatus) -> String {
+pub(super) fn activation_status(live: &ClusterStatus) -> String {
     let (from, chosen) = (live.newest_from(), live.chosen());
     if chosen + 1 >= from {
         format!("in force since slot {from}")

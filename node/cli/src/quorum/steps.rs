@@ -15,37 +15,37 @@ use serde_json::{Value, json};
 use server::http::reconfigure::{ChangeRequest, ChangeResponse};
 use status::NodeStatus;
 
-use super::danger::Accepted;
+use super::danger::RiskKind;
 use super::live::{Endpoints, ClusterStatus};
 use crate::Format;
-use crate::keyspace::{Following, Stuck};
+use crate::keyspace::{MembershipTracker, StuckKeyspace};
 
 /// How often the nodes are polled.
-const POLL: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// Timeout for the response to a change request. It is longer than the node's own timeout.
-const ANSWER: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// After a lost response, how long to watch for the change before requesting it again.
-const SETTLING: Duration = Duration::from_secs(3);
+const LOST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Drives one reconfiguration to completion.
-pub(crate) struct Way<'a> {
+pub(crate) struct Reconfiguration<'a> {
     /// The nodes whose status is read.
-    pub(crate) whom: &'a Endpoints,
+    pub(crate) polled: &'a Endpoints,
     /// The nodes that may receive the request. Nodes that were only discovered may reject changes from this machine,
     /// and must not receive the admin token.
-    pub(crate) named: &'a Endpoints,
+    pub(crate) targets: &'a Endpoints,
     /// The admin credentials.
     pub(crate) operator: &'a AdminCredentials,
     /// The accepted risks.
-    pub(crate) accept: &'a [Accepted],
+    pub(crate) accept: &'a [RiskKind],
     /// How long to wait. After that the command fails and leaves the change unfinished.
-    pub(crate) patience: Duration,
+    pub(crate) timeout: Duration,
     /// The output format.
     pub(crate) output: Format,
 }
 
 /// Prints the steps of a change, and remembers which ones it has printed.
-struct Reported {
+struct ProgressReporter {
     output: Format,
     bar: ProgressBar,
     chosen: Option<u64>,
@@ -55,22 +55,22 @@ struct Reported {
 }
 
 /// The next action towards the target configuration.
-enum Next {
+enum NextAction {
     /// Request this configuration.
-    Ask(Configuration),
+    Request(Configuration),
     /// Wait for this condition.
     Wait(String),
 }
 
-impl Reported {
-    fn new(output: Format) -> Reported {
+impl ProgressReporter {
+    fn new(output: Format) -> ProgressReporter {
         let bar = if output == Format::Table && std::io::stderr().is_terminal() {
             ProgressBar::new_spinner()
         } else {
             ProgressBar::hidden()
         };
-        bar.enable_steady_tick(POLL);
-        Reported {
+        bar.enable_steady_tick(POLL_INTERVAL);
+        ProgressReporter {
             output,
             bar,
             chosen: None,
@@ -110,29 +110,29 @@ impl Reported {
     }
 }
 
-impl Way<'_> {
+impl Reconfiguration<'_> {
     /// Changes the cluster from `before` to the members and quorum system of `goal`, and returns once the old
     /// configuration is retired. Reports the members that have left since `oldest`.
     ///
     /// An error says which steps have finished and which have not.
-    pub(crate) fn go(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
+    pub(crate) fn run(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
         let started_at = Instant::now();
-        let (mut told, mut following) = (Reported::new(self.output), Following::default());
+        let (mut reporter, mut following) = (ProgressReporter::new(self.output), MembershipTracker::default());
         let mut expected = before.clone();
         // The last requested configuration. It may be chosen long after its response was lost.
         let mut asked: Option<Configuration> = None;
         loop {
-            if started_at.elapsed() > self.patience {
+            if started_at.elapsed() > self.timeout {
                 bail!(
                     "not finished within {:?}; the change is not rolled back, and running the command again resumes it (waiting for: {})",
-                    self.patience,
-                    told.last_wait
+                    self.timeout,
+                    reporter.last_wait
                 );
             }
-            match ClusterStatus::fetch(self.whom) {
-                Err(error) => told.waiting(&error.to_string()),
+            match ClusterStatus::fetch(self.polled) {
+                Err(error) => reporter.waiting(&error.to_string()),
                 Ok(live) if live.newest().epoch() < expected.epoch() => {
-                    told.waiting("the nodes have not learned of the change yet")
+                    reporter.waiting("the nodes have not learned of the change yet")
                 }
                 Ok(live) if asked.as_ref() == Some(live.newest()) => {
                     expected = live.newest().clone();
@@ -140,8 +140,8 @@ impl Way<'_> {
                     continue;
                 }
                 // A keyspace's leader makes its next change as soon as this one is done.
-                Ok(live) if live.newest() != &expected && expected.is_same(goal) && self.is_about_a_keyspace() => {
-                    return conclude(&told, oldest, &expected, &[]);
+                Ok(live) if live.newest() != &expected && expected.is_same(goal) && self.targets_keyspace() => {
+                    return finish(&reporter, oldest, &expected, &[]);
                 }
                 Ok(live) if live.newest() != &expected => {
                     bail!(
@@ -152,68 +152,68 @@ impl Way<'_> {
                     );
                 }
                 Ok(live) if live.newest().is_same(goal) => {
-                    if self.watch(&live, &mut told)
-                        && let Some(stuck) = self.keyspaces_follow(&live, &mut following, &mut told)
+                    if self.report_progress(&live, &mut reporter)
+                        && let Some(stuck) = self.poll_keyspaces(&live, &mut following, &mut reporter)
                     {
-                        return conclude(&told, oldest, live.newest(), &stuck);
+                        return finish(&reporter, oldest, live.newest(), &stuck);
                     }
                 }
                 Ok(live) if is_changing(&live) => {
-                    self.watch(&live, &mut told);
+                    self.report_progress(&live, &mut reporter);
                 }
                 Ok(live) => match next(&live, goal)? {
-                    Next::Wait(what) => told.waiting(&what),
-                    Next::Ask(configuration) => {
+                    NextAction::Wait(what) => reporter.waiting(&what),
+                    NextAction::Request(configuration) => {
                         asked = Some(configuration.clone());
-                        if self.ask(&live, &configuration, &mut told)? {
+                        if self.request(&live, &configuration, &mut reporter)? {
                             expected = configuration;
                         }
                         continue;
                     }
                 },
             }
-            std::thread::sleep(POLL);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    fn is_about_a_keyspace(&self) -> bool {
-        let mut endpoints = self.whom.endpoints.iter();
+    fn targets_keyspace(&self) -> bool {
+        let mut endpoints = self.polled.endpoints.iter();
         endpoints.any(|endpoint| !split_keyspace(endpoint).1.is_empty())
     }
 
     /// Returns the stuck keyspaces once every keyspace has either adopted the cluster's members or is stuck, and `None`
     /// until then.
-    fn keyspaces_follow(&self, live: &ClusterStatus, following: &mut Following, told: &mut Reported) -> Option<Vec<Stuck>> {
-        if self.is_about_a_keyspace() {
+    fn poll_keyspaces(&self, live: &ClusterStatus, following: &mut MembershipTracker, reporter: &mut ProgressReporter) -> Option<Vec<StuckKeyspace>> {
+        if self.targets_keyspace() {
             return Some(Vec::new());
         }
-        let looked = following.look(live, self.whom.timeout);
+        let looked = following.poll(live, self.polled.timeout);
         looked
-            .inspect_err(|left| told.waiting(&format!("keyspaces are updating their members: {left:#}")))
+            .inspect_err(|left| reporter.waiting(&format!("keyspaces are updating their members: {left:#}")))
             .ok()
     }
 
     /// Requests a configuration. Returns true if it was chosen, and false if the request must be repeated.
-    fn ask(&self, live: &ClusterStatus, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
+    fn request(&self, live: &ClusterStatus, configuration: &Configuration, reporter: &mut ProgressReporter) -> Result<bool> {
         let leader = live.leader().map(|status| status.node);
         let leads = |status: &NodeStatus| Some(status.node) == leader;
-        let named = || {
+        let targets = || {
             live.nodes
                 .iter()
-                .filter(|(endpoint, _)| self.named.endpoints.contains(endpoint))
+                .filter(|(endpoint, _)| self.targets.endpoints.contains(endpoint))
         };
-        let whom = named().find(|(_, status)| leads(status)).or(named().next());
-        let Some((endpoint, _)) = whom else {
-            told.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));
-            std::thread::sleep(POLL);
+        let polled = targets().find(|(_, status)| leads(status)).or(targets().next());
+        let Some((endpoint, _)) = polled else {
+            reporter.waiting(&format!("no endpoint responds: {}", live.failures.join("; ")));
+            std::thread::sleep(POLL_INTERVAL);
             return Ok(false);
         };
-        let wish = ChangeRequest {
+        let request = ChangeRequest {
             configuration: configuration.proposal().clone(),
-            accept: Accepted::to_nodes(self.accept),
+            accept: RiskKind::to_request(self.accept),
         };
-        let wish = serde_json::to_string(&wish)?;
-        let response = match post(endpoint, "/v1/reconfigure", &wish, self.operator, ANSWER) {
+        let request = serde_json::to_string(&request)?;
+        let response = match post(endpoint, "/v1/reconfigure", &request, self.operator, REQUEST_TIMEOUT) {
             Ok((_, body)) => serde_json::from_str::<ChangeResponse>(&body)
                 .map_err(|_| anyhow!("unexpected response from {endpoint}: {}", body.trim()))?,
             Err(error) => ChangeResponse::Unknown {
@@ -223,10 +223,10 @@ impl Way<'_> {
         let epoch = configuration.epoch();
         match response {
             ChangeResponse::Chosen { epoch, slot, from_slot } => {
-                told.chosen = Some(epoch);
-                told.in_force = false;
+                reporter.chosen = Some(epoch);
+                reporter.in_force = false;
                 let facts = json!({ "epoch": epoch, "slot": slot, "from_slot": from_slot });
-                told.step(
+                reporter.step(
                     "chosen",
                     facts,
                     &format!("epoch {epoch} is chosen in slot {slot}; it is in force from slot {from_slot} on"),
@@ -234,13 +234,13 @@ impl Way<'_> {
                 Ok(true)
             }
             ChangeResponse::Refused { reason, again: true } => {
-                told.waiting(&format!("epoch {epoch} has to wait: {reason}"));
-                std::thread::sleep(POLL);
+                reporter.waiting(&format!("epoch {epoch} has to wait: {reason}"));
+                std::thread::sleep(POLL_INTERVAL);
                 Ok(false)
             }
             ChangeResponse::Refused { reason, again: false } => {
                 // An earlier request for the same change may have succeeded without its response arriving.
-                let live = ClusterStatus::fetch(self.whom);
+                let live = ClusterStatus::fetch(self.polled);
                 if live.is_ok_and(|live| live.newest() == configuration) {
                     Ok(true)
                 } else {
@@ -248,26 +248,26 @@ impl Way<'_> {
                 }
             }
             ChangeResponse::Unknown { reason } => {
-                told.waiting(&format!(
+                reporter.waiting(&format!(
                     "it is not yet known whether epoch {epoch} is chosen: {reason}"
                 ));
-                self.settle(configuration, told)
+                self.await_outcome(configuration, reporter)
             }
         }
     }
 
     /// After a lost response, returns whether the nodes report the configuration as chosen in time. If they do not,
     /// requesting it again is safe, because it can be chosen only once (R2).
-    fn settle(&self, configuration: &Configuration, told: &mut Reported) -> Result<bool> {
+    fn await_outcome(&self, configuration: &Configuration, reporter: &mut ProgressReporter) -> Result<bool> {
         let started_at = Instant::now();
-        while started_at.elapsed() < SETTLING {
-            std::thread::sleep(POLL);
-            if let Ok(live) = ClusterStatus::fetch(self.whom)
+        while started_at.elapsed() < LOST_RESPONSE_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
+            if let Ok(live) = ClusterStatus::fetch(self.polled)
                 && live.newest() == configuration
             {
                 return Ok(true);
             }
-            told.waiting(&format!(
+            reporter.waiting(&format!(
                 "it is not yet known whether epoch {} is chosen",
                 configuration.epoch()
             ));
@@ -276,13 +276,13 @@ impl Way<'_> {
     }
 
     /// Reports the progress of the newest configuration; returns whether the change is complete.
-    fn watch(&self, live: &ClusterStatus, told: &mut Reported) -> bool {
+    fn report_progress(&self, live: &ClusterStatus, reporter: &mut ProgressReporter) -> bool {
         let (epoch, from, chosen) = (live.newest().epoch().0, live.newest_from(), live.chosen());
-        if told.chosen != Some(epoch) {
-            told.chosen = Some(epoch);
-            told.in_force = false;
+        if reporter.chosen != Some(epoch) {
+            reporter.chosen = Some(epoch);
+            reporter.in_force = false;
             let facts = json!({ "epoch": epoch, "from_slot": from });
-            told.step(
+            reporter.step(
                 "chosen",
                 facts,
                 &format!("epoch {epoch} is chosen; it is in force from slot {from} on"),
@@ -290,30 +290,30 @@ impl Way<'_> {
         }
         if chosen + 1 < from {
             let left = from - chosen - 1;
-            told.waiting(&format!(
+            reporter.waiting(&format!(
                 "epoch {epoch} takes effect after {left} more slots of the log, which the leader fills"
             ));
             return false;
         }
-        if !told.in_force {
-            told.in_force = true;
+        if !reporter.in_force {
+            reporter.in_force = true;
             let facts = json!({ "epoch": epoch, "from_slot": from });
-            told.step(
+            reporter.step(
                 "in_force",
                 facts,
                 &format!("epoch {epoch} is in force since slot {from}"),
             );
         }
         if is_changing(live) {
-            told.waiting(&format!(
+            reporter.waiting(&format!(
                 "epoch {} is needed until enough disks of epoch {epoch} hold its slots",
                 epoch - 1
             ));
             return false;
         }
-        if epoch > 1 && told.retired.replace(epoch) != Some(epoch) {
+        if epoch > 1 && reporter.retired.replace(epoch) != Some(epoch) {
             let facts = json!({ "epoch": epoch - 1 });
-            told.step("retired", facts, &format!("epoch {} is retired", epoch - 1));
+            reporter.step("retired", facts, &format!("epoch {} is retired", epoch - 1));
         }
         true
     }
@@ -323,13 +323,13 @@ impl Way<'_> {
 ///
 /// Fails if a keyspace still depends on a removed node. A change that adds a node never fails here, because the command
 /// must go on to write that node's join document.
-fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuck: &[Stuck]) -> Result<()> {
-    for Stuck { name, reason, .. } in stuck {
+fn finish(reporter: &ProgressReporter, before: &Configuration, after: &Configuration, stuck: &[StuckKeyspace]) -> Result<()> {
+    for StuckKeyspace { name, reason, .. } in stuck {
         let words = format!("WARNING: the keyspace {name} cannot update its members: {reason}");
-        told.step("keyspace_stuck", json!({ "keyspace": name }), &words);
+        reporter.step("keyspace_stuck", json!({ "keyspace": name }), &words);
     }
     let needed: BTreeSet<&str> = stuck.iter().flat_map(|it| &it.leaving).map(String::as_str).collect();
-    tell_who_left(told, before, after, &needed);
+    report_removed_nodes(reporter, before, after, &needed);
     let is_new = |member: &Member| before.index_of(member.node, member.incarnation).is_none();
     if needed.is_empty() || after.members().iter().any(is_new) {
         return Ok(());
@@ -345,7 +345,7 @@ fn conclude(told: &Reported, before: &Configuration, after: &Configuration, stuc
 }
 
 /// Reports the removed nodes that may be switched off. `needed` names those on which a keyspace still depends.
-fn tell_who_left(told: &Reported, before: &Configuration, after: &Configuration, needed: &BTreeSet<&str>) {
+fn report_removed_nodes(reporter: &ProgressReporter, before: &Configuration, after: &Configuration, needed: &BTreeSet<&str>) {
     for member in before.members() {
         if after.index_of(member.node, member.incarnation).is_none() && !needed.contains(member.name.as_str()) {
             let facts = json!({ "node": member.node, "incarnation": member.incarnation, "name": member.name });
@@ -354,7 +354,7 @@ fn tell_who_left(told: &Reported, before: &Configuration, after: &Configuration,
                 None => String::new(),
             };
             let words = format!("{life}node {} ({}) may be switched off", member.node, member.name);
-            told.step("may_switch_off", facts, &words);
+            reporter.step("may_switch_off", facts, &words);
         }
     }
 }
@@ -369,17 +369,17 @@ fn is_changing(live: &ClusterStatus) -> bool {
 }
 
 /// Returns the next configuration on the way to `goal`, or the condition to wait for first.
-fn next(live: &ClusterStatus, goal: &Configuration) -> Result<Next> {
+fn next(live: &ClusterStatus, goal: &Configuration) -> Result<NextAction> {
     let newest = live.newest();
     let next = newest.next_step_towards(goal)?;
     if let Some(leader) = live.leader() {
         let voters = next.new_voters(newest).into_iter();
         let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();
         if !late.is_empty() {
-            return Ok(Next::Wait(format!("learners are catching up: {}", late.join(", "))));
+            return Ok(NextAction::Wait(format!("learners are catching up: {}", late.join(", "))));
         }
     }
-    Ok(Next::Ask(next))
+    Ok(NextAction::Request(next))
 }
 
 /// Describes how far a learner lags behind the leader, if that is more than `alpha` slots.

@@ -7,7 +7,7 @@ use settings::spelling::trimmed;
 use settings::{SettingError, document, genesis};
 
 /// The keys that keep their current values if a file omits them.
-const KEYS: [&str; 3] = ["system", "alpha", "member"];
+const INHERITED_KEYS: [&str; 3] = ["system", "alpha", "member"];
 
 /// Parses `text` into the configuration that follows `now`, taking omitted values from `now`.
 ///
@@ -15,17 +15,17 @@ const KEYS: [&str; 3] = ["system", "alpha", "member"];
 pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Configuration, Vec<SettingError>> {
     let (mut values, mut faults) = document::parse(name, text);
     let (present, _) = document::parse("the cluster", &as_toml(now));
-    for key in KEYS {
+    for key in INHERITED_KEYS {
         if let (None, Some(value)) = (values.get(key), present.get(key)) {
             values.insert(key.to_owned(), value.clone());
         }
     }
     if let Some(ValueKind::Array(members)) = values.get_mut("member").map(|members| &mut members.kind) {
-        members.iter_mut().for_each(|member| complete(member, now));
+        members.iter_mut().for_each(|member| fill_omitted_keys(member, now));
     }
     // The epoch in the file is ignored, so a wrong one is not an error.
     values.remove("epoch");
-    faults.extend(strangers(&values));
+    faults.extend(unknown_keys(&values));
     match genesis::check(&values) {
         Ok(configuration) if faults.is_empty() => {
             let after = now.followed_by(configuration.proposal().clone());
@@ -41,7 +41,7 @@ pub(crate) fn target(name: &str, text: &str, now: &Configuration) -> Result<Conf
 }
 
 /// Fills the keys that a member's table omits with their current values.
-fn complete(member: &mut Value, now: &Configuration) {
+fn fill_omitted_keys(member: &mut Value, now: &Configuration) {
     let ValueKind::Table(keys) = &mut member.kind else {
         return;
     };
@@ -65,7 +65,7 @@ fn complete(member: &mut Value, now: &Configuration) {
     }
 }
 
-fn strangers(values: &Map<String, Value>) -> Vec<SettingError> {
+fn unknown_keys(values: &Map<String, Value>) -> Vec<SettingError> {
     genesis::unknown_keys(values)
 }
 
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_lives_are_kept_and_new_members_get_one_that_was_never_used() {
+    fn incarnations_are_kept_and_new_members_get_an_unused_one() {
         let now = now();
         let file = as_toml(&now).replace("incarnation = 3", "")
             + "[[members]]\nnode = 9\nname = \"n9\"\nregion = \"r1\"\naddress = \"h:9\"\n";
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn faults_have_their_lines() {
+    fn errors_have_line_numbers() {
         let faults = target("f", "\nsystem = \"counts 1/1\"\ncolour = 1\n", &now()).expect_err("unsafe");
         let texts: Vec<String> = faults.iter().map(ToString::to_string).collect();
         assert!(

@@ -12,18 +12,18 @@ use server::http::copy::ImportInfo;
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, CopyStep};
 
-use super::bar;
+use super::progress_bar;
 use crate::Format;
-use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
-use crate::keyspace::{Wanted, Whom};
-use crate::quorum::danger::Accepted;
+use crate::copy::{STEP_TIMEOUT, STEP_RETRY_TIMEOUT, StepSender, CopyError, fetch_terms, retry_until};
+use crate::keyspace::{KeyspaceSpec, AdminTarget};
+use crate::quorum::danger::RiskKind;
 
 /// The most disk space that the journal and compactions use during a restore, in addition to the store.
-const JOURNAL_BYTES: u64 = 512 << 20;
+const MAX_JOURNAL_BYTES: u64 = 512 << 20;
 
 /// The running cluster to restore into, and the options for a new keyspace.
 #[derive(Debug, Args)]
-pub(super) struct Target {
+pub(super) struct RestoreTarget {
     /// The home region of a new keyspace [default: the region of the leader of `default`]
     #[arg(long, value_name = "REGION", conflicts_with = "settings")]
     home: Option<String>,
@@ -32,12 +32,12 @@ pub(super) struct Target {
     system: Option<String>,
     /// Accepts a risk of that quorum system; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum, conflicts_with = "settings")]
-    accept: Vec<Accepted>,
+    accept: Vec<RiskKind>,
     #[command(flatten)]
-    admin: Whom,
+    admin: AdminTarget,
 }
 
-impl Target {
+impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
     pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<SnapshotSummary> {
         let nodes = &self.admin.nodes;
@@ -45,23 +45,23 @@ impl Target {
         if name != DEFAULT {
             check_name(name)?;
         }
-        let mut sender = Sender::new(name, &self.admin)?;
+        let mut sender = StepSender::new(name, &self.admin)?;
         let endpoints = nodes.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0.to_owned());
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
-        let steps = RestoreSteps::check(file, bump, terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
+        let steps = RestoreSteps::check(file, bump, fetch_terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
         // The keyspace may not exist yet, or an earlier run may have copied part of the file.
-        let present = terms(&sender.endpoints, nodes.timeout).ok();
-        let capacity = terms(&endpoints, nodes.timeout)?.capacity;
+        let present = fetch_terms(&sender.endpoints, nodes.timeout).ok();
+        let capacity = fetch_terms(&endpoints, nodes.timeout)?.capacity;
         check_capacity(&steps, &capacity, present).map_err(|error| anyhow!("nothing is restored, because {error}"))?;
-        let wanted = Wanted {
+        let wanted = KeyspaceSpec {
             name,
             home: self.home.as_deref(),
             system: self.system.as_deref(),
             accept: &self.accept,
             for_restore: true,
             dry_run: false,
-            nodes_check: false,
+            validate_on_nodes: false,
             everywhere: None,
             output: Format::Table,
         };
@@ -80,18 +80,18 @@ fn check_capacity(steps: &RestoreSteps, capacity: &LogCapacity, present: Option<
     let copied = present.and_then(|terms| terms.copied);
     let (all, done) = (steps.inventory.versions, copied.map_or(0, |copied| copied.versions));
     let remaining = |bytes: u64| (bytes as f64 * all.saturating_sub(done) as f64 / all.max(1) as f64) as u64;
-    let journal = remaining(steps.raw_bytes).min(JOURNAL_BYTES);
+    let journal = remaining(steps.raw_bytes).min(MAX_JOURNAL_BYTES);
     capacity.check(overhead + journal + remaining(steps.stored_bytes), steps.stored_bytes)
 }
 
-fn send_all(sender: &mut Sender<'_>, steps: &RestoreSteps) -> Result<()> {
+fn send_all(sender: &mut StepSender<'_>, steps: &RestoreSteps) -> Result<()> {
     let name = sender.name;
     let mut send = |step: CopyStep| -> Result<CopyProgress> {
-        let sent = until(Instant::now() + PATIENCE, || {
-            sender.send(steps.source, step.clone(), ANSWER)
+        let sent = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
+            sender.send(steps.source, step.clone(), STEP_TIMEOUT)
         });
         sent.map_err(|trouble| match trouble {
-            Trouble::Final(reason) => anyhow!(reason),
+            CopyError::Fatal(reason) => anyhow!(reason),
             trouble => {
                 anyhow!("{name} is not restored yet, and running the command again resumes the restore: {trouble}")
             }
@@ -102,7 +102,7 @@ fn send_all(sender: &mut Sender<'_>, steps: &RestoreSteps) -> Result<()> {
         eprintln!("{name} was restored from this file already");
         return Ok(());
     }
-    let bar = bar("{bar:24} {human_pos} of {human_len} versions");
+    let bar = progress_bar("{bar:24} {human_pos} of {human_len} versions");
     bar.set_length(steps.inventory.versions);
     let sent = steps.for_each_remaining(&mut |step| -> Result<()> {
         // An earlier or concurrent run may already have sent this step.

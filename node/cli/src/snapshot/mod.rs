@@ -14,13 +14,13 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use settings::{SettingsLayers, Settings, private, restored};
 use storage::journal::Identity;
 
-use self::keyspace::Target;
-use self::save::Save;
+use self::keyspace::RestoreTarget;
+use self::save::SaveArgs;
 use super::Format;
-use super::convert::Convert;
+use super::convert::ConvertArgs;
 use super::environment::environment;
 use super::output::exit_code;
-use super::start::named;
+use super::start::path_as_str;
 
 /// Backs up and restores keyspaces, verifies backup files, and converts etcd backups
 #[derive(Debug, Args)]
@@ -53,13 +53,13 @@ pub(super) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Saves one keyspace or all of them, from the first node that responds
-    Save(Box<Save>),
+    Save(Box<SaveArgs>),
     /// Verifies a backup file and prints a summary
     Status(StatusArgs),
     /// Restores a keyspace in a running cluster, or creates the data directory of one node of a new cluster
     Restore(Box<RestoreArgs>),
     /// Converts an etcd backup to a Synod snapshot, or the reverse
-    Convert(Convert),
+    Convert(ConvertArgs),
 }
 
 #[derive(Debug, Args)]
@@ -99,24 +99,24 @@ struct RestoreArgs {
     #[arg(short, long, value_enum, default_value = "table")]
     output: Format,
     #[command(flatten, next_help_heading = "With --keyspace")]
-    target: Target,
+    target: RestoreTarget,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let shown = |output| move |facts: SnapshotSummary| show(&facts, output);
+    let shown = |output| move |facts: SnapshotSummary| format_summary(&facts, output);
     let done = match &arguments.command {
-        Command::Save(told) => told.run(),
-        Command::Status(told) => newest(&told.file)
+        Command::Save(args) => args.run(),
+        Command::Status(args) => resolve_backup(&args.file)
             .and_then(|file| Ok(archive::inspect(&file)?))
-            .map(shown(told.output)),
-        Command::Restore(told) => restore(told).map(shown(told.output)),
-        Command::Convert(told) => told.run(),
+            .map(shown(args.output)),
+        Command::Restore(args) => restore(args).map(shown(args.output)),
+        Command::Convert(args) => args.run(),
     };
     exit_code("snapshot", done.map(|summary| print!("{summary}")))
 }
 
 /// Returns `path`, or the newest backup in it if it is a directory.
-fn newest(path: &Path) -> Result<PathBuf> {
+fn resolve_backup(path: &Path) -> Result<PathBuf> {
     if !path.is_dir() {
         return Ok(path.to_owned());
     }
@@ -126,35 +126,35 @@ fn newest(path: &Path) -> Result<PathBuf> {
 }
 
 /// Creates a progress bar, which is hidden unless standard error is a terminal.
-pub(super) fn bar(template: &str) -> ProgressBar {
-    let bar = ProgressBar::new(0);
+pub(super) fn progress_bar(template: &str) -> ProgressBar {
+    let progress_bar = ProgressBar::new(0);
     if !std::io::stderr().is_terminal() {
-        bar.set_draw_target(ProgressDrawTarget::hidden());
+        progress_bar.set_draw_target(ProgressDrawTarget::hidden());
     }
     let style = ProgressStyle::with_template(template);
-    bar.with_style(style.expect("the template is a constant that is valid"))
+    progress_bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
-fn restore(told: &RestoreArgs) -> Result<SnapshotSummary> {
+fn restore(args: &RestoreArgs) -> Result<SnapshotSummary> {
     // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
     // changes.
-    if told.mark_compacted != (told.bump_revision > 0) {
+    if args.mark_compacted != (args.bump_revision > 0) {
         bail!("--mark-compacted and a --bump-revision above 0 must be used together");
     }
-    match (&told.keyspace, &told.settings) {
-        (Some(name), _) => told.target.restore(name, &newest(&told.file)?, told.bump_revision),
-        (None, Some(settings)) => restore_node(told, settings),
+    match (&args.keyspace, &args.settings) {
+        (Some(name), _) => args.target.restore(name, &resolve_backup(&args.file)?, args.bump_revision),
+        (None, Some(settings)) => restore_node(args, settings),
         (None, None) => Err(anyhow!(
             "give a keyspace with --keyspace, or a node's settings with --settings"
         )),
     }
 }
 
-fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> {
+fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = SettingsLayers::new().with_file(settings)?.with_environment(environment());
-    let folder = told.data_dir.as_deref().map(named).transpose()?;
-    for (key, value) in [("node", told.node.as_deref()), ("data_dir", folder)] {
+    let directory = args.data_dir.as_deref().map(path_as_str).transpose()?;
+    for (key, value) in [("node", args.node.as_deref()), ("data_dir", directory)] {
         if let Some(value) = value {
             layers = layers.with_flag(key, value);
         }
@@ -171,10 +171,10 @@ fn restore_node(told: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> 
         incarnation: member.incarnation,
     };
     private::restrict(&settings.data_dir);
-    Ok(archive::restore(&told.file, &settings, told.bump_revision, identity)?)
+    Ok(archive::restore(&args.file, &settings, args.bump_revision, identity)?)
 }
 
-pub(super) fn show(facts: &SnapshotSummary, output: Format) -> String {
+pub(super) fn format_summary(facts: &SnapshotSummary, output: Format) -> String {
     match output {
         Format::Json => format!(
             "{:#}\n",

@@ -16,15 +16,15 @@ use settings::keyspace::{DEFAULT, check_name};
 use status::KeyspaceStatus;
 use time::OffsetDateTime;
 
-use super::{bar, show};
+use super::{progress_bar, format_summary};
 use crate::Format;
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
-const SILENCE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("named").args(["keyspace", "all_keyspaces"]).conflicts_with("user"))]
-pub(super) struct Save {
+pub(super) struct SaveArgs {
     /// The file to write; must not exist
     #[arg(required_unless_present = "into", conflicts_with = "all_keyspaces")]
     file: Option<PathBuf>,
@@ -58,26 +58,26 @@ pub(super) struct Save {
 }
 
 /// A function that downloads a backup into the given file.
-type Fetch<'f> = dyn Fn(&Path) -> Result<SnapshotSummary> + 'f;
+type FetchBackup<'f> = dyn Fn(&Path) -> Result<SnapshotSummary> + 'f;
 
-impl Save {
+impl SaveArgs {
     /// Saves the backups, and returns the summary to print.
     pub(super) fn run(&self) -> Result<String> {
         self.trust.install();
         let fetch = |file: &Path| match &self.keyspace {
-            Some(name) => self.as_operator(name, file),
-            None => self.as_client(file),
+            Some(name) => self.save_via_admin_port(name, file),
+            None => self.save_via_client_port(file),
         };
         let facts = match (&self.into, &self.file) {
-            (Some(dir), _) if self.all_keyspaces => return self.all(dir),
+            (Some(dir), _) if self.all_keyspaces => return self.save_all(dir),
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
             (None, file) => fetch(file.as_deref().context("give a file, or a folder with --into")?)?,
         };
-        Ok(show(&facts, self.output))
+        Ok(format_summary(&facts, self.output))
     }
 
     /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
-    fn add_to(&self, dir: &Path, fetch: &Fetch<'_>) -> Result<(PathBuf, SnapshotSummary)> {
+    fn add_to(&self, dir: &Path, fetch: &FetchBackup<'_>) -> Result<(PathBuf, SnapshotSummary)> {
         let backups = BackupDirectory::open(dir)?;
         let file = backups.next_path(OffsetDateTime::now_utc())?;
         let facts = fetch(&file)?;
@@ -90,15 +90,15 @@ impl Save {
         Ok((file, facts))
     }
 
-    fn as_client(&self, file: &Path) -> Result<SnapshotSummary> {
+    fn save_via_client_port(&self, file: &Path) -> Result<SnapshotSummary> {
         self.login.install()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .context("cannot start the runtime")?;
         let endpoints = self.endpoints_or("SYNOD_CLIENT_ENDPOINTS", "127.0.0.1:2379");
-        first_that_saves(&endpoints, |endpoint| {
-            let bar = bar("{bar:24} {bytes} of about {total_bytes}, {bytes_per_sec}");
+        try_endpoints(&endpoints, |endpoint| {
+            let bar = progress_bar("{bar:24} {bytes} of about {total_bytes}, {bytes_per_sec}");
             let mut progress = |there, expected| {
                 bar.set_length(expected);
                 bar.set_position(there);
@@ -124,7 +124,7 @@ impl Save {
 
     /// Saves a keyspace through the admin port. The backup is linearizable if any node has a quorum; otherwise it is
     /// the local state of the first node that has one.
-    fn as_operator(&self, name: &str, file: &Path) -> Result<SnapshotSummary> {
+    fn save_via_admin_port(&self, name: &str, file: &Path) -> Result<SnapshotSummary> {
         if name != DEFAULT {
             check_name(name)?;
         }
@@ -132,8 +132,8 @@ impl Save {
         let endpoints = nodes.iter().map(|node| in_keyspace(node, name));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
         let fetch = |page: &str| {
-            first_that_saves(&endpoints, |endpoint| {
-                archive::save_from(file, |take| download(endpoint, page, &self.operator, SILENCE, take))
+            try_endpoints(&endpoints, |endpoint| {
+                archive::save_from(file, |take| download(endpoint, page, &self.operator, READ_TIMEOUT, take))
             })
         };
         fetch(BACKUP_PATH).or_else(|reason| {
@@ -146,13 +146,13 @@ impl Save {
     }
 
     /// Saves as many keyspaces as possible, and fails if any could not be saved.
-    fn all(&self, dir: &Path) -> Result<String> {
+    fn save_all(&self, dir: &Path) -> Result<String> {
         BackupDirectory::open(dir)?;
         let (mut saved, mut failed) = (Vec::new(), Vec::new());
         let mut save = |name: &str| {
             let own = dir.join(name);
             let made = std::fs::create_dir_all(&own).with_context(|| own.display().to_string());
-            match made.and_then(|()| self.add_to(&own, &|file| self.as_operator(name, file))) {
+            match made.and_then(|()| self.add_to(&own, &|file| self.save_via_admin_port(name, file))) {
                 Ok((file, facts)) => saved.push((name.to_owned(), file, facts)),
                 Err(reason) => {
                     eprintln!("{name} is NOT saved: {reason:#}");
@@ -162,7 +162,7 @@ impl Save {
         };
         // Save `default` first, so that the list of keyspaces read next is at least as new as this backup.
         save(DEFAULT);
-        self.others()?.iter().for_each(|name| save(name));
+        self.other_keyspaces()?.iter().for_each(|name| save(name));
         let text = self.summary(&saved);
         if failed.is_empty() {
             return Ok(text);
@@ -176,20 +176,20 @@ impl Save {
 
     /// Returns the keyspaces other than `default` that any node knows, except those that are deleted or being migrated
     /// from etcd.
-    fn others(&self) -> Result<BTreeSet<String>> {
+    fn other_keyspaces(&self) -> Result<BTreeSet<String>> {
         let (mut names, mut reasons, nodes) = (BTreeSet::new(), Vec::new(), self.admin_endpoints());
         for (node, _) in nodes.iter().map(|node| split_keyspace(node)) {
             let read =
                 |text: String| serde_json::from_str::<Vec<KeyspaceStatus>>(&text).with_context(|| node.to_owned());
-            match get(node, "/v1/keyspaces", SILENCE)
+            match get(node, "/v1/keyspaces", READ_TIMEOUT)
                 .map_err(anyhow::Error::from)
                 .and_then(read)
             {
-                Ok(all) => {
-                    let all = all
+                Ok(save_all) => {
+                    let save_all = save_all
                         .into_iter()
                         .filter(|one| one.deleted.is_none() && one.take_over.is_none());
-                    names.extend(all.map(|one| one.name));
+                    names.extend(save_all.map(|one| one.name));
                 }
                 Err(reason) => reasons.push(format!("{reason:#}")),
             }
@@ -221,7 +221,7 @@ impl Save {
     }
 }
 
-fn first_that_saves(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<SnapshotSummary>) -> Result<SnapshotSummary> {
+fn try_endpoints(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<SnapshotSummary>) -> Result<SnapshotSummary> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
         match save(endpoint.as_ref()) {

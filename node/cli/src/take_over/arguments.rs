@@ -13,9 +13,9 @@ use client::survey::live::Endpoints;
 use settings::keyspace::{DEFAULT, check_name};
 use settings::{parse_bytes, parse_duration};
 
-use super::Aim;
-use crate::keyspace::Whom;
-use crate::quorum::danger::Accepted;
+use super::MigrationMode;
+use crate::keyspace::AdminTarget;
+use crate::quorum::danger::RiskKind;
 
 /// The default timeouts for a request to a Synod node and to the old etcd. The latter is etcdctl's default.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,20 +23,20 @@ const ETCD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A value of `--accept-risk` for a migration.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(super) enum Risk {
+pub(super) enum MigrationRisk {
     /// A risk of the keyspace's quorum system.
-    Quorum(Accepted),
+    Quorum(RiskKind),
     V2Data,
     LostWrites,
     NoAuthentication,
 }
 
-impl ValueEnum for Risk {
-    fn value_variants<'a>() -> &'a [Risk] {
-        static ALL: LazyLock<Vec<Risk>> = LazyLock::new(|| {
-            let of_quorums = Accepted::value_variants().iter().copied().map(Risk::Quorum);
+impl ValueEnum for MigrationRisk {
+    fn value_variants<'a>() -> &'a [MigrationRisk] {
+        static ALL: LazyLock<Vec<MigrationRisk>> = LazyLock::new(|| {
+            let of_quorums = RiskKind::value_variants().iter().copied().map(MigrationRisk::Quorum);
             of_quorums
-                .chain([Risk::V2Data, Risk::LostWrites, Risk::NoAuthentication])
+                .chain([MigrationRisk::V2Data, MigrationRisk::LostWrites, MigrationRisk::NoAuthentication])
                 .collect()
         });
         &ALL
@@ -44,13 +44,13 @@ impl ValueEnum for Risk {
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let (name, help) = match self {
-            Risk::Quorum(risk) => return risk.to_possible_value(),
-            Risk::V2Data => ("v2-data", "Keys of etcd's v2 API are neither copied nor fenced"),
-            Risk::LostWrites => (
+            MigrationRisk::Quorum(risk) => return risk.to_possible_value(),
+            MigrationRisk::V2Data => ("v2-data", "Keys of etcd's v2 API are neither copied nor fenced"),
+            MigrationRisk::LostWrites => (
                 "lost-writes",
                 "The old etcd is lost, and the copy opens without its last writes",
             ),
-            Risk::NoAuthentication => (
+            MigrationRisk::NoAuthentication => (
                 "no-authentication",
                 "The copy of a lost etcd opens with authentication disabled",
             ),
@@ -79,7 +79,7 @@ Exit codes: 0 success; 1 the migration is blocked, or the switch was cancelled; 
 pub(crate) struct Arguments {
     /// The client addresses of the old etcd, comma-separated. One is enough if the other members are reachable at their
     /// advertised URLs
-    #[arg(value_name = "URL", required = true, value_delimiter = ',', value_parser = url)]
+    #[arg(value_name = "URL", required = true, value_delimiter = ',', value_parser = parse_url)]
     pub(super) urls: Vec<String>,
     /// The keyspace that replaces the old etcd; must be missing or empty
     #[arg(long, value_name = "NAME", value_parser = name)]
@@ -92,7 +92,7 @@ pub(crate) struct Arguments {
     pub(super) system: Option<String>,
     /// Accepts a risk of that quorum system or of the migration; may be repeated
     #[arg(long = "accept-risk", value_name = "RISK", value_enum)]
-    accept: Vec<Risk>,
+    accept: Vec<MigrationRisk>,
     /// Reads all keys and reports what would block the migration, without changing anything
     #[arg(long, conflicts_with = "abort")]
     pub(super) dry_run: bool,
@@ -138,14 +138,14 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     pub(super) login: LoginOptions,
     #[command(flatten)]
-    synod: Synod,
+    synod: SynodOptions,
 }
 
-/// The options for reaching Synod. Like [`Whom`], but the TLS flags have a prefix, because the plain ones apply to the
+/// The options for reaching Synod. Like [`AdminTarget`], but the TLS flags have a prefix, because the plain ones apply to the
 /// old etcd.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Synod")]
-struct Synod {
+struct SynodOptions {
     /// Admin addresses (listen.http) of Synod nodes, comma-separated
     #[arg(
         long,
@@ -170,22 +170,22 @@ struct Synod {
 }
 
 impl Arguments {
-    pub(super) fn aim(&self) -> Aim {
+    pub(super) fn mode(&self) -> MigrationMode {
         match (self.abort, self.switch, self.trial) {
-            (true, ..) => Aim::GiveUp,
-            (_, true, _) => Aim::Switch,
-            (.., true) => Aim::Trial,
-            _ => Aim::Follow,
+            (true, ..) => MigrationMode::Abort,
+            (_, true, _) => MigrationMode::Switch,
+            (.., true) => MigrationMode::Trial,
+            _ => MigrationMode::Follow,
         }
     }
 
-    pub(super) fn accepts(&self, risk: Risk) -> bool {
+    pub(super) fn accepts(&self, risk: MigrationRisk) -> bool {
         self.accept.contains(&risk)
     }
 
-    pub(super) fn quorum_risks(&self) -> Vec<Accepted> {
+    pub(super) fn quorum_risks(&self) -> Vec<RiskKind> {
         let risks = self.accept.iter().filter_map(|risk| match risk {
-            Risk::Quorum(risk) => Some(*risk),
+            MigrationRisk::Quorum(risk) => Some(*risk),
             _ => None,
         });
         risks.collect()
@@ -201,7 +201,7 @@ impl Arguments {
         of_calls.max(self.dial_timeout.unwrap_or_default())
     }
 
-    pub(super) fn whom(&self) -> Whom {
+    pub(super) fn admin_target(&self) -> AdminTarget {
         let synod = &self.synod;
         let trust = TlsOptions {
             cacert: synod.synod_cacert.clone(),
@@ -210,7 +210,7 @@ impl Arguments {
             ..TlsOptions::default()
         };
         let (endpoints, timeout) = (synod.endpoints.clone(), self.timeout());
-        Whom {
+        AdminTarget {
             operator: synod.operator.clone(),
             nodes: Endpoints {
                 endpoints,
@@ -221,7 +221,7 @@ impl Arguments {
     }
 }
 
-fn url(text: &str) -> Result<String, ConnectError> {
+fn parse_url(text: &str) -> Result<String, ConnectError> {
     text.parse::<ServerAddress>().map(|_| text.trim().to_owned())
 }
 

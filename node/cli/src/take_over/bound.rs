@@ -7,42 +7,42 @@
 use bytes::Bytes;
 
 /// The number of keys that one read should count at most.
-const FEW: u64 = 20_000;
+const MAX_COUNTED_KEYS: u64 = 20_000;
 
 /// The prefix shrinks by one byte for each of this many consecutive empty reads, and exponentially after that.
-const SLOWLY: u32 = 3;
+const LINEAR_SHRINK_READS: u32 = 3;
 
 /// The adaptive end of the next read's key range. Initially the range is unbounded.
 #[derive(Debug, Default)]
-pub(super) struct Bound {
+pub(super) struct RangeLimiter {
     /// The length of the prefix.
-    depth: usize,
+    prefix_len: usize,
     /// The number of consecutive empty reads.
     empty: u32,
 }
 
-impl Bound {
+impl RangeLimiter {
     /// Returns the range end for a read that starts at `first`, or `None` if the range is unbounded.
     pub(super) fn end(&self, first: &[u8]) -> Option<Bytes> {
-        let prefix = &first[..self.depth.min(first.len())];
+        let prefix = &first[..self.prefix_len.min(first.len())];
         let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
         Some([&prefix[..last], &[prefix[last] + 1]].concat().into())
     }
 
     /// Adapts the prefix to a read that counted `count` keys, and returned this first and last key.
-    pub(super) fn note(&mut self, count: u64, returned: Option<(&[u8], &[u8])>) {
+    pub(super) fn record(&mut self, count: u64, returned: Option<(&[u8], &[u8])>) {
         let Some((first, last)) = returned else {
-            self.depth = self
-                .depth
-                .saturating_sub(1 << self.empty.saturating_sub(SLOWLY).min(16));
+            self.prefix_len = self
+                .prefix_len
+                .saturating_sub(1 << self.empty.saturating_sub(LINEAR_SHRINK_READS).min(16));
             self.empty += 1;
             return;
         };
         self.empty = 0;
-        if count > FEW {
+        if count > MAX_COUNTED_KEYS {
             let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
             // One more byte may leave only a 256th of the keys, which is less than a page.
-            self.depth = shared.max(self.depth + usize::from(count > 4 * FEW));
+            self.prefix_len = shared.max(self.prefix_len + usize::from(count > 4 * MAX_COUNTED_KEYS));
         }
     }
 }
@@ -56,7 +56,7 @@ mod tests {
 
     /// Scans all keys in pages. Returns the number of reads, and the total number of keys that they counted.
     fn round(keys: &[Vec<u8>]) -> (usize, usize) {
-        let (mut bound, mut next) = (Bound::default(), Some(Bytes::new()));
+        let (mut bound, mut next) = (RangeLimiter::default(), Some(Bytes::new()));
         let (mut seen, mut reads, mut counted) = (0, 0, 0);
         while let Some(first) = next {
             let place = |key: &Bytes| keys.partition_point(|known| known[..] < key[..]);
@@ -66,7 +66,7 @@ mod tests {
             let range = &keys[seen..end.as_ref().map_or(keys.len(), place)];
             let page = &range[..range.len().min(LIMIT)];
             let ends = page.first().zip(page.last());
-            bound.note(range.len() as u64, ends.map(|(first, last)| (&first[..], &last[..])));
+            bound.record(range.len() as u64, ends.map(|(first, last)| (&first[..], &last[..])));
             (seen, reads, counted) = (seen + page.len(), reads + 1, counted + range.len());
             let cut = page.last().filter(|_| range.len() > LIMIT);
             next = cut.map(|last| [last, &[0][..]].concat().into()).or(end);

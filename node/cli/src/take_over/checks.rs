@@ -9,38 +9,38 @@ use indicatif::{DecimalBytes, HumanCount};
 use server::http::copy::{ADDRESS_PATH, CHECK_PATH};
 use storage::machine::{CopyProgress, MirrorRejection};
 
-use super::arguments::Risk;
-use super::etcd::Etcd;
+use super::arguments::MigrationRisk;
+use super::etcd::EtcdClient;
 use super::feed::{self, payload};
-use super::follower::fits;
-use super::look::Look;
-use super::members::{Comparison, V2Api};
-use super::prepared::Prepared;
+use super::follower::check_storable;
+use super::look::SourceState;
+use super::members::{ConsistencyCheck, V2ApiState};
+use super::prepared::SwitchPreparation;
 use super::report::line;
-use super::{Aim, Move};
-use crate::copy::{ANSWER, Sender, Trouble, until};
-use crate::keyspace::Wanted;
+use super::{MigrationMode, Migration};
+use crate::copy::{STEP_TIMEOUT, StepSender, CopyError, retry_until};
+use crate::keyspace::KeyspaceSpec;
 
 /// How long a dry run retries a request, for example during an election.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The results of the checks.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(super) struct CheckResults {
     obstacles: Vec<String>,
     warnings: Vec<String>,
 }
 
-impl Findings {
+impl CheckResults {
     /// Prints the warnings, and fails if there are obstacles.
-    pub(super) fn conclude(self) -> Result<(), Trouble> {
+    pub(super) fn report(self) -> Result<(), CopyError> {
         for warning in &self.warnings {
             println!("{}", line("warning", warning));
         }
         if self.obstacles.is_empty() {
             return Ok(());
         }
-        Err(Trouble::Final(self.obstacles.join("\n")))
+        Err(CopyError::Fatal(self.obstacles.join("\n")))
     }
 
     fn add(&mut self, is_obstacle: bool, text: String) {
@@ -52,24 +52,24 @@ impl Findings {
     }
 }
 
-impl Move<'_> {
+impl Migration<'_> {
     /// Runs the checks that do not need to read keys.
-    pub(super) fn check(&self, etcd: &Etcd, look: &Look, copied: Option<&CopyProgress>) -> Findings {
+    pub(super) fn check(&self, etcd: &EtcdClient, look: &SourceState, copied: Option<&CopyProgress>) -> CheckResults {
         let (arguments, name) = (self.arguments, self.name);
-        let mut findings = Findings {
+        let mut findings = CheckResults {
             obstacles: look.obstacles(copied.and_then(|copied| copied.mirror.as_ref()), &self.live),
             warnings: Vec::new(),
         };
         (findings.obstacles).extend(copied.and_then(|copied| self.mismatch(copied, look.revision)));
         // Copying may start before the nodes are restarted with an address for the keyspace, and while v2 API clients
         // still exist.
-        let leads_to_switch = arguments.aim() == Aim::Switch || arguments.dry_run && arguments.aim() == Aim::Follow;
+        let leads_to_switch = arguments.mode() == MigrationMode::Switch || arguments.dry_run && arguments.mode() == MigrationMode::Follow;
         check_members(etcd, look, &mut findings);
         self.check_address(leads_to_switch, &mut findings);
-        if arguments.aim() != Aim::Trial {
+        if arguments.mode() != MigrationMode::Trial {
             self.check_fence(etcd, look, leads_to_switch, &mut findings);
         }
-        if arguments.aim() == Aim::Switch && !arguments.yes && self.clients().is_empty() {
+        if arguments.mode() == MigrationMode::Switch && !arguments.yes && self.clients().is_empty() {
             findings.obstacles.push(format!(
                 "no client has called {name} in the last minute. Add the address of {name} to the endpoints of all clients, or add --yes"
             ));
@@ -84,7 +84,7 @@ impl Move<'_> {
         serde_json::from_str(&page.ok()?).ok()
     }
 
-    pub(super) fn check_address(&self, is_needed: bool, findings: &mut Findings) {
+    pub(super) fn check_address(&self, is_needed: bool, findings: &mut CheckResults) {
         let (name, nodes) = (self.name, &self.live.nodes);
         let lacking = nodes
             .iter()
@@ -101,13 +101,13 @@ impl Move<'_> {
     }
 
     /// Checks for writes that the fence would not stop.
-    fn check_fence(&self, etcd: &Etcd, look: &Look, leads_to_switch: bool, findings: &mut Findings) {
-        match etcd.v2_api(&look.answering()) {
-            V2Api::Disabled => {}
-            V2Api::Empty => (findings.warnings)
+    fn check_fence(&self, etcd: &EtcdClient, look: &SourceState, leads_to_switch: bool, findings: &mut CheckResults) {
+        match etcd.v2_api(&look.responding_members()) {
+            V2ApiState::Disabled => {}
+            V2ApiState::Empty => (findings.warnings)
                 .push("the old etcd serves the v2 API, which Synod lacks and the fence does not stop. It lists no keys".to_owned()),
-            V2Api::InUse => findings.add(
-                leads_to_switch && !self.arguments.accepts(Risk::V2Data),
+            V2ApiState::InUse => findings.add(
+                leads_to_switch && !self.arguments.accepts(MigrationRisk::V2Data),
                 "the old etcd has keys in its v2 API. They are not copied, and the fence does not stop writes to them. Move their clients \
                  to the v3 API, or switch with --accept-risk v2-data"
                     .to_owned(),
@@ -129,60 +129,60 @@ impl Move<'_> {
     }
 
     /// Runs `--dry-run`: everything that the real run does before the fence, but without writing.
-    pub(super) fn rehearse(&self, etcd: &Etcd, copied: Option<&CopyProgress>, mut findings: Findings) -> Result<(), Trouble> {
+    pub(super) fn dry_run(&self, etcd: &EtcdClient, copied: Option<&CopyProgress>, mut findings: CheckResults) -> Result<(), CopyError> {
         let nodes_check = (self.live.nodes.iter()).all(|(endpoint, _)| self.has_address(endpoint).is_some());
-        let mut results = vec![self.rehearse_source(etcd, &mut findings), feed::probe(etcd)];
+        let mut results = vec![self.dry_run_source(etcd, &mut findings), feed::probe(etcd)];
         if copied.is_none() {
-            let wanted = Wanted {
-                nodes_check,
-                ..self.wanted()
+            let wanted = KeyspaceSpec {
+                validate_on_nodes: nodes_check,
+                ..self.keyspace_spec()
             };
-            results.push(wanted.create(self.admin).map_err(Trouble::fatal));
+            results.push(wanted.create(self.admin).map_err(CopyError::fatal));
         }
         if nodes_check && self.keyspace().is_some() {
-            results.push(self.rehearse_steps());
+            results.push(self.dry_run_steps());
         }
         let troubles = results.into_iter().filter_map(Result::err);
         findings.obstacles.extend(troubles.map(|trouble| match trouble {
-            Trouble::Passing(reason) => reason,
+            CopyError::Transient(reason) => reason,
             trouble => self.explain(trouble).to_string(),
         }));
-        findings.conclude()?;
+        findings.report()?;
         let next = "nothing stops the move: run the command without --dry-run to start the migration";
         println!("{}", line("next", next));
         Ok(())
     }
 
     /// Reads all keys, leases and users.
-    fn rehearse_source(&self, etcd: &Etcd, findings: &mut Findings) -> Result<(), Trouble> {
-        let (mut rounds, mut next) = (self.rounds(), Some(Bytes::new()));
-        let (mut keys, mut largest, mut unfit) = (0, 0, None);
+    fn dry_run_source(&self, etcd: &EtcdClient, findings: &mut CheckResults) -> Result<(), CopyError> {
+        let (mut rounds, mut next) = (self.scanner(), Some(Bytes::new()));
+        let (mut keys, mut largest, mut oversized) = (0, 0, None);
         while let Some(first) = next {
-            let Some(page) = until(Instant::now() + RETRY_TIMEOUT, || rounds.read(etcd, &first, 0))? else {
+            let Some(page) = retry_until(Instant::now() + RETRY_TIMEOUT, || rounds.read(etcd, &first, 0))? else {
                 break;
             };
             keys += page.versions.len() as u64;
             largest = page.versions.iter().map(payload).fold(largest, usize::max);
-            unfit = unfit.or_else(|| page.versions.iter().find_map(|key| fits(key, self.largest).err()));
+            oversized = oversized.or_else(|| page.versions.iter().find_map(|key| check_storable(key, self.max_request_bytes).err()));
             next = page.end;
         }
         let (keys, largest) = (HumanCount(keys), DecimalBytes(largest as u64));
         println!("{}", line("keys", &format!("{keys}, the largest with {largest}")));
-        findings.obstacles.extend(unfit.map(|error| error.to_string()));
-        let prepared = Prepared::read(etcd, &rounds.leased, self.largest)?;
-        findings.warnings.extend(prepared.slowness());
+        findings.obstacles.extend(oversized.map(|error| error.to_string()));
+        let prepared = SwitchPreparation::read(etcd, &rounds.leased, self.max_request_bytes)?;
+        findings.warnings.extend(prepared.latency_warning());
         Ok(())
     }
 
     /// Asks the keyspace whether it would accept copy steps.
-    fn rehearse_steps(&self) -> Result<(), Trouble> {
-        let mut sender = Sender::new(self.name, self.admin).map_err(Trouble::fatal)?;
-        let is_usable: bool = until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK_PATH, "", ANSWER))?;
-        is_usable.then_some(()).ok_or(Trouble::Refused(MirrorRejection::NotEmpty))
+    fn dry_run_steps(&self) -> Result<(), CopyError> {
+        let mut sender = StepSender::new(self.name, self.admin).map_err(CopyError::fatal)?;
+        let is_usable: bool = retry_until(Instant::now() + RETRY_TIMEOUT, || sender.post(CHECK_PATH, "", STEP_TIMEOUT))?;
+        is_usable.then_some(()).ok_or(CopyError::Rejected(MirrorRejection::NotEmpty))
     }
 }
 
-fn check_members(etcd: &Etcd, look: &Look, findings: &mut Findings) {
+fn check_members(etcd: &EtcdClient, look: &SourceState, findings: &mut CheckResults) {
     if let Some((major, minor)) = look.oldest_version().filter(|version| *version < (3, 3)) {
         let text = format!(
             "etcd {major}.{minor} lacks the alarm CORRUPT, so it cannot be fenced: upgrade it, or restore a backup"
@@ -197,13 +197,13 @@ fn check_members(etcd: &Etcd, look: &Look, findings: &mut Findings) {
         ));
         return;
     }
-    match etcd.compare(&look.answering()) {
-        Comparison::Equal(compared) if compared >= look.voters => {}
-        Comparison::Equal(compared) => findings.warnings.push(format!(
+    match etcd.compare(&look.responding_members()) {
+        ConsistencyCheck::Equal(compared) if compared >= look.voters => {}
+        ConsistencyCheck::Equal(compared) => findings.warnings.push(format!(
             "only {compared} of the old etcd's {} voting members could be checked for equal data: give the addresses of all",
             look.voters
         )),
-        Comparison::Different(each) => findings.obstacles.push(format!(
+        ConsistencyCheck::Different(each) => findings.obstacles.push(format!(
             "the members of the old etcd have different data: {each}. Find the one that differs with `etcdctl endpoint hashkv --cluster`, \
              and remove or replace it. A copy that has begun may have its data: cancel it with --abort"
         )),

@@ -8,17 +8,17 @@ use indicatif::HumanCount;
 use server::http::copy::ROLLBACK_PATH;
 use storage::machine::{CopyProgress, MirrorStep, MirrorRejection};
 
-use super::etcd::Etcd;
-use super::follower::{CHECK, Follower};
-use super::report::{line, listed};
-use super::switch::Opened;
-use super::{Aim, Move};
-use crate::copy::{ANSWER, PATIENCE, PAUSE, Sender, Trouble, until};
-use crate::keyspace::seen_by;
+use super::etcd::EtcdClient;
+use super::follower::{CHECK_INTERVAL, Replicator};
+use super::report::{line, format_clients};
+use super::switch::SwitchSummary;
+use super::{MigrationMode, Migration};
+use crate::copy::{STEP_TIMEOUT, STEP_RETRY_TIMEOUT, RETRY_DELAY, StepSender, CopyError, retry_until};
+use crate::keyspace::list_keyspaces;
 
-impl Move<'_> {
+impl Migration<'_> {
     /// Runs `--abort`. The abort is recorded in the log before the fences are lifted (B11).
-    pub(super) fn give_up(&self, mut follower: Follower<'_>, copied: Option<&CopyProgress>) -> Result<()> {
+    pub(super) fn abort(&self, mut follower: Replicator<'_>, copied: Option<&CopyProgress>) -> Result<()> {
         let name = self.name;
         if copied.is_none() && self.keyspace().is_none_or(|keyspace| !keyspace.restoring) {
             bail!("{name} is not being migrated, so there is nothing to abort");
@@ -30,10 +30,10 @@ impl Move<'_> {
                 .map_err(|trouble| self.explain(trouble))?;
         }
         match follower.end_turn(&MirrorStep::Abandon) {
-            Ok(()) | Err(Trouble::Refused(MirrorRejection::Abandoned)) => follower.mirror.abandoned = true,
+            Ok(()) | Err(CopyError::Rejected(MirrorRejection::Abandoned)) => follower.mirror.abandoned = true,
             Err(trouble) => return Err(self.explain(trouble)),
         }
-        let lifted = until(Instant::now() + PATIENCE, || follower.lift_fences());
+        let lifted = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || follower.lift_fences());
         lifted.map_err(|trouble| {
             anyhow!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
         })?;
@@ -48,28 +48,28 @@ impl Move<'_> {
         if !clients.is_empty() && !self.arguments.yes {
             // Keep the keyspace for now: clients would not fail over to their next endpoint on the error of a deleted
             // keyspace.
-            println!("{}", line("clients", &format!("at {name}: {}", listed(&clients))));
+            println!("{}", line("clients", &format!("at {name}: {}", format_clients(&clients))));
             let next = format!(
                 "1. remove the address of {name} from these clients   2. a minute later, run this command again to delete the copy"
             );
             println!("{}", line("next", &next));
             return Ok(());
         }
-        self.admin.erase(name)?;
+        self.admin.delete_and_purge(name)?;
         println!("{}", line("next", &format!("nothing: {name} is deleted")));
         Ok(())
     }
 
     /// Runs `--rollback`.
-    pub(super) fn hand_back(&self) -> Result<()> {
+    pub(super) fn roll_back(&self) -> Result<()> {
         let name = self.name;
         if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
             bail!("there is no keyspace {name}: see `synod keyspace list`");
         }
-        let mut sender = Sender::new(name, self.admin)?;
-        let revision = match until(Instant::now() + PATIENCE, || sender.post(ROLLBACK_PATH, "", ANSWER)) {
+        let mut sender = StepSender::new(name, self.admin)?;
+        let revision = match retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || sender.post(ROLLBACK_PATH, "", STEP_TIMEOUT)) {
             Ok(revision) => HumanCount(revision),
-            Err(Trouble::Final(reason)) => bail!(reason),
+            Err(CopyError::Fatal(reason)) => bail!(reason),
             Err(trouble) => bail!("{trouble}. {name} may still accept writes: repeat the command"),
         };
         let copy = format!(
@@ -87,14 +87,14 @@ impl Move<'_> {
 
     /// Warns about the nodes that may not yet treat the keyspace as rolled back.
     fn warn_of_unfrozen_nodes(&self) {
-        let (name, deadline) = (self.name, Instant::now() + CHECK);
+        let (name, deadline) = (self.name, Instant::now() + CHECK_INTERVAL);
         let has_applied = |endpoint: &str| loop {
-            let all = seen_by(endpoint, self.arguments.timeout()).unwrap_or_default();
+            let all = list_keyspaces(endpoint, self.arguments.timeout()).unwrap_or_default();
             let has_applied = all.iter().any(|one| one.name == name && one.handed_back);
             if has_applied || Instant::now() > deadline {
                 return has_applied;
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_DELAY);
         };
         let (mut unconfirmed, mut outdated) = (Vec::new(), Vec::new());
         for member in self.live.newest().members() {
@@ -123,11 +123,11 @@ impl Move<'_> {
     }
 
     /// Prints the final status and the next step for a keyspace that was opened at `revision`.
-    pub(super) fn tell(&self, etcd: &Etcd, is_trial: bool, revision: i64, opened: Option<Opened>) -> Result<()> {
-        let (name, aim, revision) = (self.name, self.arguments.aim(), HumanCount(revision.cast_unsigned()));
+    pub(super) fn report_opened(&self, etcd: &EtcdClient, is_trial: bool, revision: i64, opened: Option<SwitchSummary>) -> Result<()> {
+        let (name, aim, revision) = (self.name, self.arguments.mode(), HumanCount(revision.cast_unsigned()));
         if is_trial {
             let end = format!("`synod keyspace delete {name}` ends the trial");
-            if aim != Aim::Trial {
+            if aim != MigrationMode::Trial {
                 bail!("{name} is open for a trial, and has writes of its own: {end}");
             }
             println!(
@@ -143,8 +143,8 @@ impl Move<'_> {
             );
             return Ok(());
         }
-        if matches!(aim, Aim::GiveUp | Aim::Trial) {
-            return Err(self.explain(Trouble::Refused(MirrorRejection::Open)));
+        if matches!(aim, MigrationMode::Abort | MigrationMode::Trial) {
+            return Err(self.explain(CopyError::Rejected(MirrorRejection::Open)));
         }
         let pause = opened
             .as_ref()
@@ -156,9 +156,9 @@ impl Move<'_> {
                 &format!("{name} is open since revision {revision}{}", pause.unwrap_or_default())
             )
         );
-        let running: Vec<&str> = etcd.present().into_iter().map(|member| etcd.url(member)).collect();
-        let haste = opened.and_then(|opened| opened.shortest_lease);
-        let haste = haste.map_or("now".to_owned(), |ttl| {
+        let running: Vec<&str> = etcd.reachable_members().into_iter().map(|member| etcd.url(member)).collect();
+        let urgency = opened.and_then(|opened| opened.shortest_lease);
+        let urgency = urgency.map_or("now".to_owned(), |ttl| {
             format!("now, because its shortest lease has a TTL of {ttl} s")
         });
         let next = if running.is_empty() {
@@ -166,7 +166,7 @@ impl Move<'_> {
                 .to_owned()
         } else {
             format!(
-                "stop the old etcd {haste}, and keep it stopped. Stale data can still be read at {}",
+                "stop the old etcd {urgency}, and keep it stopped. Stale data can still be read at {}",
                 running.join(", ")
             )
         };
@@ -175,28 +175,28 @@ impl Move<'_> {
     }
 
     /// Turns an error into a message that includes the next step.
-    pub(super) fn explain(&self, trouble: Trouble) -> anyhow::Error {
+    pub(super) fn explain(&self, trouble: CopyError) -> anyhow::Error {
         let name = self.name;
         let message = match trouble {
-            Trouble::Refused(MirrorRejection::NotEmpty) => {
+            CopyError::Rejected(MirrorRejection::NotEmpty) => {
                 format!("{name} has data, and a migration needs an empty keyspace: choose another name")
             }
-            Trouble::Refused(MirrorRejection::OtherSource) => format!(
+            CopyError::Rejected(MirrorRejection::OtherSource) => format!(
                 "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
             ),
-            Trouble::Refused(MirrorRejection::Open) => format!(
+            CopyError::Rejected(MirrorRejection::Open) => format!(
                 "{name} is open, and may have writes that the old etcd lacks: keep the old etcd fenced. To return to etcd, use --rollback"
             ),
-            Trouble::Refused(MirrorRejection::Abandoned) => {
+            CopyError::Rejected(MirrorRejection::Abandoned) => {
                 format!(
                     "the migration into {name} was aborted: run the command with --abort to delete the copy, and then start again"
                 )
             }
-            Trouble::Refused(MirrorRejection::Diverged) => format!(
+            CopyError::Rejected(MirrorRejection::Diverged) => format!(
                 "the old etcd contradicts the history that {name} has of it: it was recreated or restored, or its members differ \
                  (`etcdctl endpoint hashkv --cluster`). Run the command with --abort to delete the copy, and then start again"
             ),
-            Trouble::Final(reason) => reason,
+            CopyError::Fatal(reason) => reason,
             trouble => format!("{trouble}. The old etcd is unchanged: repeat the command"),
         };
         anyhow!(message)

@@ -7,13 +7,13 @@ use client::reach::{ConnectError, root_cause};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-use crate::copy::{PAUSE, Trouble};
+use crate::copy::{RETRY_DELAY, CopyError};
 
 /// An error of a request to one etcd member.
 #[derive(Debug, Error)]
-pub(super) enum CallError {
+pub(super) enum MemberError {
     #[error("connection refused")]
-    Refused,
+    ConnectionRefused,
     #[error("no response within {0:?}")]
     Timeout(Duration),
     /// The host has no address or no route.
@@ -39,39 +39,39 @@ pub(super) enum CallError {
     Server(String),
 }
 
-impl From<Status> for CallError {
+impl From<Status> for MemberError {
     /// Classifies a gRPC status. etcd's errors share few codes, so they must be told apart by their texts, as etcd's
     /// own clients do.
-    fn from(status: Status) -> CallError {
+    fn from(status: Status) -> MemberError {
         if let Some(cause) = std::error::Error::source(&status) {
             return match ConnectError::find(cause).cloned() {
-                Some(ConnectError::Refused) => CallError::Refused,
-                Some(ConnectError::Timeout(timeout)) => CallError::Timeout(timeout),
-                Some(ConnectError::Network(reason)) => CallError::Unreachable(reason),
-                Some(ConnectError::Closed) => CallError::Disconnected("the connection was closed".to_owned()),
-                Some(error) => CallError::Tls(error),
-                None => CallError::Disconnected(root_cause(cause)),
+                Some(ConnectError::Refused) => MemberError::ConnectionRefused,
+                Some(ConnectError::Timeout(timeout)) => MemberError::Timeout(timeout),
+                Some(ConnectError::Network(reason)) => MemberError::Unreachable(reason),
+                Some(ConnectError::Closed) => MemberError::Disconnected("the connection was closed".to_owned()),
+                Some(error) => MemberError::Tls(error),
+                None => MemberError::Disconnected(root_cause(cause)),
             };
         }
         let (code, text) = (status.code(), status.message().to_owned());
         if text.starts_with("etcdserver: authentication failed") {
-            CallError::WrongPassword(text)
+            MemberError::WrongPassword(text)
         } else if code == Code::PermissionDenied || text.contains("user name") {
-            CallError::NotRoot(text)
+            MemberError::NotRoot(text)
         } else if text.ends_with("not supported for learner") {
-            CallError::Learner
+            MemberError::Learner
         } else if code == Code::Unimplemented || text.contains("not supported") || text.contains("not implemented") {
-            CallError::Unsupported(text)
+            MemberError::Unsupported(text)
         } else {
-            CallError::Server(text)
+            MemberError::Server(text)
         }
     }
 }
 
-impl CallError {
+impl MemberError {
     /// Returns whether the error persists until an administrator acts.
     fn is_permanent(&self) -> bool {
-        use CallError::{Learner, NotRoot, Unsupported, WrongPassword};
+        use MemberError::{Learner, NotRoot, Unsupported, WrongPassword};
         matches!(self, WrongPassword(_) | NotRoot(_) | Learner | Unsupported(_))
     }
 
@@ -79,26 +79,26 @@ impl CallError {
     /// than a timeout at another.
     fn advice(&self) -> (u8, &'static str) {
         match self {
-            CallError::WrongPassword(_) => (0, "Check --user and its password"),
-            CallError::NotRoot(_) => (
+            MemberError::WrongPassword(_) => (0, "Check --user and its password"),
+            MemberError::NotRoot(_) => (
                 1,
                 "The old etcd has authentication enabled, and the command needs a user with the role root: give --user, or a certificate for such a user",
             ),
-            CallError::Unsupported(_) => (
+            MemberError::Unsupported(_) => (
                 2,
                 "This server lacks alarms, leases or users, as kine does, so it cannot be fenced. Stop its clients, and copy its keys with `etcdctl make-mirror`",
             ),
-            CallError::Learner => (3, "Give the address of a voting member"),
-            CallError::Server(_) => (4, "Check the old etcd with `etcdctl endpoint health --cluster`"),
-            CallError::Disconnected(_) => (
+            MemberError::Learner => (3, "Give the address of a voting member"),
+            MemberError::Server(_) => (4, "Check the old etcd with `etcdctl endpoint health --cluster`"),
+            MemberError::Disconnected(_) => (
                 5,
                 "The old etcd may require TLS (https://), or a client certificate (--cert, --key)",
             ),
-            CallError::Timeout(_) => (
+            MemberError::Timeout(_) => (
                 6,
                 "Check the address, and that the old etcd has a quorum (`etcdctl endpoint health`). If it is only slow, raise --timeout",
             ),
-            CallError::Refused | CallError::Unreachable(_) | CallError::Tls(_) => (
+            MemberError::ConnectionRefused | MemberError::Unreachable(_) | MemberError::Tls(_) => (
                 7,
                 "Give the addresses and flags with which `etcdctl endpoint status` reaches the old etcd",
             ),
@@ -108,7 +108,7 @@ impl CallError {
 
 /// A request failed at every member. Holds each member's URL and error.
 #[derive(Debug, Default, Error)]
-pub(super) struct EtcdError(pub(super) Vec<(String, CallError)>);
+pub(super) struct EtcdError(pub(super) Vec<(String, MemberError)>);
 
 impl fmt::Display for EtcdError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,32 +117,32 @@ impl fmt::Display for EtcdError {
     }
 }
 
-impl From<EtcdError> for Trouble {
-    fn from(error: EtcdError) -> Trouble {
-        Trouble::Passing(error.to_string())
+impl From<EtcdError> for CopyError {
+    fn from(error: EtcdError) -> CopyError {
+        CopyError::Transient(error.to_string())
     }
 }
 
 impl EtcdError {
-    fn errors(&self) -> impl Iterator<Item = &CallError> {
+    fn errors(&self) -> impl Iterator<Item = &MemberError> {
         self.0.iter().map(|(_, error)| error)
     }
 
     /// Returns whether no server was reached at any address.
     pub(super) fn is_down(&self) -> bool {
-        use CallError::{Refused, Timeout, Unreachable};
+        use MemberError::{ConnectionRefused, Timeout, Unreachable};
         self.errors()
-            .all(|error| matches!(error, Refused | Timeout(_) | Unreachable(_)))
+            .all(|error| matches!(error, ConnectionRefused | Timeout(_) | Unreachable(_)))
     }
 
     /// Returns whether retrying is pointless.
     pub(super) fn is_permanent(&self) -> bool {
-        self.errors().any(CallError::is_permanent)
+        self.errors().any(MemberError::is_permanent)
     }
 
     /// Formats the error, followed by the next step.
     pub(super) fn with_advice(&self) -> String {
-        let advice = self.errors().map(CallError::advice).min();
+        let advice = self.errors().map(MemberError::advice).min();
         format!("{self}. {}", advice.map_or("", |(_, advice)| advice))
     }
 }
@@ -151,7 +151,7 @@ impl EtcdError {
 pub(super) fn retry<A>(deadline: Instant, mut call: impl FnMut() -> Result<A, EtcdError>) -> Result<A, EtcdError> {
     loop {
         match call() {
-            Err(error) if !error.is_permanent() && Instant::now() < deadline => std::thread::sleep(PAUSE),
+            Err(error) if !error.is_permanent() && Instant::now() < deadline => std::thread::sleep(RETRY_DELAY),
             result => return result,
         }
     }

@@ -22,33 +22,33 @@ use tonic::service::Interceptor;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::error::{CallError, EtcdError};
-use crate::copy::Trouble;
+use super::error::{MemberError, EtcdError};
+use crate::copy::CopyError;
 
 /// The minimum timeout for a login, and for requests that scan many keys or leases.
-const LONG: Duration = Duration::from_secs(30);
+const LONG_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of lease TTLs that are requested concurrently.
-const LEASES_AT_ONCE: usize = 64;
+const LEASE_BATCH_SIZE: usize = 64;
 
-pub(super) type Caller = InterceptedService<Channel, Token>;
+pub(super) type AuthChannel = InterceptedService<Channel, TokenInterceptor>;
 
 /// A client for all members of the old etcd.
-pub(super) struct Etcd {
+pub(super) struct EtcdClient {
     pub(super) runtime: Runtime,
     /// The members, starting with those given on the command line.
-    members: Vec<Member>,
+    members: Vec<EtcdMember>,
     /// The index of the member that is tried first.
     preferred: AtomicUsize,
     /// The cluster ID, or 0 until it is known. A response with another cluster ID is an error.
     pub(super) cluster: u64,
     trust: TlsOptions,
     user: Option<Credentials>,
-    token: Token,
+    token: TokenInterceptor,
     /// The timeout for a small request.
     timeout: RwLock<Duration>,
 }
 
-struct Member {
+struct EtcdMember {
     url: String,
     server: Connector,
     channel: Channel,
@@ -56,9 +56,9 @@ struct Member {
 
 /// An interceptor that adds the auth token of the last login to each request.
 #[derive(Clone, Default)]
-pub(super) struct Token(Arc<RwLock<Option<AsciiMetadataValue>>>);
+pub(super) struct TokenInterceptor(Arc<RwLock<Option<AsciiMetadataValue>>>);
 
-impl Interceptor for Token {
+impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(token) = self.0.read().unwrap_or_else(PoisonError::into_inner).clone() {
             request.metadata_mut().insert("token", token);
@@ -69,7 +69,7 @@ impl Interceptor for Token {
 
 /// A fingerprint that changes whenever users or roles change. Before etcd 3.5 it changes only with their names.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Stamp {
+pub(super) struct AuthFingerprint {
     /// Whether authentication is enabled, and the auth revision. `None` before etcd 3.5.
     pub(super) status: Option<(bool, u64)>,
     pub(super) users: Vec<String>,
@@ -77,7 +77,7 @@ pub(super) struct Stamp {
 }
 
 /// A linearizable summary of the store: it reflects all writes that were acknowledged before it was read.
-pub(super) struct Last {
+pub(super) struct StoreSummary {
     pub(super) revision: i64,
     pub(super) keys: u64,
     pub(super) leases: Vec<i64>,
@@ -92,21 +92,21 @@ pub(super) fn all_keys() -> RangeRequest {
     }
 }
 
-impl Etcd {
+impl EtcdClient {
     /// Creates a client without members.
-    pub(super) fn new(trust: TlsOptions, user: Option<Credentials>, timeout: Duration) -> std::io::Result<Etcd> {
+    pub(super) fn new(trust: TlsOptions, user: Option<Credentials>, timeout: Duration) -> std::io::Result<EtcdClient> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build()?;
-        Ok(Etcd {
+        Ok(EtcdClient {
             runtime,
             members: Vec::new(),
             preferred: AtomicUsize::new(0),
             cluster: 0,
             trust,
             user,
-            token: Token::default(),
+            token: TokenInterceptor::default(),
             timeout: RwLock::new(timeout),
         })
     }
@@ -116,7 +116,7 @@ impl Etcd {
         let _within = self.runtime.enter();
         let server = Connector::new(url, &self.trust, self.timeout())?;
         let (url, channel) = (url.to_owned(), server.channel()?);
-        self.members.push(Member { url, server, channel });
+        self.members.push(EtcdMember { url, server, channel });
         Ok(())
     }
 
@@ -147,7 +147,7 @@ impl Etcd {
     }
 
     fn long_timeout(&self) -> Duration {
-        self.timeout().max(LONG)
+        self.timeout().max(LONG_REQUEST_TIMEOUT)
     }
 
     pub(super) fn preferred(&self) -> usize {
@@ -158,23 +158,23 @@ impl Etcd {
         self.preferred.store(member % self.members.len(), Ordering::Relaxed);
     }
 
-    pub(super) fn caller(&self, member: usize) -> Caller {
+    pub(super) fn channel(&self, member: usize) -> AuthChannel {
         InterceptedService::new(self.members[member].channel.clone(), self.token.clone())
     }
 
     /// Sends a request to one member, and logs in if the member requires that.
-    pub(super) async fn at<A>(
+    pub(super) async fn call_member<A>(
         &self,
         member: usize,
         timeout: Duration,
-        call: impl AsyncFn(Caller) -> Result<A, Status>,
-    ) -> Result<A, CallError> {
+        call: impl AsyncFn(AuthChannel) -> Result<A, Status>,
+    ) -> Result<A, MemberError> {
         let timed = async || {
-            let response = tokio::time::timeout(timeout, call(self.caller(member))).await;
-            response.map_err(|_| CallError::Timeout(timeout))
+            let response = tokio::time::timeout(timeout, call(self.channel(member))).await;
+            response.map_err(|_| MemberError::Timeout(timeout))
         };
         match (timed().await?, &self.user) {
-            (Err(status), Some(user)) if wants_login(&status) => {
+            (Err(status), Some(user)) if needs_login(&status) => {
                 let token = user.log_in(&self.members[member].channel, self.long_timeout()).await?;
                 let token = token.and_then(|token| token.as_bytes().try_into().ok());
                 *self.token.0.write().unwrap_or_else(PoisonError::into_inner) = token;
@@ -185,14 +185,14 @@ impl Etcd {
     }
 
     /// Tries each member in turn until one responds.
-    pub(super) fn any<A>(
+    pub(super) fn call_any<A>(
         &self,
         timeout: Duration,
-        call: impl AsyncFn(Caller) -> Result<A, Status>,
+        call: impl AsyncFn(AuthChannel) -> Result<A, Status>,
     ) -> Result<A, EtcdError> {
         let (first, mut errors) = (self.preferred(), Vec::new());
         for member in (first..self.members.len()).chain(0..first) {
-            match self.runtime.block_on(self.at(member, timeout, &call)) {
+            match self.runtime.block_on(self.call_member(member, timeout, &call)) {
                 Ok(response) => {
                     if member != first {
                         self.prefer(member);
@@ -206,13 +206,13 @@ impl Etcd {
     }
 
     /// Sends a request to these members concurrently, and returns the successful responses.
-    pub(super) fn each<A>(
+    pub(super) fn call_each<A>(
         &self,
         members: &[usize],
         timeout: Duration,
-        call: impl AsyncFn(Caller) -> Result<A, Status>,
+        call: impl AsyncFn(AuthChannel) -> Result<A, Status>,
     ) -> Vec<(usize, A)> {
-        let calls = members.iter().map(|member| self.at(*member, timeout, &call));
+        let calls = members.iter().map(|member| self.call_member(*member, timeout, &call));
         let responses = members.iter().zip(self.runtime.block_on(join_all(calls)));
         responses
             .filter_map(|(member, response)| Some((*member, response.ok()?)))
@@ -225,10 +225,10 @@ impl Etcd {
     }
 
     /// Returns the status at each address, whichever cluster responds there.
-    pub(super) fn roll_call(&self) -> Vec<Result<StatusResponse, CallError>> {
-        let call = async |caller| MaintenanceClient::new(caller).status(rpc::StatusRequest {}).await;
+    pub(super) fn member_statuses(&self) -> Vec<Result<StatusResponse, MemberError>> {
+        let call = async |channel| MaintenanceClient::new(channel).status(rpc::StatusRequest {}).await;
         // The first request also connects, for which etcdctl allows a separate timeout.
-        let calls = (0..self.members.len()).map(|member| self.at(member, 2 * self.timeout(), call));
+        let calls = (0..self.members.len()).map(|member| self.call_member(member, 2 * self.timeout(), call));
         let responses = self.runtime.block_on(join_all(calls)).into_iter();
         responses
             .map(|response| response.map(tonic::Response::into_inner))
@@ -236,16 +236,16 @@ impl Etcd {
     }
 
     /// Returns the indices of the addresses at which a member of this cluster responds.
-    pub(super) fn present(&self) -> Vec<usize> {
-        let statuses = self.roll_call().into_iter().enumerate();
+    pub(super) fn reachable_members(&self) -> Vec<usize> {
+        let statuses = self.member_statuses().into_iter().enumerate();
         let own = statuses.filter(|(_, status)| status.as_ref().is_ok_and(|it| self.revision_in(it.header).is_ok()));
         own.map(|(member, _)| member).collect()
     }
 
     pub(super) fn member_list(&self) -> Result<Vec<rpc::Member>, EtcdError> {
-        self.any(self.timeout(), async |caller| {
+        self.call_any(self.timeout(), async |channel| {
             let request = rpc::MemberListRequest::default();
-            Ok(ClusterClient::new(caller)
+            Ok(ClusterClient::new(channel)
                 .member_list(request)
                 .await?
                 .into_inner()
@@ -253,16 +253,16 @@ impl Etcd {
         })
     }
 
-    async fn range(&self, caller: Caller, request: RangeRequest) -> Result<RangeResponse, Status> {
-        let mut client = KvClient::new(caller).max_decoding_message_size(usize::MAX);
+    async fn range(&self, channel: AuthChannel, request: RangeRequest) -> Result<RangeResponse, Status> {
+        let mut client = KvClient::new(channel).max_decoding_message_size(usize::MAX);
         let response = client.range(request).await?.into_inner();
         self.revision_in(response.header).map(|_| response)
     }
 
     /// Reads keys. Returns `None` if the member has compacted the requested revision, or has not reached it.
     pub(super) fn read(&self, request: &RangeRequest) -> Result<Option<RangeResponse>, EtcdError> {
-        self.any(self.long_timeout(), async |caller| {
-            match self.range(caller, request.clone()).await {
+        self.call_any(self.long_timeout(), async |channel| {
+            match self.range(channel, request.clone()).await {
                 Err(status) if status.code() == Code::OutOfRange => Ok(None),
                 response => response.map(Some),
             }
@@ -271,25 +271,25 @@ impl Etcd {
 
     /// Returns the current revision, which covers all acknowledged writes.
     pub(super) fn revision(&self) -> Result<i64, EtcdError> {
-        self.any(self.timeout(), async |caller| self.revision_at(caller).await)
+        self.call_any(self.timeout(), async |channel| self.revision_at(channel).await)
     }
 
-    pub(super) async fn revision_at(&self, caller: Caller) -> Result<i64, Status> {
+    pub(super) async fn revision_at(&self, channel: AuthChannel) -> Result<i64, Status> {
         let (range_end, count_only) = ("".into(), true);
         let request = RangeRequest {
             range_end,
             count_only,
             ..all_keys()
         };
-        self.revision_in(self.range(caller, request).await?.header)
+        self.revision_in(self.range(channel, request).await?.header)
     }
 
-    pub(super) fn last(&self) -> Result<Last, EtcdError> {
-        self.any(2 * self.timeout(), async |caller| {
+    pub(super) fn summary(&self) -> Result<StoreSummary, EtcdError> {
+        self.call_any(2 * self.timeout(), async |channel| {
             let count_only = true;
             let counted = self
                 .range(
-                    caller.clone(),
+                    channel.clone(),
                     RangeRequest {
                         count_only,
                         ..all_keys()
@@ -297,25 +297,25 @@ impl Etcd {
                 )
                 .await?;
             // A member lists only the leases that it has applied, so ask the member that served the linearizable read.
-            Ok(Last {
+            Ok(StoreSummary {
                 revision: self.revision_in(counted.header)?,
                 keys: counted.count.cast_unsigned(),
-                leases: leases_at(caller).await?,
+                leases: leases_at(channel).await?,
             })
         })
     }
 
     pub(super) fn leases(&self) -> Result<Vec<i64>, EtcdError> {
-        self.any(self.long_timeout(), leases_at)
+        self.call_any(self.long_timeout(), leases_at)
     }
 
     /// Returns each lease with its granted TTL in seconds, which is 0 if the lease has expired.
-    pub(super) fn times(&self, leases: &[i64]) -> Result<Vec<(i64, i64)>, EtcdError> {
-        let mut times = Vec::new();
-        for some in leases.chunks(LEASES_AT_ONCE) {
-            times.extend(self.any(2 * self.timeout(), async |caller| {
+    pub(super) fn lease_ttls(&self, leases: &[i64]) -> Result<Vec<(i64, i64)>, EtcdError> {
+        let mut lease_ttls = Vec::new();
+        for some in leases.chunks(LEASE_BATCH_SIZE) {
+            lease_ttls.extend(self.call_any(2 * self.timeout(), async |channel| {
                 let calls = some.iter().map(|&id| {
-                    let mut client = LeaseClient::new(caller.clone());
+                    let mut client = LeaseClient::new(channel.clone());
                     async move {
                         let response = client.lease_time_to_live(rpc::LeaseTimeToLiveRequest { id, keys: false });
                         Ok::<_, Status>((id, response.await?.into_inner().granted_ttl))
@@ -324,13 +324,13 @@ impl Etcd {
                 try_join_all(calls).await
             })?);
         }
-        Ok(times)
+        Ok(lease_ttls)
     }
 
     /// Returns the fingerprint of users and roles. This requires the role root.
-    pub(super) fn stamp(&self) -> Result<Stamp, EtcdError> {
-        self.any(self.timeout(), async |caller| {
-            let client = || AuthClient::new(caller.clone());
+    pub(super) fn auth_fingerprint(&self) -> Result<AuthFingerprint, EtcdError> {
+        self.call_any(self.timeout(), async |channel| {
+            let client = || AuthClient::new(channel.clone());
             let users = async { client().user_list(rpc::AuthUserListRequest {}).await };
             let roles = async { client().role_list(rpc::AuthRoleListRequest {}).await };
             let status = async {
@@ -342,29 +342,29 @@ impl Etcd {
             };
             let (users, roles, status) = try_join3(users, roles, status).await?;
             let (users, roles) = (users.into_inner().users, roles.into_inner().roles);
-            Ok(Stamp { status, users, roles })
+            Ok(AuthFingerprint { status, users, roles })
         })
     }
 
     /// Appends a backup of the preferred member to `file`.
-    pub(super) fn save(&self, mut file: &File) -> Result<(), Trouble> {
-        let call = async |caller| MaintenanceClient::new(caller).snapshot(rpc::SnapshotRequest {}).await;
-        let mut parts = self.any(self.long_timeout(), call)?.into_inner();
+    pub(super) fn save(&self, mut file: &File) -> Result<(), CopyError> {
+        let call = async |channel| MaintenanceClient::new(channel).snapshot(rpc::SnapshotRequest {}).await;
+        let mut parts = self.call_any(self.long_timeout(), call)?.into_inner();
         loop {
             let part = self
                 .runtime
                 .block_on(async { tokio::time::timeout(self.long_timeout(), parts.message()).await });
             match part.unwrap_or_else(|_| Err(Status::deadline_exceeded("the download has stalled"))) {
                 Ok(Some(part)) => file.write_all(&part.blob).map_err(|error| {
-                    Trouble::Final(format!(
+                    CopyError::Fatal(format!(
                         "the old etcd's backup, which contains its users, needs free space in TMPDIR: {error}"
                     ))
                 })?,
                 Ok(None) => return Ok(()),
                 Err(status) => {
-                    return Err(Trouble::Passing(format!(
+                    return Err(CopyError::Transient(format!(
                         "the old etcd's backup: {}",
-                        CallError::from(status)
+                        MemberError::from(status)
                     )));
                 }
             }
@@ -383,7 +383,7 @@ pub(super) fn revision_in(cluster: u64, header: Option<ResponseHeader>) -> Resul
     }
 }
 
-async fn leases_at(caller: Caller) -> Result<Vec<i64>, Status> {
+async fn leases_at(caller: AuthChannel) -> Result<Vec<i64>, Status> {
     let mut client = LeaseClient::new(caller).max_decoding_message_size(usize::MAX);
     let listed = client.lease_leases(rpc::LeaseLeasesRequest {}).await?.into_inner();
     Ok(listed.leases.iter().map(|lease| lease.id).collect())
@@ -391,7 +391,7 @@ async fn leases_at(caller: Caller) -> Result<Vec<i64>, Status> {
 
 /// Returns whether a request failed for lack of a valid token. Without a token, etcd takes the user from the client
 /// certificate.
-fn wants_login(status: &Status) -> bool {
+fn needs_login(status: &Status) -> bool {
     let texts = ["auth token", "user name", "auth store is old", "permission denied"];
     texts.iter().any(|text| status.message().contains(text))
 }

@@ -16,60 +16,60 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tonic::{Request, Status, Streaming};
 
-use super::error::CallError;
-use super::etcd::{Caller, Etcd, revision_in};
-use crate::copy::Trouble;
+use super::error::MemberError;
+use super::etcd::{AuthChannel, EtcdClient, revision_in};
+use crate::copy::CopyError;
 
 /// Limits for the buffered changes. Beyond them, backpressure leaves the rest in etcd.
-const WAITING_BYTES: usize = 32 << 20;
-const WAITING_ANSWERS: usize = 1 << 16;
+const MAX_BUFFERED_BYTES: usize = 32 << 20;
+const MAX_BUFFERED_BATCHES: usize = 1 << 16;
 
 /// The maximum encoding overhead of one version in a step, in bytes.
-const NUMBERS: usize = 64;
+const VERSION_OVERHEAD_BYTES: usize = 64;
 
 /// The reason why a watch has ended.
-pub(super) enum End {
+pub(super) enum WatchEnd {
     /// etcd has compacted the revisions that were due next.
     Compacted,
     Broken(String),
 }
 
-/// A batch of complete revisions with its share of [`WAITING_BYTES`], or the end of the watch.
-type Arrival = Result<(Vec<CopiedVersion>, OwnedSemaphorePermit), End>;
+/// A batch of complete revisions with its share of [`MAX_BUFFERED_BYTES`], or the end of the watch.
+type FeedBatch = Result<(Vec<CopiedVersion>, OwnedSemaphorePermit), WatchEnd>;
 
 /// A watch at one member. Dropping it cancels the watch.
-pub(super) struct Feed {
+pub(super) struct ChangeFeed {
     pub(super) member: usize,
-    arrivals: mpsc::Receiver<Arrival>,
+    arrivals: mpsc::Receiver<FeedBatch>,
     task: JoinHandle<()>,
 }
 
-impl Feed {
+impl ChangeFeed {
     /// Starts a watch at revision `start`, skipping the first `known` changes of that revision.
-    pub(super) fn open(etcd: &Etcd, start: i64, known: u64) -> Feed {
+    pub(super) fn open(etcd: &EtcdClient, start: i64, known: u64) -> ChangeFeed {
         let (member, cluster) = (etcd.preferred(), etcd.cluster);
-        let (caller, url) = (etcd.caller(member), etcd.url(member).to_owned());
-        let (sender, arrivals) = mpsc::channel(WAITING_ANSWERS);
+        let (caller, url) = (etcd.channel(member), etcd.url(member).to_owned());
+        let (sender, arrivals) = mpsc::channel(MAX_BUFFERED_BATCHES);
         let task = etcd.runtime.spawn(async move {
             let end = watch(caller, cluster, (start, known), &sender).await;
             let end =
-                end.unwrap_or_else(|status| End::Broken(format!("the watch at {url}: {}", CallError::from(status))));
+                end.unwrap_or_else(|status| WatchEnd::Broken(format!("the watch at {url}: {}", MemberError::from(status))));
             // Sending fails only if the feed has been dropped.
             let _ = sender.send(Err(end)).await;
         });
-        Feed { member, arrivals, task }
+        ChangeFeed { member, arrivals, task }
     }
 
     /// Returns the revisions that have arrived, waiting up to `wait` for the first one.
-    pub(super) fn take(&mut self, etcd: &Etcd, wait: Duration) -> Result<VecDeque<CopiedVersion>, End> {
+    pub(super) fn take(&mut self, etcd: &EtcdClient, wait: Duration) -> Result<VecDeque<CopiedVersion>, WatchEnd> {
         let (mut arrivals, mut versions) = (Vec::new(), VecDeque::new());
-        let arrived = self.arrivals.recv_many(&mut arrivals, WAITING_ANSWERS);
+        let arrived = self.arrivals.recv_many(&mut arrivals, MAX_BUFFERED_BATCHES);
         if etcd
             .runtime
             .block_on(async { tokio::time::timeout(wait, arrived).await })
             == Ok(0)
         {
-            return Err(End::Broken("the watch has ended".to_owned()));
+            return Err(WatchEnd::Broken("the watch has ended".to_owned()));
         }
         for arrival in arrivals {
             versions.extend(arrival?.0);
@@ -78,24 +78,24 @@ impl Feed {
     }
 }
 
-impl Drop for Feed {
+impl Drop for ChangeFeed {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
 /// Checks that the old etcd accepts a watch on all keys. Some gateways forward unary requests but no streams.
-pub(super) fn probe(etcd: &Etcd) -> Result<(), Trouble> {
-    let begun = etcd.any(2 * etcd.timeout(), async |caller| {
-        match begin(caller, 0).await?.message().await? {
+pub(super) fn probe(etcd: &EtcdClient) -> Result<(), CopyError> {
+    let begun = etcd.call_any(2 * etcd.timeout(), async |caller| {
+        match start_watch(caller, 0).await?.message().await? {
             Some(response) if !response.canceled => Ok(()),
             response => Err(Status::aborted(response.unwrap_or_default().cancel_reason)),
         }
     });
-    begun.map_err(|error| Trouble::Passing(format!("cannot start a watch at the old etcd: {error}")))
+    begun.map_err(|error| CopyError::Transient(format!("cannot start a watch at the old etcd: {error}")))
 }
 
-async fn begin(caller: Caller, start: i64) -> Result<Streaming<WatchResponse>, Status> {
+async fn start_watch(caller: AuthChannel, start: i64) -> Result<Streaming<WatchResponse>, Status> {
     let request_union = Some(RequestUnion::CreateRequest(WatchCreateRequest {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -113,17 +113,17 @@ async fn begin(caller: Caller, start: i64) -> Result<Streaming<WatchResponse>, S
 }
 
 async fn watch(
-    caller: Caller,
+    caller: AuthChannel,
     cluster: u64,
     (start, mut known): (i64, u64),
-    arrivals: &mpsc::Sender<Arrival>,
-) -> Result<End, Status> {
-    let mut responses = begin(caller, start).await?;
-    let (room, mut versions) = (Arc::new(Semaphore::new(WAITING_BYTES)), Vec::new());
+    arrivals: &mpsc::Sender<FeedBatch>,
+) -> Result<WatchEnd, Status> {
+    let mut responses = start_watch(caller, start).await?;
+    let (room, mut versions) = (Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)), Vec::new());
     while let Some(response) = responses.message().await? {
         revision_in(cluster, response.header)?;
         if response.compact_revision > 0 {
-            return Ok(End::Compacted);
+            return Ok(WatchEnd::Compacted);
         }
         if response.canceled {
             return Err(Status::aborted(response.cancel_reason));
@@ -147,7 +147,7 @@ async fn watch(
             .drain(..versions.partition_point(|version| version.revision < open))
             .collect();
         if !whole.is_empty() {
-            let bytes = whole.iter().map(size).sum::<usize>().min(WAITING_BYTES);
+            let bytes = whole.iter().map(size).sum::<usize>().min(MAX_BUFFERED_BYTES);
             let share = room.clone().acquire_many_owned(bytes as u32).await;
             let _ = arrivals
                 .send(Ok((whole, share.expect("the semaphore is never closed"))))
@@ -176,12 +176,12 @@ pub(super) fn payload(version: &CopiedVersion) -> usize {
 
 /// Returns the maximum encoded size of a version in a step.
 pub(super) fn size(version: &CopiedVersion) -> usize {
-    payload(version) + NUMBERS
+    payload(version) + VERSION_OVERHEAD_BYTES
 }
 
 /// Removes and returns leading versions while they fit into `most` bytes and each one `follows` its predecessor. Takes
 /// at least one version unless the queue is empty.
-pub(super) fn portion(
+pub(super) fn take_batch(
     versions: &mut VecDeque<CopiedVersion>,
     most: usize,
     follows: impl Fn(&CopiedVersion, &CopiedVersion) -> bool,

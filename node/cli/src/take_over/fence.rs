@@ -14,15 +14,15 @@ use proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, DeleteRangeReque
 use tonic::{Code, Status};
 
 use super::error::EtcdError;
-use super::etcd::{Caller, Etcd};
+use super::etcd::{AuthChannel, EtcdClient};
 
 /// The alarms of a fence, in the order in which they are raised.
-pub(super) const FENCE: [AlarmType; 2] = [AlarmType::Nospace, AlarmType::Corrupt];
+pub(super) const FENCE_ALARMS: [AlarmType; 2] = [AlarmType::Nospace, AlarmType::Corrupt];
 
 /// The active alarms of the old etcd.
-pub(super) struct Alarms(Vec<AlarmMember>);
+pub(super) struct ActiveAlarms(Vec<AlarmMember>);
 
-impl Alarms {
+impl ActiveAlarms {
     /// Returns the member IDs of the alarms of one type.
     pub(super) fn of(&self, kind: AlarmType) -> impl Iterator<Item = u64> {
         let alarms = self.0.iter().filter(move |alarm| alarm.alarm() == kind);
@@ -35,10 +35,10 @@ impl Alarms {
     }
 }
 
-impl Etcd {
-    pub(super) fn alarms(&self) -> Result<Alarms, EtcdError> {
+impl EtcdClient {
+    pub(super) fn alarms(&self) -> Result<ActiveAlarms, EtcdError> {
         let list = async |caller| alarm(caller, AlarmAction::Get, AlarmType::None, 0).await;
-        self.any(self.timeout(), list).map(Alarms)
+        self.call_any(self.timeout(), list).map(ActiveAlarms)
     }
 
     /// Raises an alarm through these members concurrently, and prefers the first member that confirms it.
@@ -46,7 +46,7 @@ impl Etcd {
         let calls = members.iter().map(|&member| {
             Box::pin(async move {
                 let call = async |caller| alarm(caller, AlarmAction::Activate, kind, id).await;
-                let raised = self.at(member, self.timeout(), call).await.map(|_| member);
+                let raised = self.call_member(member, self.timeout(), call).await.map(|_| member);
                 raised.map_err(|error| EtcdError(vec![(self.url(member).to_owned(), error)]))
             })
         });
@@ -57,10 +57,10 @@ impl Etcd {
     /// Disarms the alarms whose member ID `matches`, and returns whether there were any.
     pub(super) fn disarm(&self, matches: impl Fn(u64) -> bool) -> Result<bool, EtcdError> {
         let alarms = self.alarms()?;
-        for kind in FENCE.into_iter().rev() {
+        for kind in FENCE_ALARMS.into_iter().rev() {
             for id in alarms.of(kind).filter(|id| matches(*id)) {
                 let call = async |caller| alarm(caller, AlarmAction::Deactivate, kind, id).await;
-                self.any(self.timeout(), call)?;
+                self.call_any(self.timeout(), call)?;
             }
         }
         Ok(alarms.has(matches))
@@ -69,7 +69,7 @@ impl Etcd {
     /// Returns whether etcd enforces `CORRUPT`, which the list of alarms does not show. The probe deletes an empty
     /// range.
     pub(super) fn refuses_writes(&self) -> Result<bool, EtcdError> {
-        self.any(self.timeout(), async |caller| {
+        self.call_any(self.timeout(), async |caller| {
             let request = DeleteRangeRequest {
                 key: "synod-fence".into(),
                 range_end: "synod-fence".into(),
@@ -85,7 +85,7 @@ impl Etcd {
 }
 
 /// Sends an alarm request. The cluster ID is not checked, because etcd 3.4 omits it from this response.
-async fn alarm(caller: Caller, action: AlarmAction, kind: AlarmType, id: u64) -> Result<Vec<AlarmMember>, Status> {
+async fn alarm(caller: AuthChannel, action: AlarmAction, kind: AlarmType, id: u64) -> Result<Vec<AlarmMember>, Status> {
     let request = AlarmRequest {
         action: action.into(),
         member_id: id,

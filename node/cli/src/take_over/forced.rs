@@ -13,33 +13,33 @@ use server::http::copy::PAGE_PATH;
 use status::MigrationStatus;
 use storage::machine::{CopyProgress, CopyTotals, Mirror, MirrorPage, MirrorStep, MirrorRejection};
 
-use super::Move;
-use super::arguments::Risk;
-use super::checks::Findings;
+use super::Migration;
+use super::arguments::MigrationRisk;
+use super::checks::CheckResults;
 use super::error::EtcdError;
-use super::follower::{CHECK, Follower};
+use super::follower::{CHECK_INTERVAL, Replicator};
 use super::prepared::AccountSteps;
 use super::report::line;
-use crate::copy::{ANSWER, PATIENCE, Sender, Trouble, terms, until};
+use crate::copy::{STEP_TIMEOUT, STEP_RETRY_TIMEOUT, StepSender, CopyError, fetch_terms, retry_until};
 
 /// How far the revision is raised, as after the restore of an old backup.
 const REVISION_BUMP: i64 = 1_000_000_000;
 
 /// A replicating command that still reaches the old etcd reports to the mirror within this time.
-const FOLLOWER_TIMEOUT: Duration = CHECK.saturating_mul(2);
+const REPLICATOR_REPORT_TIMEOUT: Duration = CHECK_INTERVAL.saturating_mul(2);
 
 /// The advice that is appended to errors about an unavailable old etcd.
 pub(super) const FORCE_HINT: &str = "If the old etcd is permanently lost, stop what is left of it; then --switch --accept-risk lost-writes opens the copy as it is";
 
-impl Move<'_> {
+impl Migration<'_> {
     /// Runs `--switch` after every given address has failed with `error`.
-    pub(super) fn open_without_etcd(&self, copied: &CopyProgress, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
+    pub(super) fn open_without_etcd(&self, copied: &CopyProgress, mirror: &Mirror, error: &EtcdError) -> Result<(), CopyError> {
         let (arguments, name) = (self.arguments, self.name);
         if let Some(reason) = self.mismatch(copied, copied.revision) {
-            return Err(Trouble::Final(reason));
+            return Err(CopyError::Fatal(reason));
         }
         if mirror.unfilled.is_some() {
-            return Err(Trouble::Final(format!(
+            return Err(CopyError::Fatal(format!(
                 "{}. {name} never got all keys, so it cannot open without the old etcd: restore a backup with `synod snapshot restore`",
                 error.with_advice()
             )));
@@ -47,28 +47,28 @@ impl Move<'_> {
         self.check_risks(copied, mirror, error)?;
         let accounts = match &arguments.users_from {
             Some(file) => {
-                AuthData::read(file).map_err(|reason| Trouble::Final(format!("{}: {reason}", file.display())))?
+                AuthData::read(file).map_err(|reason| CopyError::Fatal(format!("{}: {reason}", file.display())))?
             }
             None => AuthData::default(),
         };
-        let accounts = AccountSteps::of(accounts, self.largest)?;
-        let mut findings = Findings::default();
+        let accounts = AccountSteps::new(accounts, self.max_request_bytes)?;
+        let mut findings = CheckResults::default();
         self.check_address(true, &mut findings);
-        findings.conclude()?;
+        findings.report()?;
 
         let mut etcd = self.connect(std::slice::from_ref(&mirror.origin.address))?;
         etcd.cluster = copied.source;
-        let sender = Sender::new(name, self.admin).map_err(Trouble::fatal)?;
-        if !etcd.present().is_empty() || self.is_followed(&sender, mirror) {
-            return Err(Trouble::Final(format!(
+        let sender = StepSender::new(name, self.admin).map_err(CopyError::fatal)?;
+        if !etcd.reachable_members().is_empty() || self.has_other_replicator(&sender, mirror) {
+            return Err(CopyError::Fatal(format!(
                 "the old etcd is not lost: it answers at {}, or to a command that follows it. Give that address, and switch without --accept-risk lost-writes",
                 mirror.origin.address
             )));
         }
-        let mut follower = Follower::new(&etcd, sender, self.largest, self.rounds());
-        follower.seen = mirror.sighting.revision;
+        let mut follower = Replicator::new(&etcd, sender, self.max_request_bytes, self.scanner());
+        follower.source_revision = mirror.sighting.revision;
         // Fail before the first change if a node runs version 0.2.0, which lacks this route.
-        follower.own_page()?;
+        follower.read_mirror_page()?;
         if arguments.dry_run {
             println!(
                 "{}",
@@ -81,18 +81,18 @@ impl Move<'_> {
         let ttl = i64::try_from(arguments.lease_ttl.as_secs()).unwrap_or(i64::MAX).max(1);
         let leases: Vec<_> = leases.into_iter().map(|lease| (lease, ttl)).collect();
         follower.send_accounts(&accounts)?;
-        follower.send_lease_times(&leases, Instant::now() + PATIENCE)?;
+        follower.send_lease_times(&leases, Instant::now() + STEP_RETRY_TIMEOUT)?;
         let (at, auth_enabled) = (follower.revision, accounts.inventory.auth_enabled);
         let inventory = CopyTotals {
             versions: follower.mirror.keys,
             leases: leases.len() as u64,
             ..accounts.inventory
         };
-        match until(Instant::now() + PATIENCE, || {
+        match retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
             follower.send(MirrorStep::Open { at, inventory })
         }) {
             // `MirrorRejection::Open` means that an earlier attempt succeeded and its response was lost.
-            Ok(()) | Err(Trouble::Refused(MirrorRejection::Open)) => {}
+            Ok(()) | Err(CopyError::Rejected(MirrorRejection::Open)) => {}
             Err(trouble) => return Err(trouble),
         }
         let copy = format!(
@@ -106,7 +106,7 @@ impl Move<'_> {
     }
 
     /// Fails unless the administrator has explicitly accepted each risk.
-    fn check_risks(&self, copied: &CopyProgress, mirror: &Mirror, error: &EtcdError) -> Result<(), Trouble> {
+    fn check_risks(&self, copied: &CopyProgress, mirror: &Mirror, error: &EtcdError) -> Result<(), CopyError> {
         let arguments = self.arguments;
         let mut state = format!(
             "{} has revision {}, and last had contact with the old etcd {} ago",
@@ -119,16 +119,16 @@ impl Move<'_> {
         }
         println!("{}", line("copy", &state));
         let mut risks = Vec::new();
-        if !arguments.accepts(Risk::LostWrites) {
+        if !arguments.accepts(MigrationRisk::LostWrites) {
             risks.push("--accept-risk lost-writes, because later writes are lost");
         }
-        if !arguments.accepts(Risk::NoAuthentication) && arguments.users_from.is_none() {
+        if !arguments.accepts(MigrationRisk::NoAuthentication) && arguments.users_from.is_none() {
             risks.push("--users-from with any backup of that etcd, or --accept-risk no-authentication, because the copy has no users");
         }
         if risks.is_empty() {
             return Ok(());
         }
-        Err(Trouble::Final(format!(
+        Err(CopyError::Fatal(format!(
             "{}.\nIf the old etcd is permanently lost, the copy can open as it is. Add:\n  {}",
             error.with_advice(),
             risks.join("\n  ")
@@ -136,12 +136,12 @@ impl Move<'_> {
     }
 
     /// Returns whether another command still reaches the old etcd, perhaps by another route.
-    fn is_followed(&self, sender: &Sender<'_>, before: &Mirror) -> bool {
+    fn has_other_replicator(&self, sender: &StepSender<'_>, before: &Mirror) -> bool {
         let started_at = Instant::now();
         // That command's last changes may arrive shortly after the old etcd has failed.
-        while started_at.elapsed() < FOLLOWER_TIMEOUT {
-            std::thread::sleep(CHECK / 6);
-            let copied = terms(&sender.endpoints, self.arguments.timeout())
+        while started_at.elapsed() < REPLICATOR_REPORT_TIMEOUT {
+            std::thread::sleep(CHECK_INTERVAL / 6);
+            let copied = fetch_terms(&sender.endpoints, self.arguments.timeout())
                 .ok()
                 .and_then(|terms| terms.copied);
             if (copied.and_then(|copied| copied.mirror)).is_some_and(|now| now.sighting.time > before.sighting.time + 1)
@@ -153,28 +153,28 @@ impl Move<'_> {
     }
 }
 
-impl Follower<'_> {
+impl Replicator<'_> {
     /// Reads a page of the mirror's own keys, starting where its current scan continues.
-    fn own_page(&mut self) -> Result<MirrorPage, Trouble> {
+    fn read_mirror_page(&mut self) -> Result<MirrorPage, CopyError> {
         let first = serde_json::to_string(&self.mirror.round.next).expect("bytes are JSON");
-        until(Instant::now() + PATIENCE, || self.sender.post(PAGE_PATH, &first, ANSWER))
+        retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || self.sender.post(PAGE_PATH, &first, STEP_TIMEOUT))
     }
 
     /// Proposes a step. If the step has already taken effect, refreshes the mirror's state instead.
-    fn send_once(&mut self, step: &MirrorStep) -> Result<(), Trouble> {
-        until(Instant::now() + PATIENCE, || match self.send(step.clone()) {
-            Err(Trouble::Refused(MirrorRejection::Misplaced)) => self.send(MirrorStep::Report),
+    fn send_once(&mut self, step: &MirrorStep) -> Result<(), CopyError> {
+        retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || match self.send(step.clone()) {
+            Err(CopyError::Rejected(MirrorRejection::Misplaced)) => self.send(MirrorStep::Report),
             sent => sent,
         })
     }
 
     /// Raises the revision, and scans until a scan finds no differences. Returns the leases that have keys attached.
-    fn compare_with_itself(&mut self) -> Result<BTreeSet<i64>, Trouble> {
+    fn compare_with_itself(&mut self) -> Result<BTreeSet<i64>, CopyError> {
         let (after, revision) = (self.revision, self.revision.saturating_add(REVISION_BUMP));
         self.send_once(&MirrorStep::Skip { after, revision })?;
         let mut leases = BTreeSet::new();
         while self.mirror.equal.is_none() {
-            let page = self.own_page()?;
+            let page = self.read_mirror_page()?;
             leases.extend(page.leases);
             self.send_once(&MirrorStep::Compare(page.extent, page.fingerprint))?;
         }

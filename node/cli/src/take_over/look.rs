@@ -14,53 +14,53 @@ use storage::machine::Mirror;
 use thiserror::Error;
 
 use super::error::{EtcdError, retry};
-use super::etcd::{Etcd, Stamp};
-use super::fence::Alarms;
-use super::switch::foreign_alarm;
+use super::etcd::{EtcdClient, AuthFingerprint};
+use super::fence::ActiveAlarms;
+use super::switch::foreign_alarm_error;
 
 /// How long the first requests are retried, because the old etcd may be electing a leader.
-const ELECTION: Duration = Duration::from_secs(4);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The required free space on each disk, as a multiple of the data size. The journal and the store both hold the data
 /// for a while, and the store rewrites its files.
-const ROOM: u64 = 3;
+const DISK_SPACE_FACTOR: u64 = 3;
 
 /// The state of the old etcd when the command started.
-pub(super) struct Look {
+pub(super) struct SourceState {
     status: StatusResponse,
     /// The number of voting members.
     pub(super) voters: usize,
     /// The index and status of each member that responded.
     pub(super) statuses: Vec<(usize, StatusResponse)>,
     pub(super) revision: i64,
-    pub(super) alarms: Alarms,
-    stamp: Stamp,
+    pub(super) alarms: ActiveAlarms,
+    stamp: AuthFingerprint,
 }
 
 /// An error while first contacting the given addresses.
 #[derive(Debug, Error)]
-pub(super) enum GreetingError {
+pub(super) enum DiscoveryError {
     #[error("{0} and {1} belong to different etcd clusters: migrate each into its own keyspace")]
     TwoClusters(String, String),
     #[error("{}", .0.with_advice())]
-    Unanswered(EtcdError),
+    Unreachable(EtcdError),
 }
 
 /// Learns the cluster ID from the given addresses, and returns the status at one of them.
-pub(super) fn greet(etcd: &mut Etcd) -> Result<StatusResponse, GreetingError> {
+pub(super) fn identify_cluster(etcd: &mut EtcdClient) -> Result<StatusResponse, DiscoveryError> {
     let (mut first, mut errors) = (None::<(usize, StatusResponse)>, Vec::new());
-    for (member, response) in etcd.roll_call().into_iter().enumerate() {
+    for (member, response) in etcd.member_statuses().into_iter().enumerate() {
         let url = |member| etcd.url(member).to_owned();
         match (response, &first) {
             (Ok(status), None) => first = Some((member, status)),
             (Ok(status), Some((other, known))) if cluster_of(&status) != cluster_of(known) => {
-                return Err(GreetingError::TwoClusters(url(*other), url(member)));
+                return Err(DiscoveryError::TwoClusters(url(*other), url(member)));
             }
             (Ok(_), Some(_)) => {}
             (Err(error), _) => errors.push((url(member), error)),
         }
     }
-    let (member, status) = first.ok_or(GreetingError::Unanswered(EtcdError(errors)))?;
+    let (member, status) = first.ok_or(DiscoveryError::Unreachable(EtcdError(errors)))?;
     etcd.cluster = cluster_of(&status);
     etcd.prefer(member);
     Ok(status)
@@ -68,11 +68,11 @@ pub(super) fn greet(etcd: &mut Etcd) -> Result<StatusResponse, GreetingError> {
 
 /// Adds the other voting members at their advertised addresses, and prefers a member that is not the leader. Returns
 /// the number of voting members, and the status of each one that responds.
-pub(super) fn find_members(etcd: &mut Etcd) -> Result<(usize, Vec<(usize, StatusResponse)>), EtcdError> {
+pub(super) fn find_members(etcd: &mut EtcdClient) -> Result<(usize, Vec<(usize, StatusResponse)>), EtcdError> {
     let mut voters: Vec<Member> = etcd.member_list()?;
     voters.retain(|member| !member.is_learner);
     let id = |status: &StatusResponse| status.header.map_or(0, |header| header.member_id);
-    let mut statuses = etcd.roll_call();
+    let mut statuses = etcd.member_statuses();
     let known: Vec<u64> = statuses.iter().flatten().map(id).collect();
     let unknown: Vec<&Member> = voters.iter().filter(|member| !known.contains(&member.id)).collect();
     for member in &unknown {
@@ -81,7 +81,7 @@ pub(super) fn find_members(etcd: &mut Etcd) -> Result<(usize, Vec<(usize, Status
         let _ = urls.find(|url| etcd.add(url).is_ok());
     }
     if !unknown.is_empty() {
-        statuses = etcd.roll_call();
+        statuses = etcd.member_statuses();
     }
     // An advertised address such as localhost may lead to a different server from here, and a learner serves few
     // requests.
@@ -107,7 +107,7 @@ fn cluster_of(status: &StatusResponse) -> u64 {
 }
 
 /// Fails if the supposed old etcd is a keyspace of this cluster.
-pub(super) fn check_foreign(
+pub(super) fn check_not_self(
     status: &StatusResponse,
     live: &ClusterStatus,
     all: &[KeyspaceStatus],
@@ -129,22 +129,22 @@ pub(super) fn check_foreign(
     Ok(())
 }
 
-impl Look {
-    pub(super) fn at(etcd: &mut Etcd, status: StatusResponse) -> Result<Look, EtcdError> {
+impl SourceState {
+    pub(super) fn read(etcd: &mut EtcdClient, status: StatusResponse) -> Result<SourceState, EtcdError> {
         let (voters, statuses) = find_members(etcd)?;
-        let deadline = Instant::now() + ELECTION;
-        Ok(Look {
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
+        Ok(SourceState {
             status,
             voters,
             statuses,
-            stamp: retry(deadline, || etcd.stamp())?,
+            stamp: retry(deadline, || etcd.auth_fingerprint())?,
             alarms: retry(deadline, || etcd.alarms())?,
             revision: retry(deadline, || etcd.revision())?,
         })
     }
 
     /// Returns one address index for each member that responded.
-    pub(super) fn answering(&self) -> Vec<usize> {
+    pub(super) fn responding_members(&self) -> Vec<usize> {
         let id = |status: &StatusResponse| status.header.map_or(0, |header| header.member_id);
         let by_id: BTreeMap<u64, usize> = self
             .statuses
@@ -173,10 +173,10 @@ impl Look {
     pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &ClusterStatus) -> Vec<String> {
         let is_foreign = |alarm: &u64| mirror.is_none_or(|mirror| !mirror.has_fence(*alarm));
         let foreign = self.alarms.of(AlarmType::Corrupt).find(is_foreign);
-        let mut obstacles: Vec<String> = foreign.map(foreign_alarm).into_iter().collect();
+        let mut obstacles: Vec<String> = foreign.map(foreign_alarm_error).into_iter().collect();
         let data = self.bytes();
         // A copy that is in progress already occupies part of the space.
-        let wanted = if mirror.is_some() { data } else { ROOM * data };
+        let wanted = if mirror.is_some() { data } else { DISK_SPACE_FACTOR * data };
         for (_, node) in &live.nodes {
             let (name, disk, quota) = (&node.name, node.disk, node.store_quota_bytes);
             let free = disk.free_bytes.saturating_sub(disk.reserve_bytes);
@@ -202,10 +202,10 @@ impl Look {
     }
 }
 
-impl fmt::Display for Look {
+impl fmt::Display for SourceState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} member{}", self.voters, if self.voters == 1 { "" } else { "s" })?;
-        if let silent @ 1.. = self.voters.saturating_sub(self.answering().len()) {
+        if let silent @ 1.. = self.voters.saturating_sub(self.responding_members().len()) {
             write!(f, " ({silent} of them not reached)")?;
         }
         let has = |kind| self.alarms.of(kind).next().is_some();

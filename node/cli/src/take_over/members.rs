@@ -7,14 +7,14 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{HashKvRequest, MemberListRequest, StatusResponse};
 
-use super::etcd::Etcd;
-use crate::copy::PAUSE;
+use super::etcd::EtcdClient;
+use crate::copy::RETRY_DELAY;
 
 /// Timeout for a hash request, for which a member reads its whole database.
 const HASH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The result of comparing the members' data.
-pub(super) enum Comparison {
+pub(super) enum ConsistencyCheck {
     /// This many members have the same data. The others could not be compared.
     Equal(usize),
     /// The members differ. The text lists each member's revision or hash.
@@ -23,7 +23,7 @@ pub(super) enum Comparison {
 
 /// The state of a member's v2 API.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum V2Api {
+pub(super) enum V2ApiState {
     Disabled,
     Empty,
     /// The API has keys, or requires a password to list them.
@@ -37,10 +37,10 @@ struct StoreHash {
     hash: u32,
 }
 
-impl Etcd {
-    pub(super) fn compare(&self, members: &[usize]) -> Comparison {
-        let revisions = || self.each(members, self.timeout(), async |caller| self.revision_at(caller).await);
-        let mut verdict = Comparison::Equal(1);
+impl EtcdClient {
+    pub(super) fn compare(&self, members: &[usize]) -> ConsistencyCheck {
+        let revisions = || self.call_each(members, self.timeout(), async |caller| self.revision_at(caller).await);
+        let mut result = ConsistencyCheck::Equal(1);
         // A compaction may happen between the requests. An idle etcd may be compacted at its newest revision, which can
         // only be hashed as revision 0.
         for at_present in [false, true, false] {
@@ -62,28 +62,28 @@ impl Etcd {
             let hashes = self.hashes(&current, if at_present { 0 } else { newest });
             let peers = |one: StoreHash| hashes.iter().filter(move |(_, other)| other.range == one.range);
             if hashes.iter().any(|(_, one)| peers(*one).any(|(_, other)| other != one)) {
-                verdict = self.describe(&hashes, |one| format!("hash {} at revision {}", one.hash, one.range.0));
+                result = self.describe(&hashes, |one| format!("hash {} at revision {}", one.hash, one.range.0));
             } else if hashes
                 .first()
                 .is_some_and(|(_, one)| peers(*one).count() == current.len())
             {
-                return Comparison::Equal(current.len());
+                return ConsistencyCheck::Equal(current.len());
             }
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(RETRY_DELAY);
         }
-        verdict
+        result
     }
 
-    fn describe<A>(&self, responses: &[(usize, A)], show: impl Fn(&A) -> String) -> Comparison {
+    fn describe<A>(&self, responses: &[(usize, A)], show: impl Fn(&A) -> String) -> ConsistencyCheck {
         let each = responses
             .iter()
             .map(|(member, response)| format!("{} has {}", self.url(*member), show(response)));
-        Comparison::Different(each.collect::<Vec<_>>().join(", "))
+        ConsistencyCheck::Different(each.collect::<Vec<_>>().join(", "))
     }
 
     /// Returns each member's hash up to `revision`; 0 means the member's current revision.
     fn hashes(&self, members: &[usize], revision: i64) -> Vec<(usize, StoreHash)> {
-        self.each(members, self.timeout().max(HASH_TIMEOUT), async |caller| {
+        self.call_each(members, self.timeout().max(HASH_TIMEOUT), async |caller| {
             let response = MaintenanceClient::new(caller)
                 .hash_kv(HashKvRequest { revision })
                 .await?;
@@ -104,7 +104,7 @@ impl Etcd {
     /// recognized by its HTTP routes.
     pub(super) fn is_proxy(&self, member: usize, status: &StatusResponse) -> bool {
         let id = status.header.map_or(0, |header| header.member_id);
-        let lists = self.each(&[member], self.timeout(), async |caller| {
+        let lists = self.call_each(&[member], self.timeout(), async |caller| {
             let list = ClusterClient::new(caller)
                 .member_list(MemberListRequest::default())
                 .await?;
@@ -116,18 +116,18 @@ impl Etcd {
     }
 
     /// Returns the highest level of v2 API use among these members.
-    pub(super) fn v2_api(&self, members: &[usize]) -> V2Api {
+    pub(super) fn v2_api(&self, members: &[usize]) -> V2ApiState {
         let pages = members.iter().map(|member| self.server(*member).get("/v2/keys"));
         let states = self
             .runtime
             .block_on(join_all(pages))
             .into_iter()
             .map(|page| match page {
-                Ok((200, body)) if body.contains("\"nodes\"") => V2Api::InUse,
-                Ok((200, body)) if body.contains("\"action\"") => V2Api::Empty,
-                Ok((401, body)) if body.contains("\"errorCode\"") => V2Api::InUse,
-                _ => V2Api::Disabled,
+                Ok((200, body)) if body.contains("\"nodes\"") => V2ApiState::InUse,
+                Ok((200, body)) if body.contains("\"action\"") => V2ApiState::Empty,
+                Ok((401, body)) if body.contains("\"errorCode\"") => V2ApiState::InUse,
+                _ => V2ApiState::Disabled,
             });
-        states.max().unwrap_or(V2Api::Disabled)
+        states.max().unwrap_or(V2ApiState::Disabled)
     }
 }

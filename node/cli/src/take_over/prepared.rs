@@ -10,14 +10,14 @@ use proto::etcdserverpb::RangeRequest;
 use storage::machine::{Command, CopyChange, CopyStep, CopyTotals, MirrorStep};
 
 use super::error::{EtcdError, retry};
-use super::etcd::{Etcd, Stamp};
-use crate::copy::{Trouble, until};
+use super::etcd::{EtcdClient, AuthFingerprint};
+use crate::copy::{CopyError, retry_until};
 
 /// How long a switch waits for both sides to be ready before it starts.
-pub(super) const WAIT: Duration = Duration::from_secs(30);
+pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time limit of the fence, as a multiple of the request timeout.
-pub(super) const FENCE_TIMEOUTS: u32 = 5;
+pub(super) const FENCE_TIMEOUT_FACTOR: u32 = 5;
 
 /// The minimum timeout for a request while the fence is up. It is short, because a member that has lost its leader
 /// blocks requests that the other members could serve.
@@ -26,11 +26,11 @@ const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The approximate number of sequential requests while the fence is up.
 const FENCED_CALLS: u32 = 8;
 
-pub(super) struct Prepared {
-    pub(super) stamp: Stamp,
+pub(super) struct SwitchPreparation {
+    pub(super) stamp: AuthFingerprint,
     pub(super) accounts: AccountSteps,
     /// The granted TTL of each lease, in seconds.
-    pub(super) times: BTreeMap<i64, i64>,
+    pub(super) lease_ttls: BTreeMap<i64, i64>,
     /// The members that respond.
     pub(super) members: Vec<usize>,
     /// The latency of one request.
@@ -46,40 +46,40 @@ pub(super) struct AccountSteps {
     pub(super) inventory: CopyTotals,
 }
 
-impl Prepared {
+impl SwitchPreparation {
     /// Reads the data from the old etcd. `leased` maps each lease that has keys attached to one of those keys.
     /// `largest` is the cluster's `limits.max_request_bytes`.
-    pub(super) fn read(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, largest: usize) -> Result<Prepared, Trouble> {
-        let deadline = || Instant::now() + WAIT;
+    pub(super) fn read(etcd: &EtcdClient, leased: &BTreeMap<i64, Bytes>, largest: usize) -> Result<SwitchPreparation, CopyError> {
+        let deadline = || Instant::now() + PREPARE_TIMEOUT;
         let leases = retry(deadline(), || etcd.leases())?;
         if let Some((lease, key)) = retry(deadline(), || find_orphan(etcd, leased, &leases))? {
-            return Err(Trouble::Final(format!(
+            return Err(CopyError::Fatal(format!(
                 "the old etcd's key {} is attached to the lease {lease:x}, which does not exist. Put that key again without a lease, or delete it",
                 quote_key(&key)
             )));
         }
-        let mut times: BTreeMap<_, _> = retry(deadline(), || etcd.times(&leases))?.into_iter().collect();
+        let mut lease_ttls: BTreeMap<_, _> = retry(deadline(), || etcd.lease_ttls(&leases))?.into_iter().collect();
         // Forget expired leases, because their IDs may be granted again.
-        times.retain(|_, ttl| *ttl > 0);
-        let (stamp, accounts) = until(deadline(), || read_accounts(etcd))?;
-        let members = until(deadline(), || {
-            let members = Some(etcd.present()).filter(|members| !members.is_empty());
-            members.ok_or_else(|| Trouble::Passing("no member of the old etcd answers".to_owned()))
+        lease_ttls.retain(|_, ttl| *ttl > 0);
+        let (stamp, accounts) = retry_until(deadline(), || read_accounts(etcd))?;
+        let members = retry_until(deadline(), || {
+            let members = Some(etcd.reachable_members()).filter(|members| !members.is_empty());
+            members.ok_or_else(|| CopyError::Transient("no member of the old etcd answers".to_owned()))
         })?;
         // Take the faster of two measurements, because one may include a failover.
         let latency = retry(deadline(), || Ok(measure_latency(etcd)?.min(measure_latency(etcd)?)))?;
-        Ok(Prepared {
+        Ok(SwitchPreparation {
             stamp,
-            accounts: AccountSteps::of(accounts, largest)?,
-            times,
+            accounts: AccountSteps::new(accounts, largest)?,
+            lease_ttls,
             members,
             latency,
-            call_timeout: (4 * latency).max(etcd.timeout() / FENCE_TIMEOUTS).max(MIN_CALL_TIMEOUT),
+            call_timeout: (4 * latency).max(etcd.timeout() / FENCE_TIMEOUT_FACTOR).max(MIN_CALL_TIMEOUT),
         })
     }
 
     /// Returns a warning if the switch will pause writes for long.
-    pub(super) fn slowness(&self) -> Option<String> {
+    pub(super) fn latency_warning(&self) -> Option<String> {
         let pause = FENCED_CALLS * self.latency;
         (pause > MIN_CALL_TIMEOUT).then(|| {
             format!(
@@ -93,7 +93,7 @@ impl Prepared {
 
 impl AccountSteps {
     /// Packs the users and roles into steps of at most `largest` bytes.
-    pub(super) fn of(accounts: AuthData, largest: usize) -> Result<AccountSteps, Trouble> {
+    pub(super) fn new(accounts: AuthData, largest: usize) -> Result<AccountSteps, CopyError> {
         let inventory = CopyTotals {
             accounts: (accounts.users.len() + accounts.roles.len()) as u64,
             auth_enabled: accounts.enabled,
@@ -110,7 +110,7 @@ impl AccountSteps {
             };
             let size = Command::Copy(CopyChange { source: 0, step }).encode().len();
             if size > largest {
-                return Err(Trouble::Final(format!(
+                return Err(CopyError::Fatal(format!(
                     "the {name} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {largest}. Raise that \
                      limit on every node, and repeat the command"
                 )));
@@ -136,17 +136,17 @@ impl AccountSteps {
 
 /// Measures the latency of one request. It is the slower of a request through etcd's log, and the mean of the two
 /// requests that count keys and list leases.
-fn measure_latency(etcd: &Etcd) -> Result<Duration, EtcdError> {
+fn measure_latency(etcd: &EtcdClient) -> Result<Duration, EtcdError> {
     let started_at = Instant::now();
     etcd.alarms()?;
     let through_log = started_at.elapsed();
-    etcd.last()?;
+    etcd.summary()?;
     Ok(through_log.max((started_at.elapsed() - through_log) / 2))
 }
 
 /// Finds a key whose lease does not exist, which some etcd bugs leave behind. The mirror would refuse to open with such
 /// a key (B10).
-fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Result<Option<(i64, Bytes)>, EtcdError> {
+fn find_orphan(etcd: &EtcdClient, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Result<Option<(i64, Bytes)>, EtcdError> {
     let leases: BTreeSet<&i64> = leases.iter().collect();
     for (lease, key) in leased.iter().filter(|(lease, _)| !leases.contains(lease)) {
         let is_attached = || {
@@ -157,7 +157,7 @@ fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Re
             Ok::<_, EtcdError>(response.is_some_and(|response| response.kvs.iter().any(|kv| kv.lease == *lease)))
         };
         // Check again, because usually the lease has just expired and its keys are gone too.
-        if is_attached()? && !etcd.last()?.leases.contains(lease) && is_attached()? {
+        if is_attached()? && !etcd.summary()?.leases.contains(lease) && is_attached()? {
             return Ok(Some((*lease, key.clone())));
         }
     }
@@ -165,21 +165,21 @@ fn find_orphan(etcd: &Etcd, leased: &BTreeMap<i64, Bytes>, leases: &[i64]) -> Re
 }
 
 /// Returns the users and roles, with a fingerprint that was taken before they were read.
-fn read_accounts(etcd: &Etcd) -> Result<(Stamp, AuthData), Trouble> {
-    let stamp = etcd.stamp()?;
+fn read_accounts(etcd: &EtcdClient) -> Result<(AuthFingerprint, AuthData), CopyError> {
+    let stamp = etcd.auth_fingerprint()?;
     if stamp.users.is_empty() && stamp.roles.is_empty() {
         return Ok((stamp, AuthData::default()));
     }
     let file = tempfile::NamedTempFile::new();
-    let file = file.map_err(|error| Trouble::Final(format!("cannot create a file in TMPDIR: {error}")))?;
+    let file = file.map_err(|error| CopyError::Fatal(format!("cannot create a file in TMPDIR: {error}")))?;
     etcd.save(file.as_file())?;
     let accounts = AuthData::read(file.path()).context("the old etcd's backup");
-    let accounts = accounts.map_err(Trouble::transient)?;
+    let accounts = accounts.map_err(CopyError::transient)?;
     let is_same = stamp
         .status
         .is_none_or(|status| status == (accounts.enabled, accounts.revision));
     if !is_same || (accounts.users.len(), accounts.roles.len()) != (stamp.users.len(), stamp.roles.len()) {
-        return Err(Trouble::Passing(
+        return Err(CopyError::Transient(
             "the old etcd's users or roles keep changing".to_owned(),
         ));
     }

@@ -9,23 +9,23 @@ use std::time::{Duration, Instant};
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use status::MigrationStatus;
 
-use super::Aim;
-use super::follower::Follower;
+use super::MigrationMode;
+use super::follower::Replicator;
 
 /// How often the status is printed: on a terminal, where it is redrawn in place; otherwise while data is being copied
 /// or compared; and while the copy is in sync.
-const REDRAW: Duration = Duration::from_millis(250);
-const BUSY: Duration = Duration::from_secs(10);
-const CALM: Duration = Duration::from_secs(600);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
+const BUSY_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// An error is shown only once it has lasted this long.
-const BLIP: Duration = Duration::from_secs(2);
+const ERROR_DISPLAY_DELAY: Duration = Duration::from_secs(2);
 
 /// The maximum number of clients to list.
-const NAMED: usize = 12;
+const MAX_LISTED_CLIENTS: usize = 12;
 
-pub(super) struct Report<'a> {
-    aim: Aim,
+pub(super) struct StatusDisplay<'a> {
+    aim: MigrationMode,
     /// The clients that have recently contacted the keyspace. Another thread updates the set.
     clients: &'a Mutex<BTreeSet<IpAddr>>,
     terminal: Option<ProgressBar>,
@@ -38,19 +38,19 @@ pub(super) fn line(label: &str, text: &str) -> String {
     format!("{label:<10} {text}")
 }
 
-pub(super) fn listed(clients: &BTreeSet<IpAddr>) -> String {
-    let mut named: Vec<String> = clients.iter().take(NAMED).map(ToString::to_string).collect();
-    named.extend((clients.len() > NAMED).then(|| format!("and {} more", clients.len() - NAMED)));
+pub(super) fn format_clients(clients: &BTreeSet<IpAddr>) -> String {
+    let mut named: Vec<String> = clients.iter().take(MAX_LISTED_CLIENTS).map(ToString::to_string).collect();
+    named.extend((clients.len() > MAX_LISTED_CLIENTS).then(|| format!("and {} more", clients.len() - MAX_LISTED_CLIENTS)));
     named.join(", ")
 }
 
-impl<'a> Report<'a> {
-    pub(super) fn new(aim: Aim, clients: &'a Mutex<BTreeSet<IpAddr>>) -> Report<'a> {
+impl<'a> StatusDisplay<'a> {
+    pub(super) fn new(aim: MigrationMode, clients: &'a Mutex<BTreeSet<IpAddr>>) -> StatusDisplay<'a> {
         let terminal = std::io::stdout().is_terminal().then(|| {
             let style = ProgressStyle::with_template("{msg}").expect("the template is valid");
             ProgressBar::with_draw_target(None, ProgressDrawTarget::stdout()).with_style(style)
         });
-        Report {
+        StatusDisplay {
             aim,
             clients,
             terminal,
@@ -58,17 +58,17 @@ impl<'a> Report<'a> {
         }
     }
 
-    pub(super) fn show(&mut self, follower: &Follower<'_>) {
+    pub(super) fn show(&mut self, follower: &Replicator<'_>) {
         let (mirror, name) = (&follower.mirror, follower.sender.name);
-        let clients = match self.clients.lock().map(|clients| listed(&clients)) {
+        let clients = match self.clients.lock().map(|clients| format_clients(&clients)) {
             Ok(clients) if !clients.is_empty() => format!("at {name}: {clients}"),
             _ => format!("none has called {name} in the last minute"),
         };
-        let trouble = follower.trouble.as_ref().filter(|(_, since)| since.elapsed() > BLIP);
+        let trouble = follower.last_error.as_ref().filter(|(_, since)| since.elapsed() > ERROR_DISPLAY_DELAY);
         let next = match (trouble, self.aim, mirror.equal) {
             (Some((reason, _)), ..) => format!("retrying until this error is resolved: {reason}"),
-            (_, Aim::Switch, _) => "the switch, as soon as the copy is ready".to_owned(),
-            (_, Aim::Trial, _) => format!("{name} opens for the trial, as soon as the copy is ready"),
+            (_, MigrationMode::Switch, _) => "the switch, as soon as the copy is ready".to_owned(),
+            (_, MigrationMode::Trial, _) => format!("{name} opens for the trial, as soon as the copy is ready"),
             (_, _, None) => "keep this command running; if it stops, run it again to resume".to_owned(),
             (_, _, Some(_)) => {
                 format!(
@@ -82,9 +82,9 @@ impl<'a> Report<'a> {
             mirror.unfilled.is_some()
         );
         let interval = match (&self.terminal, mirror.equal) {
-            (Some(_), _) => REDRAW,
-            (None, None) => BUSY,
-            (None, Some(_)) => CALM,
+            (Some(_), _) => REDRAW_INTERVAL,
+            (None, None) => BUSY_REPORT_INTERVAL,
+            (None, Some(_)) => IDLE_REPORT_INTERVAL,
         };
         if matches!(&self.shown, Some((time, message)) if *message == gist && time.elapsed() < interval) {
             return;
@@ -99,7 +99,7 @@ impl<'a> Report<'a> {
     }
 
     /// Clears the status, so that other output can follow.
-    pub(super) fn end(&mut self) {
+    pub(super) fn clear(&mut self) {
         if let Some(terminal) = &self.terminal {
             terminal.set_message("");
         }
@@ -107,9 +107,9 @@ impl<'a> Report<'a> {
     }
 }
 
-fn progress(follower: &Follower<'_>) -> String {
+fn progress(follower: &Replicator<'_>) -> String {
     let (mirror, revision) = (&follower.mirror, HumanCount(follower.revision.cast_unsigned()));
-    let place = match follower.seen - follower.revision {
+    let place = match follower.source_revision - follower.revision {
         ..=0 => format!("in sync at revision {revision}"),
         behind => format!("at revision {revision}, {} behind", HumanCount(behind.cast_unsigned())),
     };

@@ -7,37 +7,37 @@ use proto::etcdserverpb::AlarmType;
 use storage::machine::{CopyTotals, MirrorStep, MirrorRejection, SwitchOutcome, SwitchStep};
 
 use super::error::retry;
-use super::fence::FENCE;
-use super::follower::{CHECK, Follower};
-use super::prepared::{AccountSteps, FENCE_TIMEOUTS, Prepared, WAIT};
-use super::report::Report;
-use crate::copy::{PAUSE, Trouble, until};
+use super::fence::FENCE_ALARMS;
+use super::follower::{CHECK_INTERVAL, Replicator};
+use super::prepared::{AccountSteps, FENCE_TIMEOUT_FACTOR, SwitchPreparation, PREPARE_TIMEOUT};
+use super::report::StatusDisplay;
+use crate::copy::{RETRY_DELAY, CopyError, retry_until};
 
 /// The maximum encoded size of a lease in a step.
-const LEASE_BYTES: usize = 20;
+const MAX_LEASE_BYTES: usize = 20;
 
 /// The result of a successful switch.
 #[derive(Default)]
-pub(super) struct Opened {
+pub(super) struct SwitchSummary {
     /// How long neither store accepted writes.
     pub(super) paused: Duration,
     /// The shortest lease TTL, in seconds.
     pub(super) shortest_lease: Option<i64>,
 }
 
-impl Follower<'_> {
+impl Replicator<'_> {
     /// Opens the keyspace in place of the old etcd. After an error the old etcd accepts writes again, unless the error
     /// says otherwise.
-    pub(super) fn switch(&mut self, report: &mut Report<'_>) -> Result<Opened, Trouble> {
+    pub(super) fn switch(&mut self, report: &mut StatusDisplay<'_>) -> Result<SwitchSummary, CopyError> {
         let mut prepared = self.prepare(report)?;
         // Ignore SIGHUP, so that closing the terminal does not leave the fence up.
         let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, std::sync::Arc::default());
-        report.end();
-        self.timeout = CHECK.max(prepared.call_timeout);
+        report.clear();
+        self.timeout = CHECK_INTERVAL.max(prepared.call_timeout);
         let usual_timeout = self.etcd.timeout();
         self.etcd.set_timeout(prepared.call_timeout);
         let (started_at, turn) = (Instant::now(), self.mirror.turn);
-        let (deadline, mut open) = (started_at + FENCE_TIMEOUTS * prepared.call_timeout, MirrorStep::Report);
+        let (deadline, mut open) = (started_at + FENCE_TIMEOUT_FACTOR * prepared.call_timeout, MirrorStep::Report);
         let (mut next, mut failure, mut reported) = (SwitchStep::Fence, None, None);
         loop {
             if !matches!(next, SwitchStep::Fence | SwitchStep::Drain) {
@@ -46,26 +46,26 @@ impl Follower<'_> {
             let result = match next {
                 SwitchStep::Fence => self.fence(turn, &prepared.members, deadline),
                 SwitchStep::Drain => self.drain(&mut prepared, deadline).map(|step| open = step),
-                SwitchStep::Open => until(deadline, || self.send(open.clone())),
-                SwitchStep::Void => self.void(turn),
-                SwitchStep::Lift => self.lift(turn),
+                SwitchStep::Open => retry_until(deadline, || self.send(open.clone())),
+                SwitchStep::Void => self.invalidate_turn(turn),
+                SwitchStep::Lift => self.lift_fence(turn),
                 SwitchStep::Opened => {
-                    return Ok(Opened {
+                    return Ok(SwitchSummary {
                         paused: started_at.elapsed(),
-                        shortest_lease: prepared.times.values().min().copied(),
+                        shortest_lease: prepared.lease_ttls.values().min().copied(),
                     });
                 }
-                SwitchStep::Undone => return Err(undone(failure)),
+                SwitchStep::Undone => return Err(cancelled_error(failure)),
             };
             let (step, outcome) = (next, outcome(&result));
             next = step.after(outcome);
             match result {
-                Err(Trouble::Final(reason)) if next == step => return Err(stuck(&reason)),
+                Err(CopyError::Fatal(reason)) if next == step => return Err(still_fenced_error(&reason)),
                 Err(trouble) if next == step => {
                     if reported.replace(step) != Some(step) {
                         eprintln!("the old etcd may be fenced, retrying until that is resolved: {trouble}");
                     }
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(RETRY_DELAY);
                 }
                 Err(trouble) => _ = failure.get_or_insert(trouble),
                 Ok(()) if step == SwitchStep::Fence => println!("the old etcd is fenced"),
@@ -75,97 +75,97 @@ impl Follower<'_> {
     }
 
     /// Opens the keyspace for a trial, at a recent revision of the old etcd.
-    pub(super) fn open_trial(&mut self, report: &mut Report<'_>) -> Result<(), Trouble> {
+    pub(super) fn open_trial(&mut self, report: &mut StatusDisplay<'_>) -> Result<(), CopyError> {
         let mut prepared = self.prepare(report)?;
         // A key's lease is in the list read before its revision or in the list read after it, unless the lease was very
         // short-lived.
         let mut leases = self.etcd.leases()?;
-        self.catch_up(self.etcd.revision()?, Instant::now() + WAIT)?;
+        self.catch_up(self.etcd.revision()?, Instant::now() + PREPARE_TIMEOUT)?;
         leases.extend(self.etcd.leases()?);
         leases.sort_unstable();
         leases.dedup();
-        let inventory = self.send_leases(&mut prepared, &leases, Instant::now() + WAIT)?;
+        let inventory = self.send_leases(&mut prepared, &leases, Instant::now() + PREPARE_TIMEOUT)?;
         let (at, versions) = (self.revision, self.mirror.keys);
         let inventory = CopyTotals { versions, ..inventory };
         self.send(MirrorStep::Open { at, inventory })
     }
 
     /// Replicates until one more scan has found no differences, the mirror has the users, and the mirror has caught up.
-    fn prepare(&mut self, report: &mut Report<'_>) -> Result<Prepared, Trouble> {
+    fn prepare(&mut self, report: &mut StatusDisplay<'_>) -> Result<SwitchPreparation, CopyError> {
         self.rounds.hurry();
-        self.follow_until(report, Follower::is_compared)?;
-        let (etcd, leased, largest) = (self.etcd, self.rounds.leased.clone(), self.largest);
+        self.replicate_until(report, Replicator::is_compared)?;
+        let (etcd, leased, largest) = (self.etcd, self.rounds.leased.clone(), self.max_request_bytes);
         let prepared = std::thread::scope(|scope| {
-            let reading = scope.spawn(|| Prepared::read(etcd, &leased, largest));
-            self.follow_until(report, |_| reading.is_finished())?;
+            let reading = scope.spawn(|| SwitchPreparation::read(etcd, &leased, largest));
+            self.replicate_until(report, |_| reading.is_finished())?;
             reading.join().expect("the reader thread does not panic")
         })?;
         self.send_accounts(&prepared.accounts)?;
         let in_step = prepared.call_timeout;
-        self.silence = in_step;
-        let deadline = Instant::now() + WAIT;
+        self.watch_timeout = in_step;
+        let deadline = Instant::now() + PREPARE_TIMEOUT;
         while Instant::now() < deadline {
-            self.follow_until(report, |follower| follower.mirror.equal.is_some())?;
+            self.replicate_until(report, |follower| follower.mirror.equal.is_some())?;
             let revision = retry(deadline, || etcd.revision())?;
             if self.catch_up(revision, Instant::now() + in_step)? && self.mirror.equal.is_some() {
                 return Ok(prepared);
             }
         }
-        Err(Trouble::Passing(format!(
+        Err(CopyError::Transient(format!(
             "the copy stays more than {in_step:.0?} behind: switch when the old etcd has fewer writes, or raise --timeout"
         )))
     }
 
-    pub(super) fn send_accounts(&mut self, accounts: &AccountSteps) -> Result<(), Trouble> {
+    pub(super) fn send_accounts(&mut self, accounts: &AccountSteps) -> Result<(), CopyError> {
         let mut steps = accounts.steps.iter();
-        steps.try_for_each(|step| until(Instant::now() + WAIT, || self.send(step.clone())))
+        steps.try_for_each(|step| retry_until(Instant::now() + PREPARE_TIMEOUT, || self.send(step.clone())))
     }
 
-    fn follow_until(&mut self, report: &mut Report<'_>, is_done: impl Fn(&Self) -> bool) -> Result<(), Trouble> {
+    fn replicate_until(&mut self, report: &mut StatusDisplay<'_>, is_done: impl Fn(&Self) -> bool) -> Result<(), CopyError> {
         while !is_done(self) {
             self.tick()?;
             report.show(self);
-            if let Some((reason, _)) = self.trouble.as_ref().filter(|(_, since)| since.elapsed() > WAIT) {
-                return Err(Trouble::Passing(reason.clone()));
+            if let Some((reason, _)) = self.last_error.as_ref().filter(|(_, since)| since.elapsed() > PREPARE_TIMEOUT) {
+                return Err(CopyError::Transient(reason.clone()));
             }
         }
         Ok(())
     }
 
     /// Raises the fence. The fence counts as confirmed only once the old etcd has rejected a write (B11).
-    fn fence(&self, turn: u64, members: &[usize], deadline: Instant) -> Result<(), Trouble> {
-        for alarm in FENCE {
+    fn fence(&self, turn: u64, members: &[usize], deadline: Instant) -> Result<(), CopyError> {
+        for alarm in FENCE_ALARMS {
             retry(deadline, || self.etcd.raise(alarm, turn, members))?;
         }
         if retry(deadline, || self.etcd.refuses_writes())? {
             return Ok(());
         }
         let reason = "the old etcd does not enforce the alarm CORRUPT, because another alarm has changed meanwhile";
-        Err(Trouble::Passing(reason.to_owned()))
+        Err(CopyError::Transient(reason.to_owned()))
     }
 
     /// With the fence up, brings the mirror to the old etcd's final revision, and returns the `Open` step.
-    fn drain(&mut self, prepared: &mut Prepared, deadline: Instant) -> Result<MirrorStep, Trouble> {
+    fn drain(&mut self, prepared: &mut SwitchPreparation, deadline: Instant) -> Result<MirrorStep, CopyError> {
         let etcd = self.etcd;
-        let last = retry(deadline, || etcd.last())?;
+        let last = retry(deadline, || etcd.summary())?;
         let alarms = retry(deadline, || etcd.alarms())?;
         if let Some(alarm) = alarms
             .of(AlarmType::Corrupt)
             .find(|alarm| !self.mirror.has_fence(*alarm))
         {
-            return Err(Trouble::Final(foreign_alarm(alarm)));
+            return Err(CopyError::Fatal(foreign_alarm_error(alarm)));
         }
-        if !FENCE
+        if !FENCE_ALARMS
             .iter()
             .all(|kind| alarms.of(*kind).any(|alarm| alarm == self.mirror.turn))
         {
-            return Err(Trouble::Passing(
+            return Err(CopyError::Transient(
                 "somebody has disarmed an alarm of the fence".to_owned(),
             ));
         }
         // The fence does not stop changes to users and roles.
-        if retry(deadline, || etcd.stamp())? != prepared.stamp {
-            return Err(Trouble::Passing(
+        if retry(deadline, || etcd.auth_fingerprint())? != prepared.stamp {
+            return Err(CopyError::Transient(
                 "the old etcd's users or roles have just changed".to_owned(),
             ));
         }
@@ -173,11 +173,11 @@ impl Follower<'_> {
         let inventory = self.send_leases(prepared, &last.leases, deadline)?;
         if !is_level || Instant::now() > deadline {
             let why = self
-                .trouble
+                .last_error
                 .take()
                 .map_or(String::new(), |(reason, _)| format!(" ({reason})"));
-            let limit = FENCE_TIMEOUTS * prepared.call_timeout;
-            return Err(Trouble::Passing(format!(
+            let limit = FENCE_TIMEOUT_FACTOR * prepared.call_timeout;
+            return Err(CopyError::Transient(format!(
                 "the copy was not complete within {limit:.0?}{why}"
             )));
         }
@@ -187,10 +187,10 @@ impl Follower<'_> {
     }
 
     /// Sends the leases `ids`, and returns the inventory that the mirror must then have, apart from its keys.
-    fn send_leases(&mut self, prepared: &mut Prepared, ids: &[i64], deadline: Instant) -> Result<CopyTotals, Trouble> {
-        let times = &mut prepared.times;
+    fn send_leases(&mut self, prepared: &mut SwitchPreparation, ids: &[i64], deadline: Instant) -> Result<CopyTotals, CopyError> {
+        let times = &mut prepared.lease_ttls;
         let new: Vec<i64> = ids.iter().copied().filter(|id| !times.contains_key(id)).collect();
-        times.extend(retry(deadline, || self.etcd.times(&new))?);
+        times.extend(retry(deadline, || self.etcd.lease_ttls(&new))?);
         *times = ids.iter().map(|id| (*id, times[id].max(1))).collect();
         let leases: Vec<_> = times.iter().map(|(id, ttl)| (*id, *ttl)).collect();
         self.send_lease_times(&leases, deadline)?;
@@ -201,53 +201,53 @@ impl Follower<'_> {
     }
 
     /// Sends leases, each given as its ID and its granted TTL in seconds.
-    pub(super) fn send_lease_times(&mut self, leases: &[(i64, i64)], deadline: Instant) -> Result<(), Trouble> {
-        let mut steps = leases.chunks(self.step_bytes() / LEASE_BYTES);
-        steps.try_for_each(|leases| until(deadline, || self.send(MirrorStep::Leases(leases.to_vec()))))
+    pub(super) fn send_lease_times(&mut self, leases: &[(i64, i64)], deadline: Instant) -> Result<(), CopyError> {
+        let mut steps = leases.chunks(self.step_bytes() / MAX_LEASE_BYTES);
+        steps.try_for_each(|leases| retry_until(deadline, || self.send(MirrorStep::Leases(leases.to_vec()))))
     }
 
-    fn void(&mut self, turn: u64) -> Result<(), Trouble> {
+    fn invalidate_turn(&mut self, turn: u64) -> Result<(), CopyError> {
         self.mirror.turn = turn;
         self.send(MirrorStep::Claim(self.mirror.origin.clone()))
     }
 
     /// Lifts the fence, and checks again later, because a slow member may still apply the request that raised it.
-    fn lift(&self, turn: u64) -> Result<(), Trouble> {
+    fn lift_fence(&self, turn: u64) -> Result<(), CopyError> {
         let is_own = |alarm| alarm == turn || self.mirror.has_fence(alarm) && alarm < turn;
         self.etcd.disarm(is_own)?;
-        std::thread::sleep(self.silence);
+        std::thread::sleep(self.watch_timeout);
         if self.etcd.alarms()?.has(is_own) {
-            return Err(Trouble::Passing("a slow member has raised the fence again".to_owned()));
+            return Err(CopyError::Transient("a slow member has raised the fence again".to_owned()));
         }
         Ok(())
     }
 }
 
-fn outcome(result: &Result<(), Trouble>) -> SwitchOutcome {
+fn outcome(result: &Result<(), CopyError>) -> SwitchOutcome {
     match result {
         Ok(()) => SwitchOutcome::Done,
-        Err(Trouble::Refused(objection)) => SwitchOutcome::Refused(*objection),
-        Err(Trouble::Passing(_) | Trouble::Final(_)) => SwitchOutcome::Unknown,
+        Err(CopyError::Rejected(objection)) => SwitchOutcome::Refused(*objection),
+        Err(CopyError::Transient(_) | CopyError::Fatal(_)) => SwitchOutcome::Unknown,
     }
 }
 
-fn undone(failure: Option<Trouble>) -> Trouble {
+fn cancelled_error(failure: Option<CopyError>) -> CopyError {
     let reason = match failure.expect("a switch is undone only after a failure") {
-        Trouble::Refused(MirrorRejection::Incomplete) => "the copy has other keys or leases than the old etcd".to_owned(),
+        CopyError::Rejected(MirrorRejection::Incomplete) => "the copy has other keys or leases than the old etcd".to_owned(),
         trouble => trouble.to_string(),
     };
-    Trouble::Final(format!(
+    CopyError::Fatal(format!(
         "the switch is cancelled, and its fence is removed: {reason}. Nothing is lost: repeat the command"
     ))
 }
 
-fn stuck(reason: &str) -> Trouble {
-    Trouble::Final(format!(
+fn still_fenced_error(reason: &str) -> CopyError {
+    CopyError::Fatal(format!(
         "{reason}. The old etcd is still fenced, and accepts no writes: fix the cause, and repeat the command with --switch or --abort"
     ))
 }
 
-pub(super) fn foreign_alarm(id: u64) -> String {
+pub(super) fn foreign_alarm_error(id: u64) -> String {
     format!(
         "the old etcd has the alarm CORRUPT for the member {id:x}, which is not a fence of this keyspace. If it was migrated into another keyspace, \
          use that one. Otherwise find out why, and clear the alarm with `etcdctl alarm disarm`"

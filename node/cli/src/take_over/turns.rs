@@ -7,51 +7,51 @@ use std::time::{Duration, Instant};
 use status::KeyspaceStatus;
 use storage::machine::{CopyProgress, MirrorRejection, MirrorOrigin};
 
-use super::follower::{CHECK, Follower};
-use super::report::{Report, line};
-use super::switch::Opened;
-use super::{Aim, Move};
-use crate::copy::{Trouble, terms};
-use crate::keyspace::seen_by;
+use super::follower::{CHECK_INTERVAL, Replicator};
+use super::report::{StatusDisplay, line};
+use super::switch::SwitchSummary;
+use super::{MigrationMode, Migration};
+use crate::copy::{CopyError, fetch_terms};
+use crate::keyspace::list_keyspaces;
 
 /// How long the active command may be silent before a standby takes over.
-const ABSENCE: Duration = Duration::from_secs(12);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(12);
 
-impl Move<'_> {
+impl Migration<'_> {
     /// Replicates until the keyspace is open. Returns the summary of the switch if this command performed it.
-    pub(super) fn pursue(&self, follower: &mut Follower<'_>) -> Result<Option<Opened>, Trouble> {
-        let (aim, clients) = (self.arguments.aim(), Mutex::new(self.clients()));
+    pub(super) fn run_until_open(&self, follower: &mut Replicator<'_>) -> Result<Option<SwitchSummary>, CopyError> {
+        let (aim, clients) = (self.arguments.mode(), Mutex::new(self.clients()));
         let origin = self.origin();
         let (running, ended) = sync_channel::<()>(0);
         let pursued = std::thread::scope(|scope| {
             let (_running, clients) = (running, &clients);
             scope.spawn(move || {
-                while ended.recv_timeout(CHECK) == Err(RecvTimeoutError::Timeout) {
+                while ended.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                     let now = self.clients();
                     clients.lock().expect("no thread panics with the lock").clone_from(&now);
                 }
             });
-            let mut report = Report::new(aim, clients);
+            let mut report = StatusDisplay::new(aim, clients);
             follower.claim(&origin)?;
             match aim {
-                Aim::Switch => follower.switch(&mut report).map(Some),
-                Aim::Trial => follower.open_trial(&mut report).map(|()| None),
-                Aim::Follow | Aim::GiveUp => self.follow(follower, &origin, &mut report).map(|()| None),
+                MigrationMode::Switch => follower.switch(&mut report).map(Some),
+                MigrationMode::Trial => follower.open_trial(&mut report).map(|()| None),
+                MigrationMode::Follow | MigrationMode::Abort => self.follow(follower, &origin, &mut report).map(|()| None),
             }
         });
         match pursued {
-            Err(Trouble::Refused(MirrorRejection::Open)) => Ok(None),
+            Err(CopyError::Rejected(MirrorRejection::Open)) => Ok(None),
             pursued => pursued,
         }
     }
 
     /// Replicates, or stands by while another command does. Returns `Ok` only if standard output is closed, as by `head`.
-    fn follow(&self, follower: &mut Follower<'_>, origin: &MirrorOrigin, report: &mut Report<'_>) -> Result<(), Trouble> {
+    fn follow(&self, follower: &mut Replicator<'_>, origin: &MirrorOrigin, report: &mut StatusDisplay<'_>) -> Result<(), CopyError> {
         let mut looked = Instant::now();
         while !base::output::is_stdout_closed() {
             let mut ticked = follower.tick();
-            if let Err(Trouble::Refused(MirrorRejection::OtherTurn)) = ticked {
-                report.end();
+            if let Err(CopyError::Rejected(MirrorRejection::OtherTurn)) = ticked {
+                report.clear();
                 println!(
                     "{}",
                     line(
@@ -63,49 +63,49 @@ impl Move<'_> {
                     .stand_by(&follower.sender.endpoints)
                     .and_then(|()| follower.claim(origin));
             }
-            if follower.trouble.is_some() && looked.elapsed() > CHECK {
+            if follower.last_error.is_some() && looked.elapsed() > CHECK_INTERVAL {
                 looked = Instant::now();
-                ticked = ticked.and_then(|()| self.check_present());
+                ticked = ticked.and_then(|()| self.check_not_deleted());
             }
             match ticked {
-                Ok(()) | Err(Trouble::Passing(_)) => report.show(follower),
+                Ok(()) | Err(CopyError::Transient(_)) => report.show(follower),
                 Err(trouble) => return Err(trouble),
             }
         }
         Ok(())
     }
 
-    /// Waits until the mirror has not changed for [`ABSENCE`].
-    fn stand_by(&self, endpoints: &[String]) -> Result<(), Trouble> {
+    /// Waits until the mirror has not changed for [`STANDBY_TIMEOUT`].
+    fn stand_by(&self, endpoints: &[String]) -> Result<(), CopyError> {
         let (mut last, mut changed) = (None, Instant::now());
-        while changed.elapsed() < ABSENCE {
-            let Ok(terms) = terms(endpoints, self.arguments.timeout()) else {
-                self.check_present()?;
-                std::thread::sleep(CHECK);
+        while changed.elapsed() < STANDBY_TIMEOUT {
+            let Ok(terms) = fetch_terms(endpoints, self.arguments.timeout()) else {
+                self.check_not_deleted()?;
+                std::thread::sleep(CHECK_INTERVAL);
                 continue;
             };
             match terms.copied {
-                Some(copied) if copied.open => return Err(Trouble::Refused(MirrorRejection::Open)),
+                Some(copied) if copied.open => return Err(CopyError::Rejected(MirrorRejection::Open)),
                 Some(CopyProgress {
                     mirror: Some(mirror), ..
                 }) if mirror.abandoned => {
-                    return Err(Trouble::Refused(MirrorRejection::Abandoned));
+                    return Err(CopyError::Rejected(MirrorRejection::Abandoned));
                 }
                 copied if copied != last => (last, changed) = (copied, Instant::now()),
                 _ => {}
             }
-            std::thread::sleep(CHECK / 6);
+            std::thread::sleep(CHECK_INTERVAL / 6);
         }
         Ok(())
     }
 
     /// Fails if a node reports that the keyspace is deleted.
-    fn check_present(&self) -> Result<(), Trouble> {
+    fn check_not_deleted(&self) -> Result<(), CopyError> {
         let mut lists = self
             .live
             .nodes
             .iter()
-            .filter_map(|(node, _)| seen_by(node, self.arguments.timeout()).ok());
+            .filter_map(|(node, _)| list_keyspaces(node, self.arguments.timeout()).ok());
         // A node that has just started knows only `default`, and no leader.
         let Some(all) = lists.find(|all| all.first().is_some_and(KeyspaceStatus::has_working_leader)) else {
             return Ok(());
@@ -113,7 +113,7 @@ impl Move<'_> {
         if all.iter().any(|one| one.name == self.name && one.deleted.is_none()) {
             return Ok(());
         }
-        Err(Trouble::Final(format!(
+        Err(CopyError::Fatal(format!(
             "{} was deleted, so the migration has ended",
             self.name
         )))

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cli::certs::{Authority, CertificateFiles};
+use cli::certs::{CertificateAuthority, CertificateFiles};
 use quorum::NodeId;
 use rustls::version::{TLS12, TLS13};
 use rustls::{AlertDescription, ClientConfig, RootCertStore, SupportedProtocolVersion};
@@ -47,7 +47,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
     let folder = cluster.folder.path().to_owned();
     let certs = folder.join("certs");
-    let authority = Authority::load(&certs, "test").expect("it was written");
+    let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
     let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
     let hosts = ["127.0.0.1".to_owned()];
     let renew = |days| {
@@ -57,14 +57,14 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     renew(30);
     let client = authority.issue_client("billing", 30).expect("issued");
     client
-        .write_to(&CertificateFiles::of_client(&certs, "billing"), false)
+        .write_to(&CertificateFiles::for_client(&certs, "billing"), false)
         .expect("written");
-    let stranger = Authority::create("other", 30)
+    let stranger = CertificateAuthority::create("other", 30)
         .expect("a CA")
         .issue_client("mallory", 30)
         .expect("issued");
     stranger
-        .write_to(&CertificateFiles::of_client(&certs, "mallory"), false)
+        .write_to(&CertificateFiles::for_client(&certs, "mallory"), false)
         .expect("written");
     cluster.members[0].start(true);
     cluster
@@ -203,7 +203,7 @@ async fn each_port_refuses_versions_of_tls_below_its_minimum() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
     let certs = cluster.folder.path().join("certs");
     let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
-    let issuer = Authority::load(&certs, "test").expect("it was written");
+    let issuer = CertificateAuthority::load(&certs, "test").expect("it was written");
     let issued = issuer.issue(&identity, &["127.0.0.1".to_owned()], 30).expect("issued");
     issued.write(&certs, &identity, true).expect("written");
     cluster.members[0].start(true);

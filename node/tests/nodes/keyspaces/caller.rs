@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use cli::certs::{Authority, CertificateFiles};
+use cli::certs::{CertificateAuthority, CertificateFiles};
 use prost::Message;
 use proto::etcdserverpb::{RangeResponse, ResponseHeader, StatusResponse};
 use quorum::NodeId;
@@ -27,7 +27,7 @@ pub(super) const RANGE: &[u8] = b"\0\0\0\0\x03\x0a\x01k";
 /// `db.example.org` and the whole domain.
 pub(super) fn with_tls(cluster: &Cluster) -> Vec<String> {
     let certs = cluster.folder.path().join("certs");
-    let authority = Authority::load(&certs, "test").expect("it was written");
+    let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
     let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
     let hosts = ["db.example.org", "*.synod.example", "127.0.0.1"].map(str::to_owned);
     let issued = authority.issue(&identity, &hosts, 30).expect("issued");

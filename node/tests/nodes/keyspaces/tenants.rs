@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
-use cli::certs::{Authority, CertificateFiles};
+use cli::certs::{CertificateAuthority, CertificateFiles};
 use rustls::ClientConfig;
 use tonic::Status;
 
@@ -75,18 +75,18 @@ async fn start() -> Scene {
     let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_port());
     let folder = cluster.folder.path().to_owned();
     let (certs, tenants) = (folder.join("certs"), folder.join("tenants"));
-    let tenant = Authority::create("tenant", 30).expect("a CA");
+    let tenant = CertificateAuthority::create("tenant", 30).expect("a CA");
     let files = tenant.write(&folder.join("tenant"), false).expect("written");
     fs::create_dir(&tenants).expect("a folder");
     for name in ["orders.pem", "linked.pem", "lifted.pem"] {
         fs::copy(&files.certificate, tenants.join(name)).expect("copied");
     }
     let clients = [
-        ("us", Authority::load(&certs, "test").expect("it was written")),
+        ("us", CertificateAuthority::load(&certs, "test").expect("it was written")),
         ("them", tenant),
     ]
     .map(|(name, authority)| {
-        let files = CertificateFiles::of_client(&certs, name);
+        let files = CertificateFiles::for_client(&certs, name);
         authority
             .issue_client(name, 30)
             .expect("issued")

@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use cli::certs::Authority;
+use cli::certs::CertificateAuthority;
 use proto::etcdserverpb::kv_client::KvClient;
 use proto::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
 use quorum::NodeId;
@@ -78,7 +78,7 @@ impl Cluster {
     fn prepare_all(name: &str, count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
         let more = settings;
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let authority = Authority::create(name, 30).expect("a CA");
+        let authority = CertificateAuthority::create(name, 30).expect("a CA");
         let certificates = folder.path().join("certs");
         let files = authority.write(&certificates, false).expect("written");
         let mut members = Vec::new();

@@ -88,7 +88,7 @@ async fn an_address_in_use_is_a_clear_error() {
 fn credential_errors_name_the_file() {
     let issuer = Office::open(CLUSTER);
     issuer.credentials(&identity(1));
-    let files = CertificateFiles::of_node(issuer.dir.path(), NodeId(1));
+    let files = CertificateFiles::for_node(issuer.dir.path(), NodeId(1));
     let missing = issuer.dir.path().join("missing.pem");
     for (ca, certificate, key, named) in [
         (&missing, &files.certificate, &files.key, &missing),
@@ -112,7 +112,7 @@ fn credential_errors_name_the_file() {
 fn bare_quic(issuer: &Office) -> quinn::ClientConfig {
     use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
     issuer.credentials(&identity(2));
-    let files = CertificateFiles::of_node(issuer.dir.path(), NodeId(2));
+    let files = CertificateFiles::for_node(issuer.dir.path(), NodeId(2));
     let mut roots = rustls::RootCertStore::empty();
     roots
         .add(CertificateDer::from_pem_file(issuer.ca()).expect("loads"))
