@@ -11,15 +11,15 @@ use tokio::sync::watch;
 
 use crate::plan::Plan;
 use crate::report::Report;
-use crate::round::{Game, play};
+use crate::round::{RoundConfig, run_round};
 use crate::sabotage::Sabotage;
 
 /// The duration of a round's fault phase, unless less time remains.
-const STORM: Duration = Duration::from_secs(120);
+const FAULT_PHASE_DURATION: Duration = Duration::from_secs(120);
 
 /// The output format.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
-enum Output {
+enum OutputFormat {
     /// Human-readable text
     Text,
     /// One JSON object, printed at the end
@@ -66,7 +66,7 @@ pub(crate) struct Arguments {
     read_everywhere: bool,
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "text")]
-    output: Output,
+    output: OutputFormat,
     /// Sabotage the cluster, to verify that the checks detect it
     #[arg(long, value_name = "KIND", hide = true)]
     sabotage: Option<Sabotage>,
@@ -90,81 +90,81 @@ impl Arguments {
         if let Some(dir) = &self.dir {
             std::fs::create_dir(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         }
-        let first = self.seed.unwrap_or_else(seed_of_the_clock);
+        let first = self.seed.unwrap_or_else(clock_seed);
         let whole = Duration::try_from_secs_f64(self.minutes * 60.0).context("invalid value for --minutes")?;
         let begun = Instant::now();
         let mut report = Report::default();
         let mut left = whole;
-        for round in 0..self.rounds.unwrap_or(u64::MAX) {
-            if left.is_zero() || !report.is_good() || *interrupted.borrow() {
+        for run_round in 0..self.rounds.unwrap_or(u64::MAX) {
+            if left.is_zero() || !report.has_passed() || *interrupted.borrow() {
                 break;
             }
             // A shorter last round would have almost no faults, so extend this one instead.
-            let storm = if left < STORM * 3 / 2 { left } else { STORM };
-            left -= storm;
-            let mut plan = Plan::of(first.wrapping_add(round));
+            let fault_duration = if left < FAULT_PHASE_DURATION * 3 / 2 { left } else { FAULT_PHASE_DURATION };
+            left -= fault_duration;
+            let mut plan = Plan::from_seed(first.wrapping_add(run_round));
             plan.read_everywhere |= self.read_everywhere;
             eprintln!(
                 "round {}, seed {}: {} nodes, {}, leases {}, {} clients{}",
-                round + 1,
+                run_round + 1,
                 plan.seed,
-                plan.founders,
+                plan.initial_members,
                 plan.system,
                 plan.lease
                     .map_or("off".to_owned(), |lease| format!("{} ms", lease.as_millis())),
                 plan.clients,
                 if plan.read_everywhere { ", local reads" } else { "" }
             );
-            self.round(&mut report, plan, storm, &synod, interrupted.clone())
+            self.run_round(&mut report, plan, fault_duration, &synod, interrupted.clone())
                 .await?;
             eprintln!(
                 "  {:.0} s so far, {} operations done, {}",
                 begun.elapsed().as_secs_f64(),
                 report.operations(),
-                if report.is_good() { "no violation" } else { "VIOLATED" }
+                if report.has_passed() { "no violation" } else { "VIOLATED" }
             );
         }
         match self.output {
-            Output::Text => print!("{report}"),
-            Output::Json => println!("{:#}", report.to_json()),
+            OutputFormat::Text => print!("{report}"),
+            OutputFormat::Json => println!("{:#}", report.to_json()),
         }
-        Ok(match (report.is_good(), *interrupted.borrow()) {
+        Ok(match (report.has_passed(), *interrupted.borrow()) {
             (false, _) => ExitCode::FAILURE,
             (true, true) => ExitCode::from(130),
             (true, false) => ExitCode::SUCCESS,
         })
     }
 
-    async fn round(
+    async fn run_round(
         &self,
         report: &mut Report,
         plan: Plan,
-        storm: Duration,
+        fault_duration: Duration,
         synod: &Path,
         interrupted: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
-        let folder = tempfile::Builder::new()
+        let directory = tempfile::Builder::new()
             .prefix(&format!("synod-chaos-{}-", plan.seed))
             .tempdir_in(self.dir.clone().unwrap_or_else(std::env::temp_dir))
             .context("cannot create a directory for the round")?;
-        let config = Game {
+        let config = RoundConfig {
             plan,
-            folder: folder.path(),
+            directory: directory.path(),
             synod,
-            storm,
+            fault_duration,
             sabotage: self.sabotage,
             interrupted,
         };
-        match play(config).await {
-            Ok(round) => {
-                let bad = !round.violations.is_empty();
-                let kept = (bad || self.dir.is_some()).then(|| folder.keep());
-                report.add(round, kept.filter(|_| bad));
+        match run_round(config).await {
+            Ok(run_round) => {
+                let bad = !run_round.violations.is_empty();
+                let kept = (bad || self.dir.is_some()).then(|| directory.keep());
+                report.add(run_round, kept.filter(|_| bad));
                 Ok(())
             }
             Err(error) => Err(anyhow!(
                 "{error:#}\nsettings and logs are in {}",
-                folder.keep().display()
+                directory.keep().display()
             )),
         }
     }
@@ -209,7 +209,7 @@ fn on_interrupt() -> anyhow::Result<watch::Receiver<bool>> {
 }
 
 /// Returns a seed derived from the current time.
-fn seed_of_the_clock() -> u64 {
+fn clock_seed() -> u64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     now.as_secs()
 }

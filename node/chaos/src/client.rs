@@ -8,15 +8,15 @@ use simulator::random::Random;
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::cluster::Cluster;
-use crate::key_history::{KeyHistory, Next};
-use crate::node_process::State;
+use crate::key_history::{KeyHistory, NextAction};
+use crate::node_process::NodeState;
 use crate::sabotage::Sabotage;
-use crate::wire::{Link, Outcome};
+use crate::wire::{Connection, Outcome};
 
 /// The delay before a client tries another node, or asks the history again for an operation.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The maximum delay between a response and the next request.
-const THINKING: Duration = Duration::from_millis(10);
+const MAX_THINK_TIME: Duration = Duration::from_millis(10);
 
 /// Starts the clients. Each exits when the history has no more operations for it.
 pub(crate) fn start(
@@ -28,48 +28,48 @@ pub(crate) fn start(
     let mut clients = JoinSet::new();
     for client in 1..=cluster.plan.clients {
         let (history, cluster, random) = (history.clone(), cluster.clone(), random.fork());
-        clients.spawn(async move { work(client, &history, &cluster, random, sabotage).await });
+        clients.spawn(async move { run_client(client, &history, &cluster, random, sabotage).await });
     }
     clients
 }
 
-async fn work(client: u64, history: &KeyHistory, cluster: &Cluster, mut random: Random, sabotage: Option<Sabotage>) {
+async fn run_client(client: u64, history: &KeyHistory, cluster: &Cluster, mut random: Random, sabotage: Option<Sabotage>) {
     loop {
-        let nodes = cluster.nodes_in(&State::MEMBERS);
+        let nodes = cluster.nodes_in(&NodeState::MEMBERS);
         let node: NodeId = *random.pick(&nodes);
         let port = cluster.port(node);
-        let Some(mut link) = Link::open(node.0, port).await else {
-            tokio::time::sleep(PAUSE).await;
+        let Some(mut link) = Connection::open(node.0, port).await else {
+            tokio::time::sleep(RETRY_DELAY).await;
             continue;
         };
         loop {
             let job = match history.begin(client, link.node, &mut random) {
-                Next::Do(job) => job,
-                Next::Wait => {
-                    tokio::time::sleep(PAUSE).await;
+                NextAction::Do(job) => job,
+                NextAction::Wait => {
+                    tokio::time::sleep(RETRY_DELAY).await;
                     continue;
                 }
-                Next::Finished => return,
+                NextAction::Finished => return,
             };
             let outcome = match sabotage {
-                None => link.ask(&job.ask).await,
+                None => link.request(&job.request).await,
                 Some(sabotage) => {
-                    let outcome = link.ask(&sabotage.instead(&job.ask)).await;
-                    sabotage.after(&job, &outcome, &mut link, &mut random).await;
+                    let outcome = link.request(&sabotage.replace_request(&job.request)).await;
+                    sabotage.after_operation(&job, &outcome, &mut link, &mut random).await;
                     outcome
                 }
             };
             if let Some(closed) = history.end(&job, &outcome)
-                && let Ok(verdict) = spawn_blocking(move || closed.judge()).await
+                && let Ok(verdict) = spawn_blocking(move || closed.check()).await
             {
-                history.absorb(verdict);
+                history.record_result(verdict);
             }
             // Reconnect after any failure, and occasionally switch to another node anyway.
             if !matches!(outcome, Outcome::Done(_)) || random.chance(20) {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 break;
             }
-            tokio::time::sleep(random.duration_between(Duration::ZERO, THINKING)).await;
+            tokio::time::sleep(random.duration_between(Duration::ZERO, MAX_THINK_TIME)).await;
         }
     }
 }

@@ -18,60 +18,60 @@ use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::Identity;
 
-use crate::node_process::{NodeProcess, State, first_port, free_ports, own_environment};
-use crate::plan::{CLUSTER, KEYSPACE, MIGRATED, Plan, TENANTS};
-use crate::process::Starter;
+use crate::node_process::{NodeProcess, NodeState, first_port, free_ports, isolate_environment};
+use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, Plan, TENANTS};
+use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time within which a cluster must elect its first leader, even on a busy machine.
-const FIRST_LEADER: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A running cluster. Dropping it stops the processes.
 pub(crate) struct Cluster {
     pub(crate) plan: Plan,
-    pub(crate) folder: PathBuf,
+    pub(crate) directory: PathBuf,
     pub(crate) synod: PathBuf,
     pub(crate) relay: Relay,
     processes: Vec<Mutex<NodeProcess>>,
     // Must be dropped last: when its thread exits, the kernel kills the remaining processes.
-    spawner: Starter,
+    spawner: ProcessSpawner,
 }
 
 impl Cluster {
     /// Writes the certificates and settings, opens the relay's links, and starts the initial members.
-    pub(crate) fn start(plan: Plan, folder: &Path, synod: &Path) -> anyhow::Result<Cluster> {
+    pub(crate) fn start(plan: Plan, directory: &Path, synod: &Path) -> anyhow::Result<Cluster> {
         let relay = Relay::start().context("cannot start the relay")?;
-        let spawner = Starter::new().context("cannot start the spawner thread")?;
+        let spawner = ProcessSpawner::new().context("cannot start the spawner thread")?;
         let mut port = first_port();
         let mut ports = Vec::new();
         for _ in plan.nodes() {
             ports.push(free_ports(&mut port)?);
         }
-        certify(&plan, folder)?;
+        write_certificates(&plan, directory)?;
         let mut processes = Vec::new();
         let mut random = Random::new(plan.seed, RandomStream::Clock);
         for (node, own) in plan.nodes().zip(&ports) {
-            let settings = folder.join(format!("n{node}.toml"));
+            let settings = directory.join(format!("n{node}.toml"));
             let clock_rate = plan.clock_rate(&mut random);
             let mut process = NodeProcess::new(node, *own, settings, clock_rate);
-            process.self_join = node.0 <= plan.founders;
+            process.self_join = node.0 <= plan.initial_members;
             processes.push(process);
         }
         for (node, process) in plan.nodes().zip(&processes) {
             let text = settings(&plan, &relay, process, &processes)?;
-            let path = folder.join(format!("n{node}.toml"));
+            let path = directory.join(format!("n{node}.toml"));
             fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
         }
         let cluster = Cluster {
             plan,
-            folder: folder.to_owned(),
+            directory: directory.to_owned(),
             synod: synod.to_owned(),
             relay,
             processes: processes.into_iter().map(Mutex::new).collect(),
             spawner,
         };
-        for node in 1..=cluster.plan.founders {
+        for node in 1..=cluster.plan.initial_members {
             cluster.boot(NodeId(node), true, None)?;
         }
         Ok(cluster)
@@ -82,7 +82,7 @@ impl Cluster {
         self.processes[place].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn spawner(&self) -> &Starter {
+    pub(crate) fn spawner(&self) -> &ProcessSpawner {
         &self.spawner
     }
 
@@ -95,14 +95,14 @@ impl Cluster {
     /// Restarts a node that is down. Does nothing if the node is in another state, for example because it was removed.
     pub(crate) fn restart(&self, node: NodeId, sync_delay: Option<Duration>) -> anyhow::Result<()> {
         let mut process = self.process(node);
-        if process.state != State::Down {
+        if process.state != NodeState::Down {
             return Ok(());
         }
         process.start(&self.spawner, &self.synod, false, sync_delay)
     }
 
     /// Returns all nodes that are in one of these states.
-    pub(crate) fn nodes_in(&self, states: &[State]) -> Vec<NodeId> {
+    pub(crate) fn nodes_in(&self, states: &[NodeState]) -> Vec<NodeId> {
         let nodes = self.plan.nodes();
         nodes
             .filter(|node| states.contains(&self.process(*node).state))
@@ -111,7 +111,7 @@ impl Cluster {
 
     /// Returns the admin ports of all nodes that are up.
     pub(crate) fn http_ports(&self) -> Vec<u16> {
-        let up = self.nodes_in(&[State::Up]);
+        let up = self.nodes_in(&[NodeState::Up]);
         up.into_iter().map(|node| self.process(node).ports.http).collect()
     }
 
@@ -147,7 +147,7 @@ impl Cluster {
     async fn statuses_at(&self, page: &str) -> Vec<NodeStatus> {
         let mut answers = Vec::new();
         for port in self.http_ports() {
-            answers.extend(ask::<NodeStatus>(port, page).await);
+            answers.extend(get_json::<NodeStatus>(port, page).await);
         }
         answers
     }
@@ -164,7 +164,7 @@ impl Cluster {
     /// Returns the keyspaces as this node lists them, or `None` if it does not respond.
     pub(crate) async fn keyspaces_at(&self, node: NodeId) -> Option<Vec<KeyspaceStatus>> {
         let port = self.process(node).ports.http;
-        ask(port, "/v1/keyspaces").await
+        get_json(port, "/v1/keyspaces").await
     }
 
     /// Creates the keyspaces of the clients and tenants, each with a different home region, if the plan has them.
@@ -176,37 +176,37 @@ impl Cluster {
             let create = ["keyspace", "create", name, "--home", Plan::region(node)];
             let how = ["--system", "majority", "--accept-risk", "one-zone"];
             let arguments: Vec<String> = create.into_iter().chain(how).map(str::to_owned).collect();
-            self.synod(&arguments, FIRST_LEADER).await?;
+            self.synod(&arguments, STARTUP_TIMEOUT).await?;
         }
         Ok(())
     }
 
     /// Enables local reads for the clients' keyspace, if the plan has them. Retries, because the command is rejected
     /// until a node has reached all others.
-    pub(crate) async fn place_reads(&self) -> anyhow::Result<()> {
+    pub(crate) async fn enable_local_reads(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         while self.plan.read_everywhere
-            && let Err(reason) = self.synod(&self.plan.reads(&["--everywhere"]), FIRST_LEADER).await
+            && let Err(reason) = self.synod(&self.plan.reads_command(&["--everywhere"]), STARTUP_TIMEOUT).await
         {
-            if begun.elapsed() > FIRST_LEADER {
+            if begun.elapsed() > STARTUP_TIMEOUT {
                 return Err(reason);
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Waits for the first leader.
-    pub(crate) async fn first_leader(&self) -> anyhow::Result<()> {
+    pub(crate) async fn await_first_leader(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         while leader(&self.statuses().await).is_none() {
-            if let Some(text) = self.plan.nodes().find_map(|node| self.process(node).obituary()) {
+            if let Some(text) = self.plan.nodes().find_map(|node| self.process(node).exit_report()) {
                 bail!(text);
             }
-            if begun.elapsed() > FIRST_LEADER {
-                bail!("no leader within {FIRST_LEADER:?}\n{}", self.process(NodeId(1)).tail());
+            if begun.elapsed() > STARTUP_TIMEOUT {
+                bail!("no leader within {STARTUP_TIMEOUT:?}\n{}", self.process(NodeId(1)).log_tail());
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -214,20 +214,20 @@ impl Cluster {
     /// Runs `synod` with these arguments, and with all nodes that are up as its endpoints.
     pub(crate) async fn synod(&self, arguments: &[String], limit: Duration) -> anyhow::Result<String> {
         let mut command = std::process::Command::new(&self.synod);
-        own_environment(&mut command);
+        isolate_environment(&mut command);
         let endpoints: Vec<String> = self
             .http_ports()
             .iter()
             .map(|port| format!("127.0.0.1:{port}"))
             .collect();
-        let clients = self.nodes_in(&[State::Up]);
+        let clients = self.nodes_in(&[NodeState::Up]);
         let clients: Vec<String> = clients
             .into_iter()
             .map(|node| format!("127.0.0.1:{}", self.process(node).ports.clients))
             .collect();
         command
             .args(arguments)
-            .current_dir(&self.folder)
+            .current_dir(&self.directory)
             .env("SYNOD_ENDPOINTS", endpoints.join(","))
             .env("SYNOD_CLIENT_ENDPOINTS", clients.join(","))
             .stdin(std::process::Stdio::null());
@@ -276,7 +276,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for process in &self.processes {
-            process.lock().unwrap_or_else(PoisonError::into_inner).end();
+            process.lock().unwrap_or_else(PoisonError::into_inner).shut_down();
         }
     }
 }
@@ -290,7 +290,7 @@ pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
 }
 
 /// Fetches a JSON page from an admin port. Returns `None` if the node does not respond in time.
-async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
+async fn get_json<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
     let asked = async {
         let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()?;
         let request = format!("GET {page} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
@@ -303,8 +303,8 @@ async fn ask<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
     tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?
 }
 
-fn certify(plan: &Plan, folder: &Path) -> anyhow::Result<()> {
-    let dir = folder.join("certs");
+fn write_certificates(plan: &Plan, directory: &Path) -> anyhow::Result<()> {
+    let dir = directory.join("certs");
     let authority = CertificateAuthority::create(CLUSTER, 30)?;
     authority.write(&dir, false)?;
     for node in plan.nodes() {
@@ -319,7 +319,7 @@ fn certify(plan: &Plan, folder: &Path) -> anyhow::Result<()> {
 fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[NodeProcess]) -> anyhow::Result<String> {
     let node = process.node;
     let mut text = String::new();
-    if node.0 <= plan.founders {
+    if node.0 <= plan.initial_members {
         write!(
             text,
             "cluster = \"{CLUSTER}\"\nnode = {node}\nsystem = \"{}\"\n",
@@ -337,7 +337,7 @@ fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[Node
         let ports = TENANTS
             .into_iter()
             .zip(process.ports.tenants)
-            .chain([(KEYSPACE, process.ports.keyspace), (MIGRATED, process.ports.migrated)]);
+            .chain([(KEYSPACE, process.ports.keyspace), (MIGRATED_KEYSPACE, process.ports.migrated)]);
         let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
         format!("keyspaces = \"{}\"\n", ports.join(","))
     } else {
@@ -360,8 +360,8 @@ fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[Node
         most = (plan.keep_slots * 4).max(1000),
     )
     .expect("writing to a String cannot fail");
-    if node.0 <= plan.founders {
-        for member in processes.iter().take(plan.founders as usize) {
+    if node.0 <= plan.initial_members {
+        for member in processes.iter().take(plan.initial_members as usize) {
             write!(
                 text,
                 "\n[[member]]\nnode = {}\nname = \"{}\"\nregion = \"{}\"\naddress = \"127.0.0.1:{}\"\n\

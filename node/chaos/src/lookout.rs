@@ -11,18 +11,18 @@ use tokio::sync::watch;
 use crate::cluster::Cluster;
 use crate::key_history::{KeyHistory, Violation};
 
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of most recent slots whose digests are remembered.
-const SLOTS: usize = 10_000;
+const MAX_TRACKED_SLOTS: usize = 10_000;
 
-const ALIVE: &str = "no node fails by itself";
-const SAME: &str = "nodes with the same applied slots have the same state";
+const NO_UNEXPECTED_EXIT: &str = "no node fails by itself";
+const EQUAL_STATES: &str = "nodes with the same applied slots have the same state";
 
 /// The state digest at each slot, and the node that first reported it.
 #[derive(Default)]
-pub(crate) struct Digests(BTreeMap<u64, (String, u64)>);
+pub(crate) struct StateDigests(BTreeMap<u64, (String, u64)>);
 
-impl Digests {
+impl StateDigests {
     /// Records a node's digest, and checks it against the reports of other nodes.
     fn add(&mut self, status: &NodeStatus) -> Result<(), Violation> {
         if status.digest.is_empty() || !status.recovered {
@@ -35,9 +35,9 @@ impl Digests {
                 "after slot {} the digest is {digest} at node {node}, and {} at node {}",
                 status.digest_slot, status.digest, status.node
             );
-            return Err(Violation::new(SAME, text));
+            return Err(Violation::new(EQUAL_STATES, text));
         }
-        if self.0.len() > SLOTS {
+        if self.0.len() > MAX_TRACKED_SLOTS {
             self.0.pop_first();
         }
         Ok(())
@@ -46,21 +46,21 @@ impl Digests {
 
 /// Runs until the round is over.
 pub(crate) async fn run(cluster: Arc<Cluster>, history: Arc<KeyHistory>, mut over: watch::Receiver<bool>) {
-    let mut digests = Digests::default();
+    let mut digests = StateDigests::default();
     while !*over.borrow() {
         for status in cluster.client_statuses().await {
             if let Err(violation) = digests.add(&status) {
-                history.accuse(violation);
+                history.report_violation(violation);
             }
         }
         for node in cluster.plan.nodes() {
-            let obituary = cluster.process(node).obituary();
-            if let Some(text) = obituary {
-                history.accuse(Violation::new(ALIVE, text));
+            let exit_report = cluster.process(node).exit_report();
+            if let Some(text) = exit_report {
+                history.report_violation(Violation::new(NO_UNEXPECTED_EXIT, text));
             }
         }
         // An error means that the round has ended.
-        let _ = tokio::time::timeout(POLL, over.wait_for(|over| *over)).await;
+        let _ = tokio::time::timeout(POLL_INTERVAL, over.wait_for(|over| *over)).await;
     }
 }
 
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn two_states_after_one_slot_are_found() {
-        let mut digests = Digests::default();
+        let mut digests = StateDigests::default();
         let mut says = |node, digest_slot, digest: &str| {
             digests.add(&NodeStatus {
                 node,

@@ -10,18 +10,18 @@ use anyhow::{Context, anyhow};
 use quorum::NodeId;
 
 use crate::plan::TENANTS;
-use crate::process::{Starter, signal};
+use crate::process::{ProcessSpawner, signal};
 
 /// The ports to use. They are below the kernel's ephemeral range, so that a client's connection cannot take the port of
 /// a node that is down.
-const PORTS: std::ops::Range<u16> = 20_000..32_000;
+const PORT_RANGE: std::ops::Range<u16> = 20_000..32_000;
 /// The name to which `keyspaces/` is renamed in the data directory while it is not mounted.
-const UNMOUNTED: &str = "unmounted";
-const LOG_TAIL: usize = 12;
+const UNMOUNTED_DIRECTORY: &str = "unmounted";
+const LOG_TAIL_LINES: usize = 12;
 
 /// The state of a node's process, which also determines the task that controls it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum NodeState {
     /// The node has no process and no data.
     Vacant,
     Up,
@@ -32,18 +32,18 @@ pub(crate) enum State {
     /// The process was killed, and will be restarted.
     Down,
     /// The administrator or a drill controls the node, so other tasks leave it alone.
-    Taken,
+    Reserved,
 }
 
-impl State {
+impl NodeState {
     /// The states of nodes that are members, or are being added.
-    pub(crate) const MEMBERS: [State; 4] = [State::Up, State::Paused, State::Stopping, State::Down];
+    pub(crate) const MEMBERS: [NodeState; 4] = [NodeState::Up, NodeState::Paused, NodeState::Stopping, NodeState::Down];
 }
 
 pub(crate) struct NodeProcess {
     pub(crate) node: NodeId,
-    pub(crate) state: State,
-    pub(crate) ports: Ports,
+    pub(crate) state: NodeState,
+    pub(crate) ports: NodePorts,
     settings: PathBuf,
     /// The join document from `synod member`, unless the node is an initial member on its first disk.
     pub(crate) join: Option<PathBuf>,
@@ -55,7 +55,7 @@ pub(crate) struct NodeProcess {
 }
 
 #[derive(Copy, Clone, Debug)]
-pub(crate) struct Ports {
+pub(crate) struct NodePorts {
     pub(crate) peers: u16,
     pub(crate) clients: u16,
     /// The client port of the clients' keyspace, if that is not `default`.
@@ -67,18 +67,18 @@ pub(crate) struct Ports {
 }
 
 /// Returns free ports above `from`, and advances `from` to the last one.
-pub(crate) fn free_ports(from: &mut u16) -> anyhow::Result<Ports> {
+pub(crate) fn free_ports(from: &mut u16) -> anyhow::Result<NodePorts> {
     let mut next = |free: fn(u16) -> bool| {
-        for _ in PORTS {
-            *from = if *from + 1 < PORTS.end { *from + 1 } else { PORTS.start };
+        for _ in PORT_RANGE {
+            *from = if *from + 1 < PORT_RANGE.end { *from + 1 } else { PORT_RANGE.start };
             if free(*from) {
                 return Ok(*from);
             }
         }
-        Err(anyhow!("none of the ports {PORTS:?} is free"))
+        Err(anyhow!("none of the ports {PORT_RANGE:?} is free"))
     };
     let tcp = |port| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    Ok(Ports {
+    Ok(NodePorts {
         peers: next(|port| UdpSocket::bind(("127.0.0.1", port)).is_ok())?,
         clients: next(tcp)?,
         keyspace: next(tcp)?,
@@ -90,15 +90,15 @@ pub(crate) fn free_ports(from: &mut u16) -> anyhow::Result<Ports> {
 
 /// Returns the port at which the search for free ports begins. It differs between processes.
 pub(crate) fn first_port() -> u16 {
-    let span = u32::from(PORTS.end - PORTS.start);
-    PORTS.start + (std::process::id().wrapping_mul(97) % span) as u16
+    let span = u32::from(PORT_RANGE.end - PORT_RANGE.start);
+    PORT_RANGE.start + (std::process::id().wrapping_mul(97) % span) as u16
 }
 
 impl NodeProcess {
-    pub(crate) fn new(node: NodeId, ports: Ports, settings: PathBuf, clock_rate: i32) -> NodeProcess {
+    pub(crate) fn new(node: NodeId, ports: NodePorts, settings: PathBuf, clock_rate: i32) -> NodeProcess {
         NodeProcess {
             node,
-            state: State::Vacant,
+            state: NodeState::Vacant,
             ports,
             settings,
             join: None,
@@ -123,7 +123,7 @@ impl NodeProcess {
     /// Starts the process. `bootstrap` is for an initial member's empty disk, and `sync_delay` slows its disk down.
     pub(crate) fn start(
         &mut self,
-        spawner: &Starter,
+        spawner: &ProcessSpawner,
         synod: &Path,
         bootstrap: bool,
         sync_delay: Option<Duration>,
@@ -147,20 +147,20 @@ impl NodeProcess {
             command.args(["--set", &format!("sync_delay={}ms", delay.as_millis())]);
         }
         command.args(["--set", &format!("clock_rate_ppm={}", self.clock_rate)]);
-        own_environment(&mut command);
+        isolate_environment(&mut command);
         command
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(log.with_context(failed)?);
         self.child = Some(spawner.start(command).with_context(failed)?);
-        self.state = State::Up;
+        self.state = NodeState::Up;
         Ok(())
     }
 
     /// Kills the process if it is up or paused. The check and the kill happen under one lock, so that the node cannot
     /// be replaced between them.
     pub(crate) fn kill_if_up(&mut self) -> bool {
-        let up = matches!(self.state, State::Up | State::Paused);
+        let up = matches!(self.state, NodeState::Up | NodeState::Paused);
         if up {
             self.kill();
         }
@@ -174,15 +174,15 @@ impl NodeProcess {
             let _ = child.kill();
             let _ = child.wait();
         }
-        self.state = State::Down;
+        self.state = NodeState::Down;
     }
 
     /// Sends SIGTERM, which lets a leader transfer leadership. Returns whether the node was up.
-    pub(crate) fn ask_to_stop(&mut self) -> bool {
-        let up = self.state == State::Up;
+    pub(crate) fn terminate(&mut self) -> bool {
+        let up = self.state == NodeState::Up;
         if let Some(child) = self.child.as_ref().filter(|_| up) {
             signal(child, "TERM");
-            self.state = State::Stopping;
+            self.state = NodeState::Stopping;
         }
         up
     }
@@ -196,42 +196,42 @@ impl NodeProcess {
 
     pub(crate) fn pause(&mut self) {
         if let Some(child) = &self.child
-            && self.state == State::Up
+            && self.state == NodeState::Up
             && signal(child, "STOP")
         {
-            self.state = State::Paused;
+            self.state = NodeState::Paused;
         }
     }
 
     pub(crate) fn resume(&mut self) {
         if let Some(child) = &self.child
-            && self.state == State::Paused
+            && self.state == NodeState::Paused
         {
             signal(child, "CONT");
-            self.state = State::Up;
+            self.state = NodeState::Up;
         }
     }
 
     /// Returns the exit status and the end of the log, if the process has exited by itself.
-    pub(crate) fn obituary(&mut self) -> Option<String> {
-        if self.state != State::Up {
+    pub(crate) fn exit_report(&mut self) -> Option<String> {
+        if self.state != NodeState::Up {
             return None;
         }
         let status = self.child.as_mut()?.try_wait().ok()??;
         self.child = None;
-        self.state = State::Down;
+        self.state = NodeState::Down;
         Some(format!(
             "node {} exited by itself: {status}\n{}",
             self.node,
-            self.tail()
+            self.log_tail()
         ))
     }
 
     /// Returns the last lines of the node's log.
-    pub(crate) fn tail(&self) -> String {
+    pub(crate) fn log_tail(&self) -> String {
         let text = fs::read_to_string(self.log()).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
-        lines[lines.len().saturating_sub(LOG_TAIL)..].join("\n")
+        lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n")
     }
 
     /// Deletes the data directory.
@@ -255,13 +255,13 @@ impl NodeProcess {
     pub(crate) fn unmount(&mut self) {
         if self.kill_member() {
             // A new member may not have this directory yet.
-            let _ = fs::rename(self.data().join("keyspaces"), self.data().join(UNMOUNTED));
+            let _ = fs::rename(self.data().join("keyspaces"), self.data().join(UNMOUNTED_DIRECTORY));
         }
     }
 
     /// Moves the contents of `keyspaces/` back, and keeps what the node has created there in the meantime.
     pub(crate) fn mount(&self) -> anyhow::Result<()> {
-        let (away, there) = (self.data().join(UNMOUNTED), self.data().join("keyspaces"));
+        let (away, there) = (self.data().join(UNMOUNTED_DIRECTORY), self.data().join("keyspaces"));
         let failed = || format!("cannot restore {}", away.display());
         for entry in fs::read_dir(&away).into_iter().flatten().flatten() {
             fs::create_dir_all(&there).with_context(failed)?;
@@ -276,7 +276,7 @@ impl NodeProcess {
 
     /// Kills a member's process in whatever state it is. Returns whether the node is a member.
     fn kill_member(&mut self) -> bool {
-        let is_member = State::MEMBERS.contains(&self.state);
+        let is_member = NodeState::MEMBERS.contains(&self.state);
         if is_member {
             self.kill();
         }
@@ -297,15 +297,15 @@ impl NodeProcess {
     }
 
     /// Stops the process by closing its standard input, and kills it if it does not exit in time.
-    pub(crate) fn end(&mut self) {
-        let patience = Duration::from_secs(3);
+    pub(crate) fn shut_down(&mut self) {
+        let timeout = Duration::from_secs(3);
         if let Some(child) = &mut self.child {
             drop(child.stdin.take());
-            if self.state == State::Paused {
+            if self.state == NodeState::Paused {
                 let _ = child.kill();
             }
             let begun = Instant::now();
-            while matches!(child.try_wait(), Ok(None)) && begun.elapsed() < patience {
+            while matches!(child.try_wait(), Ok(None)) && begun.elapsed() < timeout {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
@@ -313,18 +313,18 @@ impl NodeProcess {
     }
 }
 
-fn remove(folder: &Path) {
-    let gone = fs::remove_dir_all(folder);
+fn remove(directory: &Path) {
+    let gone = fs::remove_dir_all(directory);
     assert!(
-        gone.is_ok() || !folder.exists(),
+        gone.is_ok() || !directory.exists(),
         "cannot remove {}: {gone:?}",
-        folder.display()
+        directory.display()
     );
 }
 
 /// Removes the `SYNOD_` variables, which would change the node's settings, and starts a new process group, so that
 /// Ctrl-C reaches only this process.
-pub(crate) fn own_environment(command: &mut std::process::Command) {
+pub(crate) fn isolate_environment(command: &mut std::process::Command) {
     use std::os::unix::process::CommandExt;
     command
         .env_clear()

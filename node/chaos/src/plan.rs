@@ -13,18 +13,18 @@ pub(crate) const KEYSPACE: &str = "orders";
 /// The tenants' keyspaces in those rounds, which lose their quorums and are restored.
 pub(crate) const TENANTS: [&str; 2] = ["billing", "stock"];
 /// The keyspace into which an etcd is migrated in those rounds.
-pub(crate) const MIGRATED: &str = "ledger";
+pub(crate) const MIGRATED_KEYSPACE: &str = "ledger";
 /// The name of every cluster.
 pub(crate) const CLUSTER: &str = "chaos";
 pub(crate) const REGIONS: [&str; 3] = ["east", "west", "south"];
 /// The number of nodes that are not initial members, and may be added.
-const SPARES: u64 = 2;
+const SPARE_NODES: u64 = 2;
 
 /// The cluster and the clients of one round.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) seed: u64,
-    pub(crate) founders: u64,
+    pub(crate) initial_members: u64,
     pub(crate) system: String,
     /// The length of leader leases, if they are enabled.
     pub(crate) lease: Option<Duration>,
@@ -45,17 +45,17 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    pub(crate) fn of(seed: u64) -> Plan {
+    pub(crate) fn from_seed(seed: u64) -> Plan {
         let mut random = Random::new(seed, RandomStream::Swarm);
         let millis = Duration::from_millis;
-        let founders = *random.pick(&[3, 5, 5]);
+        let initial_members = *random.pick(&[3, 5, 5]);
         let near = millis(1);
         let [a, b, c] = [(); 3].map(|()| random.duration_between(millis(4), millis(50)));
         let round_trips = [[near, a, b], [a, near, c], [b, c, near]];
-        let systems = systems(founders);
+        let systems = systems(initial_members);
         Plan {
             seed,
-            founders,
+            initial_members,
             system: random.pick(&systems).clone(),
             lease: random.chance(600).then(|| random.duration_between(millis(300), millis(900))),
             drift_ppm: *random.pick(&[1_000, 20_000, 100_000]),
@@ -70,26 +70,26 @@ impl Plan {
     }
 
     /// Returns the command that sets where the clients' keyspace serves reads.
-    pub(crate) fn reads(&self, how: &[&str]) -> Vec<String> {
+    pub(crate) fn reads_command(&self, how: &[&str]) -> Vec<String> {
         let command = ["keyspace", "reads", if self.in_keyspace { KEYSPACE } else { "default" }];
         command.iter().chain(how).map(|word| (*word).to_owned()).collect()
     }
 
     /// Returns all nodes, including the spare ones.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
-        (1..=self.founders + SPARES).map(NodeId)
+        (1..=self.initial_members + SPARE_NODES).map(NodeId)
     }
 
     pub(crate) fn region(node: NodeId) -> &'static str {
-        REGIONS[Plan::place(node)]
+        REGIONS[Plan::region_index(node)]
     }
 
-    fn place(node: NodeId) -> usize {
+    fn region_index(node: NodeId) -> usize {
         (node.0 as usize - 1) % REGIONS.len()
     }
 
     pub(crate) fn round_trip(&self, from: NodeId, to: NodeId) -> Duration {
-        self.round_trips[Plan::place(from)][Plan::place(to)]
+        self.round_trips[Plan::region_index(from)][Plan::region_index(to)]
     }
 
     /// Draws the clock drift of a process, in parts per million. It is often the maximum allowed.
@@ -104,7 +104,7 @@ impl Plan {
     }
 
     pub(crate) fn reluctance(&self, node: NodeId) -> u32 {
-        self.reluctance[Plan::place(node)]
+        self.reluctance[Plan::region_index(node)]
     }
 }
 
@@ -151,9 +151,9 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_a_plan() {
-        assert_eq!(format!("{:?}", Plan::of(7)), format!("{:?}", Plan::of(7)));
-        let leases = (0..50).filter(|seed| Plan::of(*seed).lease.is_some()).count();
+    fn a_seed_determines_its_plan() {
+        assert_eq!(format!("{:?}", Plan::from_seed(7)), format!("{:?}", Plan::from_seed(7)));
+        let leases = (0..50).filter(|seed| Plan::from_seed(*seed).lease.is_some()).count();
         assert!((15..45).contains(&leases), "leases in {leases} of 50 plans");
     }
 }

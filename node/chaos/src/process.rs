@@ -10,41 +10,41 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, JoinHandle};
 
 /// A handle to the thread that starts processes.
-pub(crate) struct Starter {
-    orders: Option<SyncSender<Order>>,
+pub(crate) struct ProcessSpawner {
+    requests: Option<SyncSender<SpawnRequest>>,
     thread: Option<JoinHandle<()>>,
-    guarded: bool,
+    has_setpriv: bool,
 }
 
-struct Order {
+struct SpawnRequest {
     command: Command,
     child: SyncSender<io::Result<Child>>,
 }
 
-impl Starter {
-    pub(crate) fn new() -> io::Result<Starter> {
-        let (orders, inbox) = sync_channel::<Order>(1);
+impl ProcessSpawner {
+    pub(crate) fn new() -> io::Result<ProcessSpawner> {
+        let (requests, inbox) = sync_channel::<SpawnRequest>(1);
         let thread = thread::Builder::new().name("starter".to_owned()).spawn(move || {
             for mut order in inbox {
                 // If the caller is gone, the child's handle is dropped, which closes its standard input.
                 let _ = order.child.send(order.command.spawn());
             }
         })?;
-        let guarded = Command::new("setpriv")
+        let has_setpriv = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "true"])
             .stderr(Stdio::null())
             .status()
             .is_ok_and(|status| status.success());
-        Ok(Starter {
-            orders: Some(orders),
+        Ok(ProcessSpawner {
+            requests: Some(requests),
             thread: Some(thread),
-            guarded,
+            has_setpriv,
         })
     }
 
     /// Returns a command that runs this binary, through `setpriv` if that is available.
     pub(crate) fn command(&self, program: &std::path::Path) -> Command {
-        if self.guarded {
+        if self.has_setpriv {
             let mut command = Command::new("setpriv");
             command.args(["--pdeathsig", "KILL"]).arg(program);
             command
@@ -56,15 +56,15 @@ impl Starter {
     pub(crate) fn start(&self, command: Command) -> io::Result<Child> {
         let gone = || io::Error::other("the thread that starts processes has exited");
         let (child, started) = sync_channel(1);
-        let orders = self.orders.as_ref().ok_or_else(gone)?;
-        orders.send(Order { command, child }).map_err(|_| gone())?;
+        let requests = self.requests.as_ref().ok_or_else(gone)?;
+        requests.send(SpawnRequest { command, child }).map_err(|_| gone())?;
         started.recv().map_err(|_| gone())?
     }
 }
 
-impl Drop for Starter {
+impl Drop for ProcessSpawner {
     fn drop(&mut self) {
-        drop(self.orders.take());
+        drop(self.requests.take());
         if let Some(thread) = self.thread.take() {
             // A panic of the thread has already been printed.
             let _ = thread.join();

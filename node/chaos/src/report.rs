@@ -7,22 +7,22 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::faults::Tries;
-use crate::key_history::{Tally, Violation};
+use crate::faults::AttemptCounts;
+use crate::key_history::{OperationStats, Violation};
 use crate::plan::Plan;
 
 /// The maximum number of lines printed per violation. The history file has the rest.
-const LINES: usize = 30;
+const MAX_VIOLATION_LINES: usize = 30;
 
 /// The result of one round.
-pub(crate) struct Round {
+pub(crate) struct RoundResult {
     pub(crate) plan: Plan,
-    pub(crate) tally: Tally,
+    pub(crate) tally: OperationStats,
     pub(crate) violations: Vec<Violation>,
     /// The counts of operations of watchers and lease clients, by kind.
-    pub(crate) told: BTreeMap<&'static str, u64>,
+    pub(crate) watch_counts: BTreeMap<&'static str, u64>,
     pub(crate) faults: BTreeMap<&'static str, u64>,
-    pub(crate) changes: BTreeMap<&'static str, Tries>,
+    pub(crate) changes: BTreeMap<&'static str, AttemptCounts>,
     /// The numbers of datagrams between nodes that were forwarded and dropped.
     pub(crate) traffic: (u64, u64),
     pub(crate) length: Duration,
@@ -34,10 +34,10 @@ pub(crate) struct Round {
 pub(crate) struct Report {
     seeds: Vec<u64>,
     leases: u64,
-    tally: Tally,
-    told: BTreeMap<&'static str, u64>,
+    tally: OperationStats,
+    watch_counts: BTreeMap<&'static str, u64>,
     faults: BTreeMap<&'static str, u64>,
-    changes: BTreeMap<&'static str, Tries>,
+    changes: BTreeMap<&'static str, AttemptCounts>,
     traffic: (u64, u64),
     length: Duration,
     interrupted: bool,
@@ -47,11 +47,11 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(crate) fn add(&mut self, round: Round, kept: Option<PathBuf>) {
+    pub(crate) fn add(&mut self, round: RoundResult, kept: Option<PathBuf>) {
         self.seeds.push(round.plan.seed);
         self.leases += u64::from(round.plan.lease.is_some());
         self.tally.merge(&round.tally);
-        for (sums, counts) in [(&mut self.told, round.told), (&mut self.faults, round.faults)] {
+        for (sums, counts) in [(&mut self.watch_counts, round.watch_counts), (&mut self.faults, round.faults)] {
             for (kind, count) in counts {
                 *sums.entry(kind).or_default() += count;
             }
@@ -66,12 +66,12 @@ impl Report {
         self.length += round.length;
         self.interrupted |= round.interrupted;
         self.violations.extend(round.violations);
-        if let Some(folder) = kept {
-            self.failed = Some((round.plan.seed, folder));
+        if let Some(directory) = kept {
+            self.failed = Some((round.plan.seed, directory));
         }
     }
 
-    pub(crate) fn is_good(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         self.violations.is_empty()
     }
 
@@ -83,7 +83,7 @@ impl Report {
         let failed = self
             .failed
             .as_ref()
-            .map(|(seed, folder)| json!({ "seed": seed, "folder": folder, "history": folder.join("history.jsonl") }));
+            .map(|(seed, directory)| json!({ "seed": seed, "folder": directory, "history": directory.join("history.jsonl") }));
         json!({
             "seeds": self.seeds,
             "rounds_with_leases": self.leases,
@@ -93,8 +93,8 @@ impl Report {
             "operations_done": self.tally.done(),
             "keys_judged": self.tally.keys,
             "keys_undecided": self.tally.undecided,
-            "longest_outage_ms": self.tally.longest_pause.as_secs_f64() * 1e3,
-            "watches_and_leases": self.told,
+            "longest_outage_ms": self.tally.longest_outage.as_secs_f64() * 1e3,
+            "watches_and_leases": self.watch_counts,
             "faults": self.faults,
             "changes": self.changes,
             "datagrams": { "passed": self.traffic.0, "dropped": self.traffic.1 },
@@ -121,7 +121,7 @@ impl fmt::Display for Report {
         for (kind, ends) in &self.tally.operations {
             writeln!(f, "{:>10} {:>9} {:>9}  {kind}", ends.done, ends.refused, ends.unknown)?;
         }
-        for (title, counts) in [("watches, leases and locks", &self.told), ("fault", &self.faults)] {
+        for (title, counts) in [("watches, leases and locks", &self.watch_counts), ("fault", &self.faults)] {
             writeln!(f, "\n{:>10}  {title}", "times")?;
             for (kind, count) in counts {
                 writeln!(f, "{count:>10}  {kind}")?;
@@ -138,22 +138,22 @@ impl fmt::Display for Report {
              dropped",
             self.tally.keys,
             self.tally.undecided,
-            self.tally.longest_pause.as_secs_f64(),
+            self.tally.longest_outage.as_secs_f64(),
             self.traffic.1,
         )?;
         for violation in &self.violations {
             let text = violation.to_string();
             let lines: Vec<&str> = text.lines().collect();
-            writeln!(f, "\nVIOLATION  {}", lines[..lines.len().min(LINES)].join("\n"))?;
-            if lines.len() > LINES {
-                writeln!(f, "  … {} more", lines.len() - LINES)?;
+            writeln!(f, "\nVIOLATION  {}", lines[..lines.len().min(MAX_VIOLATION_LINES)].join("\n"))?;
+            if lines.len() > MAX_VIOLATION_LINES {
+                writeln!(f, "  … {} more", lines.len() - MAX_VIOLATION_LINES)?;
             }
         }
-        if let Some((seed, folder)) = &self.failed {
+        if let Some((seed, directory)) = &self.failed {
             writeln!(
                 f,
                 "\nseed {seed}: history, settings and logs are in {}\nrepeat the plan with: synod-chaos --seed {seed} --rounds 1",
-                folder.display()
+                directory.display()
             )?;
         }
         Ok(())

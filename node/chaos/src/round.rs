@@ -11,45 +11,45 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::cluster::Cluster;
-use crate::faults::{Drills, Lives, Migration, Network, Operator, Scene, Score, Tenant};
+use crate::faults::{Drills, ProcessFaults, Migration, NetworkFaults, Administrator, FaultContext, FaultCounters, Tenant};
 use crate::key_history::{KeyHistory, Violation};
-use crate::node_process::State;
+use crate::node_process::NodeState;
 use crate::plan::{Plan, TENANTS};
-use crate::report::Round;
+use crate::report::RoundResult;
 use crate::sabotage::Sabotage;
-use crate::watch_history::{LEASED, WatchHistory};
-use crate::wire::{Entry, Link};
+use crate::watch_history::{LEASED_PREFIX, WatchHistory};
+use crate::wire::{Entry, Connection};
 use crate::{client, holder, lookout, status_check, watcher};
 
 /// The timeout for each step of the recovery. It tests whether the cluster recovers, not how fast.
-const PATIENCE: Duration = Duration::from_secs(180);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// The number of operations that the recovered cluster must complete.
-const PROOF: u64 = 50;
-const POLL: Duration = Duration::from_millis(100);
+const MIN_OPERATIONS_AFTER_RECOVERY: u64 = 50;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-const BACK: &str = "a healed cluster works again";
-const EQUAL: &str = "all members hold the same";
+const RECOVERY: &str = "a healed cluster works again";
+const EQUAL_CONTENTS: &str = "all members hold the same";
 
 /// The parameters of a round.
-pub(crate) struct Game<'a> {
+pub(crate) struct RoundConfig<'a> {
     pub(crate) plan: Plan,
-    pub(crate) folder: &'a Path,
+    pub(crate) directory: &'a Path,
     pub(crate) synod: &'a Path,
-    pub(crate) storm: Duration,
+    pub(crate) fault_duration: Duration,
     pub(crate) sabotage: Option<Sabotage>,
     /// Becomes true when the user interrupts the run.
     pub(crate) interrupted: watch::Receiver<bool>,
 }
 
 /// Runs a round. An error is a failure of the test itself, such as a lack of free ports.
-pub(crate) async fn play(config: Game<'_>) -> anyhow::Result<Round> {
+pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundResult> {
     let begun = Instant::now();
-    let history = Arc::new(KeyHistory::open(&config.folder.join("history.jsonl"))?);
-    let cluster = Arc::new(Cluster::start(config.plan.clone(), config.folder, config.synod)?);
-    cluster.first_leader().await?;
+    let history = Arc::new(KeyHistory::open(&config.directory.join("history.jsonl"))?);
+    let cluster = Arc::new(Cluster::start(config.plan.clone(), config.directory, config.synod)?);
+    cluster.await_first_leader().await?;
     cluster.create_keyspaces().await?;
-    cluster.place_reads().await?;
-    let score = Arc::new(Score::default());
+    cluster.enable_local_reads().await?;
+    let score = Arc::new(FaultCounters::default());
     let (storm_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);
     let looking = tokio::spawn(lookout::run(cluster.clone(), history.clone(), ended));
@@ -61,37 +61,37 @@ pub(crate) async fn play(config: Game<'_>) -> anyhow::Result<Round> {
     let mut holders = holder::start(&watches, &cluster, &mut random, config.sabotage, &forgotten);
     let mut random = Random::new(config.plan.seed, RandomStream::Watches);
     let mut watchers = watcher::start(&watches, &cluster, &mut random, config.sabotage);
-    let context = Scene {
+    let context = FaultContext {
         cluster: cluster.clone(),
         history: history.clone(),
-        score: score.clone(),
+        counters: score.clone(),
         over,
     };
     let checking_status = tokio::spawn(status_check::run(cluster.clone(), history.clone()));
-    drill(&config, &context).await?;
+    run_drills(&config, &context).await?;
     history.measure(true);
     let faults = start_faults(&context, config.plan.seed, config.sabotage);
     storm(&config, &history).await;
     storm_over.send_replace(true);
     checking_status.abort();
     let interrupted = *config.interrupted.borrow();
-    if !interrupted && !history.is_spoilt() {
-        calm(faults, &context).await?;
-        if !history.is_spoilt() {
+    if !interrupted && !history.has_violation() {
+        await_recovery(faults, &context).await?;
+        if !history.has_violation() {
             history.finish();
-            all_end(&history, &mut clients, "keys were not read").await;
+            await_clients(&history, &mut clients, "keys were not read").await;
             let_go.send_replace(true);
-            all_end(&history, &mut holders, "clients did not release their leases").await;
+            await_clients(&history, &mut holders, "clients did not release their leases").await;
         }
-        if !history.is_spoilt() {
-            no_leases(&context).await;
+        if !history.has_violation() {
+            await_lease_expiry(&context).await;
         }
-        if !history.is_spoilt()
+        if !history.has_violation()
             && let Some((revision, content)) = compare(&context, &watches).await
         {
-            watches.ends_at(revision);
-            all_end(&history, &mut watchers, "not all events were delivered").await;
-            watches.judge(&content);
+            watches.set_final_revision(revision);
+            await_clients(&history, &mut watchers, "not all events were delivered").await;
+            watches.check(&content);
         }
     }
     round_over.send_replace(true);
@@ -101,11 +101,11 @@ pub(crate) async fn play(config: Game<'_>) -> anyhow::Result<Round> {
     // A panic of the task has already been printed.
     let _ = looking.await;
     let (tally, violations) = history.close();
-    Ok(Round {
+    Ok(RoundResult {
         plan: config.plan,
         tally,
         violations,
-        told: watches.counts(),
+        watch_counts: watches.counts(),
         faults: score.faults(),
         changes: score.changes(),
         traffic: cluster.traffic(),
@@ -115,7 +115,7 @@ pub(crate) async fn play(config: Game<'_>) -> anyhow::Result<Round> {
 }
 
 /// Runs the drills, unless another kind of check is being sabotaged.
-async fn drill(config: &Game<'_>, context: &Scene) -> anyhow::Result<()> {
+async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<()> {
     if config
         .sabotage
         .is_some_and(|sabotage| sabotage != Sabotage::ForcedLeave)
@@ -134,21 +134,21 @@ async fn drill(config: &Game<'_>, context: &Scene) -> anyhow::Result<()> {
     }
 }
 
-type Injector = JoinHandle<anyhow::Result<()>>;
+type InjectorTask = JoinHandle<anyhow::Result<()>>;
 
-fn start_faults(context: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<Injector> {
+fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<Sabotage>) -> Vec<InjectorTask> {
     if sabotage == Some(Sabotage::Rollback) {
         return vec![tokio::spawn(roll_back(context.clone()))];
     }
-    let network = Network {
+    let network = NetworkFaults {
         context: context.clone(),
         random: Random::new(seed, RandomStream::Network),
     };
-    let lives = Lives {
+    let lives = ProcessFaults {
         context: context.clone(),
         random: Random::new(seed, RandomStream::Process),
     };
-    let operator = Operator::new(context.clone(), Random::new(seed, RandomStream::Operator));
+    let operator = Administrator::new(context.clone(), Random::new(seed, RandomStream::Operator));
     let mut injectors = vec![
         tokio::spawn(async move {
             network.run().await;
@@ -167,24 +167,24 @@ fn start_faults(context: &Scene, seed: u64, sabotage: Option<Sabotage>) -> Vec<I
 }
 
 /// Waits until the fault phase's time is up, a violation is found, or the user interrupts the run.
-async fn storm(config: &Game<'_>, history: &KeyHistory) {
+async fn storm(config: &RoundConfig<'_>, history: &KeyHistory) {
     let begun = Instant::now();
-    while begun.elapsed() < config.storm && !history.is_spoilt() && !*config.interrupted.borrow() {
-        tokio::time::sleep(POLL).await;
+    while begun.elapsed() < config.fault_duration && !history.has_violation() && !*config.interrupted.borrow() {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     history.measure(false);
 }
 
 /// Waits for the fault tasks to finish their changes, and then checks that the cluster completes operations.
-async fn calm(faults: Vec<Injector>, context: &Scene) -> anyhow::Result<()> {
+async fn await_recovery(faults: Vec<InjectorTask>, context: &FaultContext) -> anyhow::Result<()> {
     let lost = |what: &str| {
-        let text = format!("{what} within {PATIENCE:?} after everything was healed");
-        context.history.accuse(Violation::new(BACK, text));
+        let text = format!("{what} within {RECOVERY_TIMEOUT:?} after everything was healed");
+        context.history.report_violation(Violation::new(RECOVERY, text));
         Ok(())
     };
     let begun = Instant::now();
     for mut injector in faults {
-        let left = PATIENCE.saturating_sub(begun.elapsed());
+        let left = RECOVERY_TIMEOUT.saturating_sub(begun.elapsed());
         match tokio::time::timeout(left, &mut injector).await {
             Ok(Ok(done)) => done?,
             Ok(Err(panic)) => return Err(panic).context("a fault injection task panicked"),
@@ -195,52 +195,52 @@ async fn calm(faults: Vec<Injector>, context: &Scene) -> anyhow::Result<()> {
         }
     }
     let before = context.history.done();
-    while context.history.done() < before + PROOF && !context.history.is_spoilt() {
-        if begun.elapsed() > PATIENCE {
+    while context.history.done() < before + MIN_OPERATIONS_AFTER_RECOVERY && !context.history.has_violation() {
+        if begun.elapsed() > RECOVERY_TIMEOUT {
             return lost("the clients' operations did not succeed");
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 /// Waits for a group of clients to finish. On timeout, reports a violation that begins with `missing`.
-async fn all_end(history: &KeyHistory, clients: &mut JoinSet<()>, missing: &str) {
+async fn await_clients(history: &KeyHistory, clients: &mut JoinSet<()>, missing: &str) {
     let all = async { while clients.join_next().await.is_some() {} };
-    if tokio::time::timeout(PATIENCE, all).await.is_err() {
-        let text = format!("{missing} within {PATIENCE:?} after everything was healed");
-        history.accuse(Violation::new(BACK, text));
+    if tokio::time::timeout(RECOVERY_TIMEOUT, all).await.is_err() {
+        let text = format!("{missing} within {RECOVERY_TIMEOUT:?} after everything was healed");
+        history.report_violation(Violation::new(RECOVERY, text));
     }
 }
 
 /// Waits until all leases have expired, after all keep-alives have stopped.
-async fn no_leases(context: &Scene) {
+async fn await_lease_expiry(context: &FaultContext) {
     let begun = Instant::now();
     loop {
-        for node in context.cluster.nodes_in(&[State::Up]) {
+        for node in context.cluster.nodes_in(&[NodeState::Up]) {
             let port = context.cluster.port(node);
-            if let Some(link) = Link::open(node.0, port).await
+            if let Some(link) = Connection::open(node.0, port).await
                 && link.leases().await.is_ok_and(|leases| leases.is_empty())
             {
                 return;
             }
         }
-        if begun.elapsed() > PATIENCE {
-            let text = format!("leases without keep-alives did not end within {PATIENCE:?}");
-            return context.history.accuse(Violation::new(BACK, text));
+        if begun.elapsed() > RECOVERY_TIMEOUT {
+            let text = format!("leases without keep-alives did not end within {RECOVERY_TIMEOUT:?}");
+            return context.history.report_violation(Violation::new(RECOVERY, text));
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until all members are at the same slot, and compares their contents with each other and with the clients'
 /// history. Returns the store's revision and contents.
-async fn compare(context: &Scene, watches: &WatchHistory) -> Option<(i64, Vec<(String, Entry)>)> {
+async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64, Vec<(String, Entry)>)> {
     let (cluster, history) = (&context.cluster, &context.history);
     let begun = Instant::now();
     loop {
         let statuses = cluster.client_statuses().await;
-        let up = cluster.nodes_in(&[State::Up]).len();
+        let up = cluster.nodes_in(&[NodeState::Up]).len();
         let first = statuses.first().map(|status| (status.applied, 0));
         if statuses.len() == up
             && statuses
@@ -250,8 +250,8 @@ async fn compare(context: &Scene, watches: &WatchHistory) -> Option<(i64, Vec<(S
             let mut contents = Vec::new();
             for status in &statuses {
                 let port = cluster.port(NodeId(status.node));
-                if let Some(mut link) = Link::open(status.node, port).await
-                    && let Ok(content) = link.everything().await
+                if let Some(mut link) = Connection::open(status.node, port).await
+                    && let Ok(content) = link.read_all().await
                 {
                     contents.push((status.node, content));
                 }
@@ -264,37 +264,37 @@ async fn compare(context: &Scene, watches: &WatchHistory) -> Option<(i64, Vec<(S
                     let difference = content.iter().zip(other).find(|(one, another)| one != another);
                     if &content != other {
                         let text = format!("node {first} and node {node} differ, first in {difference:?}");
-                        history.accuse(Violation::new(EQUAL, text));
+                        history.report_violation(Violation::new(EQUAL_CONTENTS, text));
                     }
                 }
                 let leased = content
                     .iter()
-                    .filter_map(|(key, _)| key.strip_prefix(LEASED)?.parse().ok());
-                leased.for_each(|lease| watches.finds_key(lease, true));
+                    .filter_map(|(key, _)| key.strip_prefix(LEASED_PREFIX)?.parse().ok());
+                leased.for_each(|lease| watches.on_key_read(lease, true));
                 history.compare(&content);
                 return Some((revision, content));
             }
         }
-        if begun.elapsed() > PATIENCE {
-            let text = format!("members did not reach the same slot and revision within {PATIENCE:?}");
-            history.accuse(Violation::new(BACK, text));
+        if begun.elapsed() > RECOVERY_TIMEOUT {
+            let text = format!("members did not reach the same slot and revision within {RECOVERY_TIMEOUT:?}");
+            history.report_violation(Violation::new(RECOVERY, text));
             return None;
         }
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Sabotage: rolls all disks back by a few seconds.
-async fn roll_back(context: Scene) -> anyhow::Result<()> {
+async fn roll_back(context: FaultContext) -> anyhow::Result<()> {
     let stop_all = || {
-        let up = context.cluster.nodes_in(&[State::Up]);
+        let up = context.cluster.nodes_in(&[NodeState::Up]);
         for node in &up {
             context.cluster.process(*node).kill();
         }
         up
     };
     for back in [false, true] {
-        context.rest(Duration::from_secs(4)).await;
+        context.sleep(Duration::from_secs(4)).await;
         for node in stop_all() {
             context.cluster.process(node).copy_disk(back)?;
             context.cluster.restart(node, None)?;

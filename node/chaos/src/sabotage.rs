@@ -3,9 +3,9 @@
 use clap::ValueEnum;
 use simulator::random::Random;
 
-use crate::key_history::Job;
-use crate::watch_history::Event;
-use crate::wire::{Ask, Link, Outcome, Said, Told};
+use crate::key_history::OpenOperation;
+use crate::watch_history::WatchEvent;
+use crate::wire::{KvRequest, Connection, Outcome, ResponseBody, KvResponse};
 
 /// The kinds of sabotage.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
@@ -40,9 +40,9 @@ pub(crate) enum Sabotage {
 
 impl Sabotage {
     /// Returns the request to send instead of the recorded one.
-    pub(crate) fn instead(self, ask: &Ask) -> Ask {
+    pub(crate) fn replace_request(self, ask: &KvRequest) -> KvRequest {
         match (self, ask) {
-            (Sabotage::StaleRead, Ask::Get { key, .. }) => Ask::Get {
+            (Sabotage::StaleRead, KvRequest::Get { key, .. }) => KvRequest::Get {
                 key: key.clone(),
                 stale: true,
             },
@@ -51,19 +51,19 @@ impl Sabotage {
     }
 
     /// Sometimes injects the fault after an operation has been answered.
-    pub(crate) async fn after(self, job: &Job, outcome: &Outcome, link: &mut Link, random: &mut Random) {
-        let Outcome::Done(Told { said, .. }) = outcome else {
+    pub(crate) async fn after_operation(self, job: &OpenOperation, outcome: &Outcome, link: &mut Connection, random: &mut Random) {
+        let Outcome::Done(KvResponse { body: said, .. }) = outcome else {
             return;
         };
-        match (self, &job.ask, said) {
-            (Sabotage::LostWrite, Ask::Put { key, .. }, Said::Put) if random.chance(50) => {
-                link.ask(&Ask::Delete(key.clone())).await;
+        match (self, &job.request, said) {
+            (Sabotage::LostWrite, KvRequest::Put { key, .. }, ResponseBody::Put) if random.chance(50) => {
+                link.request(&KvRequest::Delete(key.clone())).await;
             }
-            (Sabotage::DoubledAppend, Ask::PutIf { key, values, .. }, Said::Compared(true))
+            (Sabotage::DoubledAppend, KvRequest::PutIf { key, values, .. }, ResponseBody::Compared(true))
                 if key.starts_with('l') && random.chance(100) =>
             {
                 let values = [&values[..], &values[values.len() - 1..]].concat();
-                link.ask(&Ask::Put {
+                link.request(&KvRequest::Put {
                     key: key.clone(),
                     values,
                 })
@@ -74,7 +74,7 @@ impl Sabotage {
     }
 
     /// Returns the revision from which a watcher resumes if it expects `next`.
-    pub(crate) fn begins_at(self, next: i64) -> i64 {
+    pub(crate) fn watch_start(self, next: i64) -> i64 {
         match self {
             // Skip the first watch, which has nothing to repeat.
             Sabotage::MissedEvent if next > 2 => next + 1,
@@ -84,14 +84,14 @@ impl Sabotage {
     }
 
     /// Changes the events that a watcher has received.
-    pub(crate) fn spoil(self, events: &mut [Event]) {
+    pub(crate) fn corrupt_events(self, events: &mut [WatchEvent]) {
         if self == Sabotage::SwappedEvents {
             events.reverse();
         }
     }
 
     /// Injects the fault after a client has kept its lease alive.
-    pub(crate) async fn after_keep_alive(self, lease: i64, link: &mut Link, random: &mut Random) {
+    pub(crate) async fn after_keep_alive(self, lease: i64, link: &mut Connection, random: &mut Random) {
         if self == Sabotage::EarlyEnd && random.chance(300) {
             // If this request is lost, a later one will succeed.
             let _ = link.revoke(lease).await;
@@ -99,7 +99,7 @@ impl Sabotage {
     }
 
     /// Injects the fault after a client has attached a key to its lease.
-    pub(crate) async fn after_attach(self, key: &str, link: &mut Link) {
+    pub(crate) async fn after_attach(self, key: &str, link: &mut Connection) {
         if self == Sabotage::KeptKey {
             // If this request is lost, a later one will succeed.
             let _ = link.attach(key, 0).await;

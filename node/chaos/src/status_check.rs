@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 use crate::key_history::{KeyHistory, Violation};
 use crate::plan::KEYSPACE;
 
-const TRUTHFUL: &str = "synod status does not say that writes work while they do not";
+const STATUS_IS_ACCURATE: &str = "synod status does not say that writes work while they do not";
 
 /// How long the status may claim that writes work without a commit. It is longer than a client waits for a paused node.
 const TOLERANCE: Duration = Duration::from_secs(12);
@@ -22,12 +22,12 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Tracks how long the status has claimed that writes work without a commit.
 #[derive(Default)]
-struct FalseClaim {
+struct ClaimTracker {
     chosen: u64,
     since: Option<Instant>,
 }
 
-impl FalseClaim {
+impl ClaimTracker {
     /// Records the highest chosen slot that any node knows. Returns whether it has grown.
     fn has_advanced(&mut self, chosen: u64) -> bool {
         let has_advanced = chosen > self.chosen;
@@ -46,7 +46,7 @@ impl FalseClaim {
                 "no slot after {} was chosen for {TOLERANCE:?}, and it says: {summary}",
                 self.chosen
             );
-            return Err(Violation::new(TRUTHFUL, text));
+            return Err(Violation::new(STATUS_IS_ACCURATE, text));
         }
         Ok(())
     }
@@ -56,7 +56,7 @@ impl FalseClaim {
 pub(crate) async fn run(cluster: Arc<Cluster>, history: Arc<KeyHistory>) {
     let mut command = ["status", "--timeout", "700ms"].map(str::to_owned).to_vec();
     command.extend(cluster.plan.in_keyspace.then(|| format!("--keyspace={KEYSPACE}")));
-    let mut claim = FalseClaim::default();
+    let mut claim = ClaimTracker::default();
     loop {
         sleep(POLL_INTERVAL).await;
         let chosen = cluster.client_statuses().await.iter().map(|status| status.chosen).max();
@@ -65,7 +65,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, history: Arc<KeyHistory>) {
         }
         let status = cluster.synod(&command, COMMAND_TIMEOUT).await.unwrap_or_default();
         if let Err(violation) = claim.check(&status, Instant::now()) {
-            return history.accuse(violation);
+            return history.report_violation(violation);
         }
     }
 }
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn only_a_lasting_claim_without_a_commit_is_a_violation() {
-        let (mut claim, begun) = (FalseClaim::default(), Instant::now());
+        let (mut claim, begun) = (ClaimTracker::default(), Instant::now());
         let at = |tolerances: u32| begun + (TOLERANCE + POLL_INTERVAL) * tolerances;
         let (works, stopped) = ("writes work; no node is down\n", "WRITES DO NOT WORK (no leader)\n");
         assert!(claim.check(works, at(0)).is_ok());

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 
 use crate::key_history::Violation;
 
-const KEPT: &str = "a keyspace keeps what it acknowledged, or what its backup held";
-const OWN: &str = "a keyspace has only its own keys";
+const TENANT_DURABILITY: &str = "a keyspace keeps what it acknowledged, or what its backup held";
+const TENANT_ISOLATION: &str = "a keyspace has only its own keys";
 
 /// The expected contents of a keyspace or a backup.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keys {
+pub(crate) struct ExpectedKeys {
     /// The keys that were acknowledged or read.
     certain: BTreeSet<String>,
     /// The certain keys, and those whose writes had an unknown outcome.
@@ -22,10 +22,10 @@ pub(crate) struct Keys {
 pub(crate) struct TenantHistory {
     name: &'static str,
     written: u64,
-    keys: Keys,
+    keys: ExpectedKeys,
     /// The IDs of the logs that have responded since the last deletion. `deleted_logs` has the earlier ones.
-    present: BTreeSet<u64>,
-    buried: BTreeSet<u64>,
+    current_logs: BTreeSet<u64>,
+    deleted_logs: BTreeSet<u64>,
 }
 
 impl TenantHistory {
@@ -33,13 +33,13 @@ impl TenantHistory {
         TenantHistory {
             name,
             written: 0,
-            keys: Keys::default(),
-            present: BTreeSet::new(),
-            buried: BTreeSet::new(),
+            keys: ExpectedKeys::default(),
+            current_logs: BTreeSet::new(),
+            deleted_logs: BTreeSet::new(),
         }
     }
 
-    pub(crate) fn keys(&self) -> Keys {
+    pub(crate) fn keys(&self) -> ExpectedKeys {
         self.keys.clone()
     }
 
@@ -62,25 +62,25 @@ impl TenantHistory {
             return Ok(false);
         }
         if let Some(key) = self.keys.certain.difference(&found).next() {
-            return Err(Violation::new(KEPT, format!("{key} is missing")));
+            return Err(Violation::new(TENANT_DURABILITY, format!("{key} is missing")));
         }
         if let Some(key) = found.difference(&self.keys.possible).next() {
-            return Err(Violation::new(OWN, format!("{} has {key}", self.name)));
+            return Err(Violation::new(TENANT_ISOLATION, format!("{} has {key}", self.name)));
         }
         self.keys.certain = found;
         Ok(true)
     }
 
     /// Marks the current logs as deleted, and expects the contents of the backup from now on.
-    pub(crate) fn bury(&mut self, backup: Keys) {
-        self.buried.append(&mut self.present);
+    pub(crate) fn restore_from(&mut self, backup: ExpectedKeys) {
+        self.deleted_logs.append(&mut self.current_logs);
         self.keys = backup;
     }
 
     fn counts(&mut self, log: u64) -> bool {
-        let counts = !self.buried.contains(&log);
+        let counts = !self.deleted_logs.contains(&log);
         if counts {
-            self.present.insert(log);
+            self.current_logs.insert(log);
         }
         counts
     }
@@ -98,17 +98,17 @@ mod tests {
         let (_unknown, backup) = (history.next_key(), history.keys());
         let late = history.next_key();
         assert!(history.acknowledged(1, late));
-        history.bury(backup);
+        history.restore_from(backup);
         let mut read = |log, keys: &[&str]| {
             let judged = history.read(log, keys.iter().map(|key| (*key).to_owned()).collect());
             judged.map_err(|violation| violation.property)
         };
         assert_eq!(read(1, &["t/1", "t/3"]), Ok(false), "the deleted log");
-        assert_eq!(read(2, &[]), Err(KEPT));
-        assert_eq!(read(2, &["t/1", "t/3"]), Err(OWN));
-        assert_eq!(read(2, &["t/1", "other/1"]), Err(OWN));
+        assert_eq!(read(2, &[]), Err(TENANT_DURABILITY));
+        assert_eq!(read(2, &["t/1", "t/3"]), Err(TENANT_ISOLATION));
+        assert_eq!(read(2, &["t/1", "other/1"]), Err(TENANT_ISOLATION));
         assert_eq!(read(2, &["t/1"]), Ok(true));
         assert_eq!(read(2, &["t/1", "t/2"]), Ok(true));
-        assert_eq!(read(2, &["t/1"]), Err(KEPT), "it was read");
+        assert_eq!(read(2, &["t/1"]), Err(TENANT_DURABILITY), "it was read");
     }
 }

@@ -7,35 +7,35 @@ use simulator::random::Random;
 use tokio::task::JoinSet;
 
 use crate::cluster::Cluster;
-use crate::node_process::State;
+use crate::node_process::NodeState;
 use crate::sabotage::Sabotage;
-use crate::watch_history::{LEASED, WatchHistory};
-use crate::wire::{Heard, Interest, Link, Stream};
+use crate::watch_history::{LEASED_PREFIX, WatchHistory};
+use crate::wire::{WatchUpdate, WatchSpec, Connection, WatchStream};
 
 /// The idle time after which a watcher requests a progress notification. After the same time again it tries another
 /// node.
-const SILENCE: Duration = Duration::from_millis(700);
-const PAUSE: Duration = Duration::from_millis(20);
+const IDLE_TIMEOUT: Duration = Duration::from_millis(700);
+const RETRY_DELAY: Duration = Duration::from_millis(20);
 
-const INTERESTS: [Interest; 5] = [
+const WATCH_SPECS: [WatchSpec; 5] = [
     all(false),
     all(true),
-    Interest {
+    WatchSpec {
         prefix: "r/",
         ..all(true)
     },
-    Interest {
+    WatchSpec {
         prefix: "l/",
         ..all(false)
     },
-    Interest {
-        prefix: LEASED,
+    WatchSpec {
+        prefix: LEASED_PREFIX,
         ..all(false)
     },
 ];
 
-const fn all(previous: bool) -> Interest {
-    Interest { prefix: "", previous }
+const fn all(previous: bool) -> WatchSpec {
+    WatchSpec { prefix: "", previous }
 }
 
 /// Starts the watchers. Each exits when it has all events.
@@ -46,9 +46,9 @@ pub(crate) fn start(
     sabotage: Option<Sabotage>,
 ) -> JoinSet<()> {
     let mut watchers = JoinSet::new();
-    for interest in INTERESTS {
+    for interest in WATCH_SPECS {
         let watcher = Watcher {
-            number: watches.joins(interest),
+            number: watches.add_watcher(interest),
             interest,
             watches: watches.clone(),
             sabotage,
@@ -61,39 +61,39 @@ pub(crate) fn start(
 
 struct Watcher {
     number: usize,
-    interest: Interest,
+    interest: WatchSpec,
     watches: Arc<WatchHistory>,
     sabotage: Option<Sabotage>,
 }
 
 impl Watcher {
     async fn run(self, cluster: Arc<Cluster>, mut random: Random) {
-        while let Some(next) = self.watches.next(self.number) {
-            let node = *random.pick(&cluster.nodes_in(&State::MEMBERS));
+        while let Some(next) = self.watches.next_revision(self.number) {
+            let node = *random.pick(&cluster.nodes_in(&NodeState::MEMBERS));
             let port = cluster.port(node);
-            let start = self.sabotage.map_or(next, |sabotage| sabotage.begins_at(next));
-            if let Some(link) = Link::open(node.0, port).await
-                && let Some(stream) = Stream::open(&link, self.interest, start).await
+            let start = self.sabotage.map_or(next, |sabotage| sabotage.watch_start(next));
+            if let Some(link) = Connection::open(node.0, port).await
+                && let Some(stream) = WatchStream::open(&link, self.interest, start).await
             {
                 self.watches.count("watches begun");
                 self.listen(stream, &mut random).await;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     /// Receives events until the stream ends, the node stops responding, or the watcher randomly switches nodes.
-    async fn listen(&self, mut stream: Stream, random: &mut Random) {
+    async fn listen(&self, mut stream: WatchStream, random: &mut Random) {
         let mut asked = false;
-        while self.watches.next(self.number).is_some() {
-            match tokio::time::timeout(SILENCE, stream.next()).await {
+        while self.watches.next_revision(self.number).is_some() {
+            match tokio::time::timeout(IDLE_TIMEOUT, stream.next()).await {
                 Ok(Some(mut heard)) => {
-                    if let (Some(sabotage), Heard::Events(events)) = (self.sabotage, &mut heard) {
-                        sabotage.spoil(events);
+                    if let (Some(sabotage), WatchUpdate::Events(events)) = (self.sabotage, &mut heard) {
+                        sabotage.corrupt_events(events);
                     }
-                    self.watches.hears(self.number, stream.node, &heard);
-                    let leaves = if matches!(heard, Heard::Events(_)) { 5 } else { 300 };
-                    if matches!(heard, Heard::Compacted(_)) || random.chance(leaves) {
+                    self.watches.on_response(self.number, stream.node, &heard);
+                    let leaves = if matches!(heard, WatchUpdate::Events(_)) { 5 } else { 300 };
+                    if matches!(heard, WatchUpdate::Compacted(_)) || random.chance(leaves) {
                         return;
                     }
                     asked = false;
@@ -101,7 +101,7 @@ impl Watcher {
                 Ok(None) => return,
                 Err(_) if asked => return,
                 Err(_) => {
-                    stream.ask_progress();
+                    stream.request_progress();
                     asked = true;
                 }
             }

@@ -6,10 +6,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// The timeout for every wait in these tests.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Lets only one cluster run at a time, because concurrent ones would slow each other down.
-fn alone() -> MutexGuard<'static, ()> {
+fn serialize_tests() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -29,8 +29,8 @@ fn run(arguments: &[&str]) -> (Output, serde_json::Value) {
 }
 
 #[test]
-fn a_minute_of_everything_contradicts_nothing() {
-    let _alone = alone();
+fn a_minute_of_faults_violates_nothing() {
+    let _alone = serialize_tests();
     let (output, report) = run(&["--minutes", "1", "--seed", "1"]);
     assert!(output.status.success(), "{report:#}");
     let count = |report: &serde_json::Value| {
@@ -58,8 +58,8 @@ fn a_minute_of_everything_contradicts_nothing() {
 }
 
 #[test]
-fn harm_done_on_purpose_is_found_and_told() {
-    let _alone = alone();
+fn every_sabotage_is_detected_and_reported() {
+    let _alone = serialize_tests();
     for (kind, properties) in [
         ("lost-write", &["linearizable", "revisions agree with one order"][..]),
         (
@@ -112,18 +112,18 @@ fn harm_done_on_purpose_is_found_and_told() {
         assert!(properties.contains(&first), "{kind}: {report:#}");
         let history = report["failed"]["history"].as_str().expect("a path");
         assert!(Path::new(history).is_file(), "{kind}: {history}");
-        let folder = Path::new(history).parent().expect("a folder");
+        let directory = Path::new(history).parent().expect("a folder");
         println!("{kind}: {}", found[0]["text"]);
-        std::fs::remove_dir_all(folder).expect("a failed round's directory is kept");
+        std::fs::remove_dir_all(directory).expect("a failed round's directory is kept");
     }
 }
 
 #[test]
 fn nothing_is_left_running_however_it_ends() {
-    let _alone = alone();
+    let _alone = serialize_tests();
     for signal in ["INT", "KILL"] {
-        let folder = tempfile::tempdir().expect("a folder");
-        let dir = folder.path().join("run").display().to_string();
+        let directory = tempfile::tempdir().expect("a folder");
+        let dir = directory.path().join("run").display().to_string();
         let mut process = chaos(&["--minutes", "5", "--dir", &dir])
             .spawn()
             .expect("the binary runs");
@@ -132,7 +132,7 @@ fn nothing_is_left_running_however_it_ends() {
             .args(["-s", signal, &process.id().to_string()])
             .status();
         assert!(sent.expect("kill is there").success());
-        let code = ended(&mut process);
+        let code = wait_for_exit(&mut process);
         if signal == "INT" {
             assert_eq!(code, Some(130));
             assert_eq!(nodes(&dir), Vec::<String>::new());
@@ -141,7 +141,7 @@ fn nothing_is_left_running_however_it_ends() {
     }
 }
 
-fn ended(process: &mut Child) -> Option<i32> {
+fn wait_for_exit(process: &mut Child) -> Option<i32> {
     let mut code = None;
     wait_for("the end of the command", || {
         let status = process.try_wait().expect("a child");
@@ -154,18 +154,18 @@ fn ended(process: &mut Child) -> Option<i32> {
 fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
 /// Returns the command lines of all running `synod start` processes in this directory.
-fn nodes(folder: &str) -> Vec<String> {
+fn nodes(directory: &str) -> Vec<String> {
     let processes = std::fs::read_dir("/proc").expect("Linux").flatten();
     let lines = processes.filter_map(|process| {
         let line = std::fs::read(process.path().join("cmdline")).ok()?;
         let line = String::from_utf8_lossy(&line).replace('\0', " ");
-        (line.contains("start --exit-with-stdin") && line.contains(folder)).then_some(line)
+        (line.contains("start --exit-with-stdin") && line.contains(directory)).then_some(line)
     });
     lines.collect()
 }

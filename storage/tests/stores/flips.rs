@@ -6,7 +6,7 @@
 //!
 //! Without an argument a sample of the bytes is flipped. `./dev flips` flips a bit in every byte, `./dev flips 16` in every
 //! sixteenth; both flip every bit of the small files on which the others depend. RocksDB's text logs (`LOG`) and its empty
-//! `LOCK` are excluded, because no code reads them. If opening takes minutes after a flip, the test reports it meanwhile.
+//! `LOCK_KEY` are excluded, because no code reads them. If opening takes minutes after a flip, the test reports it meanwhile.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

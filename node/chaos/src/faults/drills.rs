@@ -12,15 +12,15 @@ use simulator::random::Random;
 use status::NodeStatus;
 use tokio::time::sleep;
 
-use super::Scene;
+use super::FaultContext;
 use crate::cluster::leader;
 use crate::key_history::Violation;
-use crate::node_process::State;
+use crate::node_process::NodeState;
 use crate::sabotage::Sabotage;
-use crate::wire::{Ask, Link, Outcome};
+use crate::wire::{KvRequest, Connection, Outcome};
 
-const KEEPS_COMMITTING: &str = "no automatic action stops a cluster that commits";
-const RECOVERS: &str = "a node recovers by itself";
+const NO_AUTOMATIC_OUTAGE: &str = "no automatic action stops a cluster that commits";
+const AUTOMATIC_RECOVERY: &str = "a node recovers by itself";
 
 /// A cluster that commits nothing for this long has stopped.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -34,10 +34,10 @@ const SETTLING_TIME: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The number of identities that self-join gives a node within a day.
-const IDENTITIES_A_DAY: u64 = 3;
+const MAX_IDENTITIES_PER_DAY: u64 = 3;
 
 /// A bandwidth at which heartbeats get through, but a snapshot takes a long time.
-const THROTTLED: Bandwidth = Bandwidth {
+const THROTTLED_BANDWIDTH: Bandwidth = Bandwidth {
     bytes_per_second: 24_000,
     queue: 6_000,
 };
@@ -69,21 +69,21 @@ impl JoinStep {
 }
 
 /// The reason why the drills end early.
-enum Abort {
+enum DrillError {
     Violated(Violation),
     /// The test itself cannot continue.
     Failed(anyhow::Error),
 }
 
-impl From<anyhow::Error> for Abort {
-    fn from(error: anyhow::Error) -> Abort {
-        Abort::Failed(error)
+impl From<anyhow::Error> for DrillError {
+    fn from(error: anyhow::Error) -> DrillError {
+        DrillError::Failed(error)
     }
 }
 
 /// Runs the drills on a cluster whose initial members are all up.
 pub(crate) struct Drills {
-    pub(crate) context: Scene,
+    pub(crate) context: FaultContext,
     pub(crate) random: Random,
     pub(crate) sabotage: Option<Sabotage>,
 }
@@ -91,7 +91,7 @@ pub(crate) struct Drills {
 impl Drills {
     /// Runs the drills. Violations go into the history; an error is a failure of the test itself.
     pub(crate) async fn run(mut self) -> anyhow::Result<()> {
-        let mut nodes = self.context.cluster.nodes_in(&[State::Up]);
+        let mut nodes = self.context.cluster.nodes_in(&[NodeState::Up]);
         self.random.shuffle(&mut nodes);
         let drills = async {
             if self.sabotage.is_none() {
@@ -99,20 +99,20 @@ impl Drills {
             }
             // Use another node, because each node gets only three identities per day.
             nodes.reverse();
-            self.leave_during_snapshot(&nodes).await
+            self.maintenance_during_snapshot(&nodes).await
         };
         match drills.await {
             Ok(()) => {}
-            Err(Abort::Violated(violation)) => self.context.history.accuse(violation),
-            Err(Abort::Failed(error)) => return Err(error),
+            Err(DrillError::Violated(violation)) => self.context.history.report_violation(violation),
+            Err(DrillError::Failed(error)) => return Err(error),
         }
         Ok(())
     }
 
     /// Wipes the disk of `nodes[0]`, and kills its self-join at each step.
-    async fn self_join(&mut self, nodes: &[NodeId]) -> Result<(), Abort> {
+    async fn self_join(&mut self, nodes: &[NodeId]) -> Result<(), DrillError> {
         let cluster = self.context.cluster.clone();
-        let (applicant, dead) = (nodes[0], nodes[1]);
+        let (joiner, dead) = (nodes[0], nodes[1]);
         self.await_votes().await?;
 
         let first_epoch = self.epoch().await;
@@ -125,32 +125,32 @@ impl Drills {
             self.move_leader(nodes[3]).await;
         }
         {
-            let mut process = cluster.process(applicant);
+            let mut process = cluster.process(joiner);
             process.kill();
             process.wipe();
         }
         let mut is_admitted = false;
         // A keyspace may have lost its leader with the two nodes.
         if spares_two && self.commits().await {
-            is_admitted = self.kill_applicant_at(applicant, JoinStep::Admitted).await?;
+            is_admitted = self.kill_joiner_at(joiner, JoinStep::Admitted).await?;
         }
         cluster.restart(dead, None)?;
         self.check_commits("the return of a node").await?;
 
         for step in [JoinStep::Asking, JoinStep::Admitted, JoinStep::CreatingDirectory] {
             // Each step may use up an identity, and the final, successful start needs the last one of the day.
-            let has_spare_identity = self.epoch().await + 1 < first_epoch + IDENTITIES_A_DAY;
+            let has_spare_identity = self.epoch().await + 1 < first_epoch + MAX_IDENTITIES_PER_DAY;
             if has_spare_identity && (step != JoinStep::Admitted || !is_admitted) {
-                self.kill_applicant_at(applicant, step).await?;
+                self.kill_joiner_at(joiner, step).await?;
             }
         }
-        self.kill_applicant_at(applicant, JoinStep::Serving).await?;
-        cluster.restart(applicant, None)?;
+        self.kill_joiner_at(joiner, JoinStep::Serving).await?;
+        cluster.restart(joiner, None)?;
         self.await_votes().await
     }
 
     /// Starts a node that has lost its disk, and kills it at this step. Returns whether it reached the step.
-    async fn kill_applicant_at(&mut self, node: NodeId, step: JoinStep) -> Result<bool, Abort> {
+    async fn kill_joiner_at(&mut self, node: NodeId, step: JoinStep) -> Result<bool, DrillError> {
         let cluster = self.context.cluster.clone();
         let incarnation = async || {
             let statuses = cluster.statuses().await;
@@ -163,7 +163,7 @@ impl Drills {
             let mut process = cluster.process(node);
             process.start(cluster.spawner(), &cluster.synod, false, None)?;
             // The node does not listen on its ports yet.
-            process.state = State::Taken;
+            process.state = NodeState::Reserved;
         }
         let timeout = if step == JoinStep::Serving {
             RECOVERY_TIMEOUT
@@ -189,13 +189,13 @@ impl Drills {
         } else {
             "self-join killed while it waits"
         };
-        self.context.strike(kind, &format!("node {node}"));
+        self.context.record_fault(kind, &format!("node {node}"));
         self.check_commits(kind).await?;
         Ok(is_reached)
     }
 
     /// Wipes the disk of `nodes[0]`, and requests maintenance permits for the others while it fetches a snapshot.
-    async fn leave_during_snapshot(&mut self, nodes: &[NodeId]) -> Result<(), Abort> {
+    async fn maintenance_during_snapshot(&mut self, nodes: &[NodeId]) -> Result<(), DrillError> {
         let ballast: Vec<u8> = (0..BALLAST_BYTES / 8)
             .flat_map(|_| self.random.next_u64().to_le_bytes())
             .collect();
@@ -217,16 +217,16 @@ impl Drills {
             process.kill();
             process.wipe();
         }
-        self.throttle(behind, Some(THROTTLED));
+        self.throttle(behind, Some(THROTTLED_BANDWIDTH));
         cluster.restart(behind, None)?;
         // `catching_up` is set only after the first piece has arrived, and this snapshot may have no other. So wait until
         // the node knows of chosen slots and has applied none: all its peers have trimmed them.
         let is_fetching = |status: &NodeStatus| status.node == behind.0 && status.applied == 0 && status.lag() > 0;
         if !self.await_statuses(|statuses| statuses.iter().any(is_fetching)).await {
             let text = format!("node {behind} fetches no snapshot within {RECOVERY_TIMEOUT:?}");
-            return Err(Abort::Violated(Violation::new(RECOVERS, text)));
+            return Err(DrillError::Violated(Violation::new(AUTOMATIC_RECOVERY, text)));
         }
-        self.context.strike("a throttled snapshot", &format!("node {behind}"));
+        self.context.record_fault("a throttled snapshot", &format!("node {behind}"));
 
         // Stop every node that gets a permit.
         let mut stopped = Vec::new();
@@ -259,15 +259,15 @@ impl Drills {
     }
 
     /// Writes the ballast key in the clients' keyspace, or deletes it if `value` is `None`. Retries until that is acknowledged.
-    async fn set_ballast(&self, value: Option<&[u8]>) -> Result<(), Abort> {
+    async fn set_ballast(&self, value: Option<&[u8]>) -> Result<(), DrillError> {
         let (cluster, begun) = (&self.context.cluster, Instant::now());
         while begun.elapsed() < RECOVERY_TIMEOUT {
             if let Some(leader) = leader(&cluster.client_statuses().await)
-                && let Some(mut link) = Link::open(leader.node, cluster.port(NodeId(leader.node))).await
+                && let Some(mut link) = Connection::open(leader.node, cluster.port(NodeId(leader.node))).await
             {
                 let is_acknowledged = match value {
                     Some(value) => link.put_bytes(BALLAST_KEY, value).await,
-                    None => matches!(link.ask(&Ask::Delete(BALLAST_KEY.to_owned())).await, Outcome::Done(_)),
+                    None => matches!(link.request(&KvRequest::Delete(BALLAST_KEY.to_owned())).await, Outcome::Done(_)),
                 };
                 if is_acknowledged {
                     return Ok(());
@@ -276,7 +276,7 @@ impl Drills {
             sleep(20 * POLL_INTERVAL).await;
         }
         let text = format!("no write to {BALLAST_KEY} was acknowledged within {RECOVERY_TIMEOUT:?}");
-        Err(Abort::Violated(Violation::new(KEEPS_COMMITTING, text)))
+        Err(DrillError::Violated(Violation::new(NO_AUTOMATIC_OUTAGE, text)))
     }
 
     /// Waits until the statuses of the clients' keyspace meet a condition. Returns false on timeout.
@@ -312,13 +312,13 @@ impl Drills {
         .await;
     }
 
-    async fn check_commits(&self, after: &str) -> Result<(), Abort> {
+    async fn check_commits(&self, after: &str) -> Result<(), DrillError> {
         sleep(SETTLING_TIME).await;
         if self.commits().await {
             return Ok(());
         }
         let text = format!("nothing was committed within {COMMIT_TIMEOUT:?} after: {after}");
-        Err(Abort::Violated(Violation::new(KEEPS_COMMITTING, text)))
+        Err(DrillError::Violated(Violation::new(NO_AUTOMATIC_OUTAGE, text)))
     }
 
     /// Returns whether both the clients' keyspace and `default` commit within the timeout.
@@ -334,7 +334,7 @@ impl Drills {
             first = first.or(now);
             if !has_written_default && let Some(leader) = leader(&cluster.statuses().await) {
                 let port = cluster.process(NodeId(leader.node)).ports.clients;
-                if let Some(mut link) = Link::open(leader.node, port).await {
+                if let Some(mut link) = Connection::open(leader.node, port).await {
                     has_written_default = link.add_key("drill").await.is_some();
                 }
             }
@@ -347,7 +347,7 @@ impl Drills {
     }
 
     /// Waits until all nodes vote in all logs, and none is in maintenance.
-    async fn await_votes(&self) -> Result<(), Abort> {
+    async fn await_votes(&self) -> Result<(), DrillError> {
         let (cluster, begun) = (&self.context.cluster, Instant::now());
         let all_vote = |statuses: &[NodeStatus]| {
             let votes = |status: &NodeStatus| status.votes(status.node) && status.is_current();
@@ -355,7 +355,7 @@ impl Drills {
                 let is_back = |node| leader.votes(node) && !leader.is_in_maintenance(node);
                 !leader.is_changing() && leader.members.iter().all(|member| is_back(member.node))
             });
-            is_whole && statuses.len() as u64 == cluster.plan.founders && statuses.iter().all(votes)
+            is_whole && statuses.len() as u64 == cluster.plan.initial_members && statuses.iter().all(votes)
         };
         loop {
             let statuses = cluster.statuses().await;
@@ -368,7 +368,7 @@ impl Drills {
             }
             if begun.elapsed() > RECOVERY_TIMEOUT {
                 let text = format!("not all nodes vote within {RECOVERY_TIMEOUT:?}");
-                return Err(Abort::Violated(Violation::new(RECOVERS, text)));
+                return Err(DrillError::Violated(Violation::new(AUTOMATIC_RECOVERY, text)));
             }
             sleep(20 * POLL_INTERVAL).await;
         }

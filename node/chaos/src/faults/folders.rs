@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorum::{NodeId, Proposal};
 use simulator::random::Random;
 
-use super::Scene;
+use super::FaultContext;
 use crate::cluster::leader;
-use crate::node_process::State;
+use crate::node_process::NodeState;
 
-impl Scene {
+impl FaultContext {
     /// Returns whether all keyspaces have the members of the cluster's `newest` configuration, and so survive the loss
     /// of one.
     pub(super) async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
@@ -31,18 +31,18 @@ impl Scene {
     }
 
     /// Deletes the directory of one keyspace on a node, or all of `keyspaces/`.
-    pub(super) async fn lose_folders(&self, node: NodeId, random: &mut Random) -> anyhow::Result<()> {
+    pub(super) async fn lose_directories(&self, node: NodeId, random: &mut Random) -> anyhow::Result<()> {
         let list = self.cluster.keyspaces().await;
         let one = (list.len() > 1 && random.chance(500)).then(|| random.pick(&list[1..]));
         let which = one.map_or("all keyspaces", |shown| &shown.name);
-        self.strike("folders lost", &format!("node {node}, {which}"));
+        self.record_fault("folders lost", &format!("node {node}, {which}"));
         self.cluster.process(node).lose_keyspaces(one.map(|shown| shown.number));
         self.cluster.restart(node, None)
     }
 
     /// Returns the keyspaces whose directory a node reports as missing. Returns `None` if the node does not respond, or
     /// may still report more.
-    pub(super) async fn missing_folders(&self, node: NodeId) -> Option<Vec<String>> {
+    pub(super) async fn missing_directories(&self, node: NodeId) -> Option<Vec<String>> {
         let list = self.cluster.keyspaces_at(node).await?;
         let living = list.into_iter().filter(|shown| shown.deleted.is_none());
         let unserved: Vec<(String, String)> = living.filter_map(|shown| Some((shown.name, shown.unserved?))).collect();
@@ -53,16 +53,16 @@ impl Scene {
 
     /// Restarts most nodes without the volume of their keyspaces, and mounts it a few seconds later.
     pub(super) async fn unmount(&self, random: &mut Random) -> anyhow::Result<()> {
-        let mut victims = self.cluster.nodes_in(&[State::Up]);
+        let mut victims = self.cluster.nodes_in(&[NodeState::Up]);
         random.shuffle(&mut victims);
         victims.truncate(victims.len() / 2 + 1);
-        self.strike("volumes not mounted", &format!("{victims:?}"));
+        self.record_fault("volumes not mounted", &format!("{victims:?}"));
         for node in &victims {
             self.cluster.process(*node).unmount();
             self.cluster.restart(*node, None)?;
         }
         let span = random.duration_between(Duration::from_secs(1), Duration::from_secs(4));
-        self.rest(span).await;
+        self.sleep(span).await;
         victims.iter().try_for_each(|node| self.cluster.process(*node).mount())
     }
 }

@@ -5,35 +5,35 @@ use std::time::Duration;
 use quorum::NodeId;
 use simulator::random::Random;
 
-use super::Scene;
+use super::FaultContext;
 use crate::cluster::leader;
-use crate::node_process::State;
+use crate::node_process::NodeState;
 
 /// How long a node may take to stop before it is killed.
-const STOPPING: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Kills, pauses and restarts processes.
-pub(crate) struct Lives {
-    pub(crate) context: Scene,
+pub(crate) struct ProcessFaults {
+    pub(crate) context: FaultContext,
     pub(crate) random: Random,
 }
 
-impl Lives {
+impl ProcessFaults {
     /// Injects faults until the fault phase ends, and then restarts or resumes all processes that are down or paused.
     pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         let millis = Duration::from_millis;
         while !self.context.is_over() {
             let pause = self.random.duration_between(millis(500), millis(5000));
-            self.context.rest(pause).await;
+            self.context.sleep(pause).await;
             if self.context.is_over() {
                 break;
             }
-            self.strike().await?;
+            self.inject().await?;
         }
-        self.bring_back()
+        self.restore_all()
     }
 
-    async fn strike(&mut self) -> anyhow::Result<()> {
+    async fn inject(&mut self) -> anyhow::Result<()> {
         let millis = Duration::from_millis;
         let kind = self.random.below(100);
         let Some(victim) = self.victim(kind.is_multiple_of(2)).await else {
@@ -43,11 +43,11 @@ impl Lives {
             0..35 => {
                 let mut victims = vec![victim];
                 if self.random.chance(150) {
-                    victims = self.context.cluster.nodes_in(&[State::Up]);
+                    victims = self.context.cluster.nodes_in(&[NodeState::Up]);
                 } else if self.random.chance(200) {
                     victims.extend(self.victim(false).await);
                 }
-                self.context.strike(
+                self.context.record_fault(
                     if victims.len() > 2 { "all killed" } else { "kill -9" },
                     &format!("{victims:?}"),
                 );
@@ -55,66 +55,66 @@ impl Lives {
                     self.context.cluster.process(victim).kill_if_up();
                 }
                 let down = self.random.duration_between(millis(0), millis(3000));
-                self.context.rest(down).await;
-                self.bring_back()
+                self.context.sleep(down).await;
+                self.restore_all()
             }
             35..70 => {
-                self.context.strike("SIGSTOP", &format!("node {victim}"));
+                self.context.record_fault("SIGSTOP", &format!("node {victim}"));
                 self.context.cluster.process(victim).pause();
                 let length = self.random.duration_between(millis(50), millis(4000));
-                self.context.rest(length).await;
-                self.bring_back()
+                self.context.sleep(length).await;
+                self.restore_all()
             }
             70..85 => {
-                self.context.strike("SIGTERM", &format!("node {victim}"));
+                self.context.record_fault("SIGTERM", &format!("node {victim}"));
                 self.stop(victim).await;
-                self.bring_back()
+                self.restore_all()
             }
             85..93 => {
                 let rate = self.context.cluster.plan.clock_rate(&mut self.random);
                 self.context
-                    .strike("another clock rate", &format!("node {victim}, {rate} ppm too fast"));
+                    .record_fault("another clock rate", &format!("node {victim}, {rate} ppm too fast"));
                 let mut process = self.context.cluster.process(victim);
                 process.clock_rate = rate;
                 process.kill_if_up();
                 drop(process);
-                self.bring_back()
+                self.restore_all()
             }
             _ => {
                 let delay = self.random.duration_between(millis(5), millis(120));
                 self.context
-                    .strike("slow disk", &format!("node {victim}, {delay:?} more for each sync"));
+                    .record_fault("slow disk", &format!("node {victim}, {delay:?} more for each sync"));
                 self.context.cluster.process(victim).kill_if_up();
                 self.context.cluster.restart(victim, Some(delay))?;
                 let length = self.random.duration_between(millis(500), millis(5000));
-                self.context.rest(length).await;
+                self.context.sleep(length).await;
                 self.context.cluster.process(victim).kill_if_up();
-                self.bring_back()
+                self.restore_all()
             }
         }
     }
 
     /// Stops a node with SIGTERM, and kills it if it does not exit in time.
     async fn stop(&self, node: NodeId) {
-        if !self.context.cluster.process(node).ask_to_stop() {
+        if !self.context.cluster.process(node).terminate() {
             return;
         }
         let begun = tokio::time::Instant::now();
-        while !self.context.cluster.process(node).has_stopped() && begun.elapsed() < STOPPING {
+        while !self.context.cluster.process(node).has_stopped() && begun.elapsed() < SHUTDOWN_TIMEOUT {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let mut process = self.context.cluster.process(node);
-        if process.state == State::Stopping {
+        if process.state == NodeState::Stopping {
             process.kill();
         }
     }
 
     /// Resumes the paused processes, and restarts the killed ones.
-    fn bring_back(&self) -> anyhow::Result<()> {
-        for node in self.context.cluster.nodes_in(&[State::Paused]) {
+    fn restore_all(&self) -> anyhow::Result<()> {
+        for node in self.context.cluster.nodes_in(&[NodeState::Paused]) {
             self.context.cluster.process(node).resume();
         }
-        for node in self.context.cluster.nodes_in(&[State::Down]) {
+        for node in self.context.cluster.nodes_in(&[NodeState::Down]) {
             self.context.cluster.restart(node, None)?;
         }
         Ok(())
@@ -123,9 +123,9 @@ impl Lives {
     /// Returns the leader if `leads` is set and there is one, and otherwise a random node. The node is always up.
     async fn victim(&mut self, leads: bool) -> Option<NodeId> {
         if leads && let Some(leader) = leader(&self.context.cluster.client_statuses().await) {
-            return Some(NodeId(leader.node)).filter(|node| self.context.cluster.process(*node).state == State::Up);
+            return Some(NodeId(leader.node)).filter(|node| self.context.cluster.process(*node).state == NodeState::Up);
         }
-        let up = self.context.cluster.nodes_in(&[State::Up]);
+        let up = self.context.cluster.nodes_in(&[NodeState::Up]);
         (!up.is_empty()).then(|| *self.random.pick(&up))
     }
 }

@@ -22,31 +22,31 @@ use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 
-use super::Scene;
+use super::FaultContext;
 use crate::key_history::Violation;
-use crate::node_process::{Ports, State, free_ports};
-use crate::plan::MIGRATED;
-use crate::process::Starter;
+use crate::node_process::{NodePorts, NodeState, free_ports};
+use crate::plan::MIGRATED_KEYSPACE;
+use crate::process::ProcessSpawner;
 use crate::sabotage::Sabotage;
-use crate::wire::PATIENCE;
+use crate::wire::REQUEST_TIMEOUT;
 
 const NO_LOST_WRITE: &str = "a migration loses no acknowledged write";
-const AUTHENTICATED: &str = "a migration keeps authentication enabled";
+const AUTHENTICATION_KEPT: &str = "a migration keeps authentication enabled";
 
 const USER: &str = "root";
 const PASSWORD: &str = "secret";
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 /// The delay between two writes, and before a command is retried.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The migration test, with its client and its administrator.
 pub(crate) struct Migration {
-    context: Scene,
+    context: FaultContext,
     sabotage: Option<Sabotage>,
     /// The ports of etcd: `clients` for clients, and `http` for peers.
-    ports: Ports,
-    spawner: Starter,
+    ports: NodePorts,
+    spawner: ProcessSpawner,
     /// The acknowledged writes, each with its revision.
     acknowledged: Mutex<BTreeMap<String, i64>>,
 }
@@ -64,7 +64,7 @@ impl Drop for EtcdProcess {
 
 /// Which of the two stores a request goes to.
 #[derive(Copy, Clone, Debug)]
-enum Store {
+enum TargetStore {
     Etcd,
     Keyspace,
 }
@@ -78,7 +78,7 @@ fn find_binary(name: &str) -> Option<PathBuf> {
 
 impl Migration {
     /// Runs complete cycles until the fault phase ends, and at least one. Does nothing if etcd is not installed.
-    pub(crate) async fn run(context: Scene, mut random: Random, sabotage: Option<Sabotage>) -> anyhow::Result<()> {
+    pub(crate) async fn run(context: FaultContext, mut random: Random, sabotage: Option<Sabotage>) -> anyhow::Result<()> {
         if find_binary("etcd").and(find_binary("etcdctl")).is_none() {
             eprintln!("etcd or etcdctl is not installed, so this round has no migration");
             return Ok(());
@@ -87,7 +87,7 @@ impl Migration {
         let mut last_port = nodes.last().map_or(0, |node| context.cluster.process(node).ports.http);
         let migration = Migration {
             ports: free_ports(&mut last_port)?,
-            spawner: Starter::new().context("cannot start the spawner thread")?,
+            spawner: ProcessSpawner::new().context("cannot start the spawner thread")?,
             acknowledged: Mutex::default(),
             context,
             sabotage,
@@ -110,53 +110,53 @@ impl Migration {
     async fn administer(&self, mut etcd: EtcdProcess, mut random: Random) -> anyhow::Result<()> {
         for cycle in 1.. {
             self.migrate_in(&mut random).await;
-            self.check(Store::Keyspace, &mut random).await;
+            self.check(TargetStore::Keyspace, &mut random).await;
             // The fenced etcd stays up for a while, and the client keeps trying it.
             sleep(random.duration_between(Duration::from_secs(1), Duration::from_secs(5))).await;
             drop(etcd);
-            self.migrate_back(cycle, &mut random).await?;
+            self.roll_back(cycle, &mut random).await?;
             etcd = self.start_etcd(cycle)?;
-            self.check(Store::Etcd, &mut random).await;
-            self.repeat("a migrated keyspace deleted", &format!("keyspace delete {MIGRATED}"))
+            self.check(TargetStore::Etcd, &mut random).await;
+            self.retry_command("a migrated keyspace deleted", &format!("keyspace delete {MIGRATED_KEYSPACE}"))
                 .await;
-            self.repeat("a migrated keyspace purged", &format!("keyspace purge {MIGRATED}"))
+            self.retry_command("a migrated keyspace purged", &format!("keyspace purge {MIGRATED_KEYSPACE}"))
                 .await;
-            if self.context.is_over() || self.is_spoilt() {
+            if self.context.is_over() || self.has_violation() {
                 break;
             }
         }
         Ok(())
     }
 
-    fn take_over(&self, flags: &str) -> String {
+    fn migrate_command(&self, flags: &str) -> String {
         let port = self.ports.clients;
-        format!("take-over 127.0.0.1:{port} --user {USER}:{PASSWORD} --keyspace {MIGRATED} {flags}")
+        format!("take-over 127.0.0.1:{port} --user {USER}:{PASSWORD} --keyspace {MIGRATED_KEYSPACE} {flags}")
     }
 
     async fn migrate_in(&self, random: &mut Random) {
         // Pass no `--home`, because any region may lose its last node that can lead.
-        let switch = self.take_over("--system majority --accept-risk one-zone --switch --yes");
+        let switch = self.migrate_command("--system majority --accept-risk one-zone --switch --yes");
         if random.chance(500) {
             let life = random.duration_between(Duration::from_millis(300), Duration::from_secs(3));
             self.context
                 .command("a switch with little time", &words(&switch), life)
                 .await;
         }
-        self.repeat("an etcd migrated in", &switch).await;
+        self.retry_command("an etcd migrated in", &switch).await;
     }
 
     /// Rolls the migration back, and creates the data directory for this cycle's etcd from a backup.
-    async fn migrate_back(&self, cycle: u64, random: &mut Random) -> anyhow::Result<()> {
+    async fn roll_back(&self, cycle: u64, random: &mut Random) -> anyhow::Result<()> {
         let file = format!("back-{cycle}.db");
         let is_early = self.sabotage == Some(Sabotage::EarlyBackup);
         if is_early {
             self.save(&file, random).await;
             let known = self.acknowledged().len();
-            while self.acknowledged().len() < known + 2 && !self.is_spoilt() {
-                sleep(PAUSE).await;
+            while self.acknowledged().len() < known + 2 && !self.has_violation() {
+                sleep(RETRY_DELAY).await;
             }
         }
-        self.repeat("a keyspace handed back", &self.take_over("--back")).await;
+        self.retry_command("a keyspace handed back", &self.migrate_command("--back")).await;
         if !is_early {
             self.save(&file, random).await;
         }
@@ -164,31 +164,31 @@ impl Migration {
         let tool = find_binary("etcdutl").map_or("etcdctl", |_| "etcdutl");
         let restore = format!("snapshot restore {file} {}", self.member_flags(cycle));
         match self.run_tool(tool, &restore).await {
-            Err(reason) if !self.is_spoilt() => Err(reason),
+            Err(reason) if !self.has_violation() => Err(reason),
             _ => Ok(()),
         }
     }
 
     /// Saves a backup from whichever node provides one first, as a client of the keyspace's address would.
     async fn save(&self, file: &str, random: &mut Random) {
-        while !self.is_spoilt() {
-            if let Some(port) = self.port(Store::Keyspace, random) {
+        while !self.has_violation() {
+            if let Some(port) = self.port(TargetStore::Keyspace, random) {
                 let save = format!(
                     "--endpoints 127.0.0.1:{port} --user {USER}:{PASSWORD} --command-timeout 10s snapshot save {file}"
                 );
                 let saved = self.run_tool("etcdctl", &save).await;
-                self.context.score.change("a backup for etcd saved", saved.is_ok());
+                self.context.counters.count_change("a backup for etcd saved", saved.is_ok());
                 if saved.is_ok() {
                     return;
                 }
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
-    async fn repeat(&self, kind: &'static str, line: &str) {
-        while !self.is_spoilt() && !self.context.command(kind, &words(line), COMMAND_TIMEOUT).await {
-            sleep(PAUSE).await;
+    async fn retry_command(&self, kind: &'static str, line: &str) {
+        while !self.has_violation() && !self.context.command(kind, &words(line), COMMAND_TIMEOUT).await {
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -203,7 +203,7 @@ impl Migration {
     /// Runs one of etcd's tools in the round's directory.
     async fn run_tool(&self, binary: &str, line: &str) -> anyhow::Result<String> {
         let mut command = tokio::process::Command::new(binary);
-        command.args(words(line)).current_dir(&self.context.cluster.folder);
+        command.args(words(line)).current_dir(&self.context.cluster.directory);
         let output = timeout(
             COMMAND_TIMEOUT,
             command.stdin(Stdio::null()).kill_on_drop(true).output(),
@@ -225,7 +225,7 @@ impl Migration {
 
     fn start_etcd(&self, cycle: u64) -> anyhow::Result<EtcdProcess> {
         let failed = "cannot start etcd";
-        let (directory, Ports { clients, http, .. }) = (&self.context.cluster.folder, self.ports);
+        let (directory, NodePorts { clients, http, .. }) = (&self.context.cluster.directory, self.ports);
         let line = format!(
             "{} --listen-peer-urls http://127.0.0.1:{http} --listen-client-urls http://127.0.0.1:{clients} \
              --advertise-client-urls http://127.0.0.1:{clients} --bcrypt-cost 4",
@@ -239,18 +239,18 @@ impl Migration {
     }
 
     /// Returns the port of etcd, or of the keyspace at a random node that is up.
-    fn port(&self, store: Store, random: &mut Random) -> Option<u16> {
-        let up: Vec<NodeId> = self.context.cluster.nodes_in(&[State::Up]);
+    fn port(&self, store: TargetStore, random: &mut Random) -> Option<u16> {
+        let up: Vec<NodeId> = self.context.cluster.nodes_in(&[NodeState::Up]);
         match store {
-            Store::Etcd => Some(self.ports.clients),
-            Store::Keyspace if up.is_empty() => None,
-            Store::Keyspace => Some(self.context.cluster.process(*random.pick(&up)).ports.migrated),
+            TargetStore::Etcd => Some(self.ports.clients),
+            TargetStore::Keyspace if up.is_empty() => None,
+            TargetStore::Keyspace => Some(self.context.cluster.process(*random.pick(&up)).ports.migrated),
         }
     }
 
     /// Writes to both stores in turn, regardless of which one should be serving. Never returns.
     async fn write(&self, mut random: Random) {
-        for (number, store) in (0_u64..).zip([Store::Etcd, Store::Keyspace].into_iter().cycle()) {
+        for (number, store) in (0_u64..).zip([TargetStore::Etcd, TargetStore::Keyspace].into_iter().cycle()) {
             let (key, port) = (format!("key/{number}"), self.port(store, &mut random));
             let written = async {
                 let put = PutRequest {
@@ -258,18 +258,18 @@ impl Migration {
                     ..PutRequest::default()
                 };
                 let (mut client, token) = log_in(port?).await?;
-                Some(client.put(with(token, put)).await.ok()?.into_inner().header?.revision)
+                Some(client.put(with_token(token, put)).await.ok()?.into_inner().header?.revision)
             };
-            if let Ok(Some(revision)) = timeout(PATIENCE, written).await {
+            if let Ok(Some(revision)) = timeout(REQUEST_TIMEOUT, written).await {
                 self.acknowledged().insert(key, revision);
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     /// Reads all keys from a store, retrying until it responds, and checks the result.
-    async fn check(&self, store: Store, random: &mut Random) {
-        while !self.is_spoilt() {
+    async fn check(&self, store: TargetStore, random: &mut Random) {
+        while !self.has_violation() {
             let (expected, port) = (self.acknowledged().clone(), self.port(store, random));
             let all = || RangeRequest {
                 key: "\0".into(),
@@ -278,28 +278,28 @@ impl Migration {
             };
             let read = async {
                 let (mut client, token) = log_in(port?).await?;
-                let keys = client.range(with(token, all())).await.ok()?.into_inner().kvs;
+                let keys = client.range(with_token(token, all())).await.ok()?.into_inner().kvs;
                 Some((keys, client.range(all()).await.is_ok()))
             };
-            if let Ok(Some((keys, is_public))) = timeout(PATIENCE, read).await {
+            if let Ok(Some((keys, is_public))) = timeout(REQUEST_TIMEOUT, read).await {
                 let found: BTreeMap<&[u8], i64> = keys.iter().map(|kv| (&kv.key[..], kv.mod_revision)).collect();
                 let lost = expected
                     .iter()
                     .find(|(key, revision)| found.get(key.as_bytes()) != Some(revision));
                 if let Some((key, revision)) = lost {
                     let text = format!("{store:?} lacks {key}, which was acknowledged at revision {revision}");
-                    self.context.history.accuse(Violation::new(NO_LOST_WRITE, text));
+                    self.context.history.report_violation(Violation::new(NO_LOST_WRITE, text));
                 }
                 if is_public {
                     let text = format!("{store:?} shows its keys to a client without a password");
-                    self.context.history.accuse(Violation::new(AUTHENTICATED, text));
+                    self.context.history.report_violation(Violation::new(AUTHENTICATION_KEPT, text));
                 }
                 self.context
                     .history
                     .note(&format!("{store:?} was checked for {} writes", expected.len()));
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -307,8 +307,8 @@ impl Migration {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn is_spoilt(&self) -> bool {
-        self.context.history.is_spoilt()
+    fn has_violation(&self) -> bool {
+        self.context.history.has_violation()
     }
 }
 
@@ -332,7 +332,7 @@ async fn log_in(port: u16) -> Option<(KvClient<Channel>, Option<AsciiMetadataVal
     Some((KvClient::new(channel), token))
 }
 
-fn with<M>(token: Option<AsciiMetadataValue>, message: M) -> Request<M> {
+fn with_token<M>(token: Option<AsciiMetadataValue>, message: M) -> Request<M> {
     let mut request = Request::new(message);
     if let Some(token) = token {
         request.metadata_mut().insert("token", token);

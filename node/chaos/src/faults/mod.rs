@@ -21,43 +21,43 @@ use crate::cluster::Cluster;
 use crate::key_history::KeyHistory;
 
 pub(crate) use drills::Drills;
-pub(crate) use lives::Lives;
+pub(crate) use lives::ProcessFaults;
 pub(crate) use migration::Migration;
-pub(crate) use network::Network;
-pub(crate) use operator::Operator;
+pub(crate) use network::NetworkFaults;
+pub(crate) use operator::Administrator;
 pub(crate) use tenant::Tenant;
 
 /// The state that all fault injection tasks share.
 #[derive(Clone)]
-pub(crate) struct Scene {
+pub(crate) struct FaultContext {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) history: Arc<KeyHistory>,
-    pub(crate) score: Arc<Score>,
+    pub(crate) counters: Arc<FaultCounters>,
     /// Becomes true when the fault phase ends.
     pub(crate) over: watch::Receiver<bool>,
 }
 
 /// The numbers of faults and of administrative changes, by kind.
 #[derive(Default)]
-pub(crate) struct Score {
+pub(crate) struct FaultCounters {
     faults: Mutex<BTreeMap<&'static str, u64>>,
-    changes: Mutex<BTreeMap<&'static str, Tries>>,
+    changes: Mutex<BTreeMap<&'static str, AttemptCounts>>,
 }
 
 /// The numbers of attempts that succeeded, and that failed or had an unknown outcome.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
-pub(crate) struct Tries {
+pub(crate) struct AttemptCounts {
     pub(crate) done: u64,
     pub(crate) failed: u64,
 }
 
-impl Score {
-    pub(crate) fn fault(&self, kind: &'static str) {
+impl FaultCounters {
+    pub(crate) fn count_fault(&self, kind: &'static str) {
         let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
         *faults.entry(kind).or_default() += 1;
     }
 
-    pub(crate) fn change(&self, kind: &'static str, done: bool) {
+    pub(crate) fn count_change(&self, kind: &'static str, done: bool) {
         let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
         let tries = changes.entry(kind).or_default();
         tries.done += u64::from(done);
@@ -68,18 +68,18 @@ impl Score {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    pub(crate) fn changes(&self) -> BTreeMap<&'static str, Tries> {
+    pub(crate) fn changes(&self) -> BTreeMap<&'static str, AttemptCounts> {
         self.changes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-impl Scene {
+impl FaultContext {
     pub(crate) fn is_over(&self) -> bool {
         *self.over.borrow()
     }
 
     /// Sleeps for this duration, or until the fault phase ends.
-    pub(crate) async fn rest(&self, span: Duration) {
+    pub(crate) async fn sleep(&self, span: Duration) {
         let mut over = self.over.clone();
         // An error means that the sender was dropped, which also ends the fault phase.
         let _ = tokio::time::timeout(span, over.wait_for(|over| *over)).await;
@@ -89,7 +89,7 @@ impl Scene {
     /// it succeeded.
     async fn command(&self, kind: &'static str, arguments: &[String], limit: Duration) -> bool {
         let done = self.cluster.synod(arguments, limit).await;
-        self.score.change(kind, done.is_ok());
+        self.counters.count_change(kind, done.is_ok());
         let end = done
             .as_ref()
             .err()
@@ -99,8 +99,8 @@ impl Scene {
     }
 
     /// Records a fault in the counters and the history.
-    pub(crate) fn strike(&self, kind: &'static str, whom: &str) {
-        self.score.fault(kind);
+    pub(crate) fn record_fault(&self, kind: &'static str, whom: &str) {
+        self.counters.count_fault(kind);
         self.history.note(&format!("{kind}: {whom}"));
     }
 }

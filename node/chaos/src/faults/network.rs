@@ -5,40 +5,40 @@ use std::time::Duration;
 use quorum::NodeId;
 use simulator::random::Random;
 
-use super::Scene;
+use super::FaultContext;
 use crate::cluster::leader;
-use crate::node_process::State;
+use crate::node_process::NodeState;
 use crate::plan::{Plan, REGIONS};
 
 /// Cuts links, delays them and makes them lossy.
-pub(crate) struct Network {
-    pub(crate) context: Scene,
+pub(crate) struct NetworkFaults {
+    pub(crate) context: FaultContext,
     pub(crate) random: Random,
 }
 
-impl Network {
+impl NetworkFaults {
     /// Injects faults until the fault phase ends, and then heals all links.
     pub(crate) async fn run(mut self) {
         let millis = Duration::from_millis;
         while !self.context.is_over() {
             let pause = self.random.duration_between(millis(300), millis(4000));
-            self.context.rest(pause).await;
+            self.context.sleep(pause).await;
             if self.context.is_over() {
                 break;
             }
-            self.strike().await;
+            self.inject().await;
             if self.random.chance(250) {
                 // Sometimes combine two faults.
-                self.strike().await;
+                self.inject().await;
             }
             let length = self.random.duration_between(millis(200), millis(5000));
-            self.context.rest(length).await;
+            self.context.sleep(length).await;
             self.context.cluster.heal();
         }
         self.context.cluster.heal();
     }
 
-    async fn strike(&mut self) {
+    async fn inject(&mut self) {
         let victim = self.victim().await;
         let region = self.random.index(REGIONS.len());
         match self.random.below(10) {
@@ -72,7 +72,7 @@ impl Network {
             7 => {
                 let probability = self.random.between(2, 30) as f64 / 100.0;
                 self.context
-                    .strike("loss", &format!("{probability} of {}", REGIONS[region]));
+                    .record_fault("loss", &format!("{probability} of {}", REGIONS[region]));
                 for (from, to) in self.context.cluster.pairs() {
                     if is_in(from, region) || is_in(to, region) {
                         self.context.cluster.relay.set_loss(from, to, probability);
@@ -82,7 +82,7 @@ impl Network {
             8 => {
                 let delay = self.random.duration_between(Duration::from_millis(30), Duration::from_millis(400));
                 self.context
-                    .strike("delay", &format!("{delay:?} to {}", REGIONS[region]));
+                    .record_fault("delay", &format!("{delay:?} to {}", REGIONS[region]));
                 for (from, to) in self.context.cluster.pairs() {
                     if is_in(to, region) && !is_in(from, region) {
                         self.context.cluster.relay.set_delay(from, to, delay);
@@ -95,7 +95,7 @@ impl Network {
 
     /// Repeatedly isolates and reconnects a node.
     async fn flap(&mut self, victim: NodeId) {
-        self.context.strike("flapping", &format!("node {victim}"));
+        self.context.record_fault("flapping", &format!("node {victim}"));
         let (shortest, longest) = (Duration::from_millis(80), Duration::from_millis(900));
         for _ in 0..self.random.between(3, 8) {
             for cut in [true, false] {
@@ -109,13 +109,13 @@ impl Network {
                     }
                 }
                 let pause = self.random.duration_between(shortest, longest);
-                self.context.rest(pause).await;
+                self.context.sleep(pause).await;
             }
         }
     }
 
     fn cut(&self, kind: &'static str, whom: &str, which: impl Fn(NodeId, NodeId) -> bool) {
-        self.context.strike(kind, whom);
+        self.context.record_fault(kind, whom);
         for (from, to) in self.context.cluster.pairs() {
             if which(from, to) {
                 self.context.cluster.relay.cut(from, to);
@@ -124,7 +124,7 @@ impl Network {
     }
 
     fn nodes(&self) -> Vec<NodeId> {
-        self.context.cluster.nodes_in(&State::MEMBERS)
+        self.context.cluster.nodes_in(&NodeState::MEMBERS)
     }
 
     /// Returns the leader in 40 % of the calls, and otherwise a random node.

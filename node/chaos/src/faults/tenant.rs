@@ -10,32 +10,32 @@ use std::time::Duration;
 use quorum::NodeId;
 use simulator::random::Random;
 
-use super::Scene;
-use crate::node_process::State;
+use super::FaultContext;
+use crate::node_process::NodeState;
 use crate::plan::{Plan, REGIONS, TENANTS};
 use crate::sabotage::Sabotage;
-use crate::tenant_history::{Keys, TenantHistory};
-use crate::wire::{Ask, Link};
+use crate::tenant_history::{ExpectedKeys, TenantHistory};
+use crate::wire::{KvRequest, Connection};
 
 /// The timeout of a command.
-const LIMIT: Duration = Duration::from_secs(40);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
 /// The delay between two requests, and before a command is retried.
-const PAUSE: Duration = Duration::from_millis(150);
+const RETRY_DELAY: Duration = Duration::from_millis(150);
 
 /// The client and the administrator of one keyspace.
 pub(crate) struct Tenant {
-    context: Scene,
+    context: FaultContext,
     random: Random,
     /// The tenant's index in [`TENANTS`].
     index: usize,
     sabotage: Option<Sabotage>,
     history: TenantHistory,
     /// The newest backup.
-    backup: Option<(PathBuf, Keys)>,
+    backup: Option<(PathBuf, ExpectedKeys)>,
 }
 
 impl Tenant {
-    pub(crate) fn new(context: Scene, random: Random, index: usize, sabotage: Option<Sabotage>) -> Tenant {
+    pub(crate) fn new(context: FaultContext, random: Random, index: usize, sabotage: Option<Sabotage>) -> Tenant {
         Tenant {
             context,
             random,
@@ -49,7 +49,7 @@ impl Tenant {
     /// Runs until the fault phase ends, and then until a write and a read of all keys succeed.
     pub(crate) async fn run(mut self) -> anyhow::Result<()> {
         while !self.context.is_over() {
-            self.context.rest(PAUSE).await;
+            self.context.sleep(RETRY_DELAY).await;
             self.write().await;
             let Some(node) = self.read().await else { continue };
             match self.random.below(100) {
@@ -58,8 +58,8 @@ impl Tenant {
                 _ => {}
             }
         }
-        while !(self.context.history.is_spoilt() || self.write().await && self.read().await.is_some()) {
-            tokio::time::sleep(PAUSE).await;
+        while !(self.context.history.has_violation() || self.write().await && self.read().await.is_some()) {
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         Ok(())
     }
@@ -73,37 +73,37 @@ impl Tenant {
     }
 
     /// Connects to a random node that is up.
-    async fn link(&mut self) -> Option<Link> {
-        let up = self.context.cluster.nodes_in(&[State::Up]);
+    async fn connect(&mut self) -> Option<Connection> {
+        let up = self.context.cluster.nodes_in(&[NodeState::Up]);
         let node = (!up.is_empty()).then(|| *self.random.pick(&up))?;
-        Link::open(node.0, self.port(node)).await
+        Connection::open(node.0, self.port(node)).await
     }
 
     /// Writes a new key. Returns whether the current log acknowledged it.
     async fn write(&mut self) -> bool {
-        let Some(mut link) = self.link().await else {
+        let Some(mut connect) = self.connect().await else {
             return false;
         };
         let key = self.history.next_key();
-        let Some(log) = link.add_key(&key).await else {
+        let Some(log) = connect.add_key(&key).await else {
             return false;
         };
         if self.sabotage == Some(Sabotage::LostTenantKey) {
-            link.ask(&Ask::Delete(key.clone())).await;
+            connect.request(&KvRequest::Delete(key.clone())).await;
         }
         self.history.acknowledged(log, key)
     }
 
     /// Reads all keys and checks them. Returns the node that responded.
     async fn read(&mut self) -> Option<NodeId> {
-        let mut link = self.link().await?;
-        let (log, keys) = link.all_keys().await?;
+        let mut connect = self.connect().await?;
+        let (log, keys) = connect.all_keys().await?;
         let judged = self.history.read(log, keys);
         let is_present = judged.unwrap_or_else(|violation| {
-            self.context.history.accuse(violation);
+            self.context.history.report_violation(violation);
             true
         });
-        is_present.then_some(NodeId(link.node))
+        is_present.then_some(NodeId(connect.node))
     }
 
     /// Saves a backup from a node that has just returned all keys.
@@ -113,7 +113,7 @@ impl Tenant {
         let endpoint = format!("127.0.0.1:{}", self.port(node));
         let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
         if self.command("a keyspace saved", &save).await {
-            self.backup = Some((self.context.cluster.folder.join(file), keys));
+            self.backup = Some((self.context.cluster.directory.join(file), keys));
         }
     }
 
@@ -128,40 +128,40 @@ impl Tenant {
         let Some(shown) = list.iter().find(|shown| shown.name == name && shown.deleted.is_none()) else {
             return Ok(());
         };
-        let mut victims = cluster.nodes_in(&State::MEMBERS);
+        let mut victims = cluster.nodes_in(&NodeState::MEMBERS);
         victims.sort_by_key(|node| Plan::region(*node) != shown.home);
         victims.truncate(victims.len() / 2 + 1);
-        self.context.strike("a home lost", &format!("{name} on {victims:?}"));
+        self.context.record_fault("a home lost", &format!("{name} on {victims:?}"));
         for node in victims {
             cluster.process(node).lose_keyspaces(Some(shown.number));
             cluster.restart(node, None)?;
         }
-        self.history.bury(keys);
+        self.history.restore_from(keys);
         let delete = ["keyspace", "delete", name, "--accept-risk", "lost-writes"];
-        self.insist("a keyspace buried", &delete).await;
-        self.insist("a keyspace purged", &["keyspace", "purge", name]).await;
+        self.retry_command("a keyspace buried", &delete).await;
+        self.retry_command("a keyspace purged", &["keyspace", "purge", name]).await;
         let file = file.display().to_string();
         // A restore may have completed even if its last response was lost. An incomplete one must serve no reads.
-        while self.read().await.is_none() && !self.context.history.is_spoilt() {
+        while self.read().await.is_none() && !self.context.history.has_violation() {
             let home = *self.random.pick(&REGIONS);
             let restore = ["snapshot", "restore", &file, "--keyspace", name, "--home", home];
             let restore = [&restore[..], &["--system", "majority", "--accept-risk", "one-zone"]].concat();
             if self.command("a keyspace restored", &restore).await {
                 break;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         Ok(())
     }
 
-    async fn insist(&self, kind: &'static str, arguments: &[&str]) {
-        while !self.command(kind, arguments).await && !self.context.history.is_spoilt() {
-            tokio::time::sleep(PAUSE).await;
+    async fn retry_command(&self, kind: &'static str, arguments: &[&str]) {
+        while !self.command(kind, arguments).await && !self.context.history.has_violation() {
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
     async fn command(&self, kind: &'static str, arguments: &[&str]) -> bool {
         let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
-        self.context.command(kind, &arguments, LIMIT).await
+        self.context.command(kind, &arguments, COMMAND_TIMEOUT).await
     }
 }

@@ -25,40 +25,40 @@ use anyhow::Context;
 use serde_json::json;
 use simulator::random::Random;
 
-use crate::wire::{Ask, Entry, Outcome, Said, Told};
-use key::{Deed, Key, Kind, Last, Pending, Seen};
-pub(crate) use tally::Tally;
+use crate::wire::{KvRequest, Entry, Outcome, ResponseBody, KvResponse};
+use key::{KeyOp, TrackedKey, KeyKind, FinalState, PendingOp, KeyResult};
+pub(crate) use tally::OperationStats;
 pub(crate) use violation::Violation;
 
 /// The number of register keys in use at a time.
-const REGISTERS: u64 = 6;
-const LISTS: u64 = 3;
+const ACTIVE_REGISTERS: u64 = 6;
+const ACTIVE_LISTS: u64 = 3;
 /// The number of acknowledged revisions to remember. It is far more than can be written during one operation.
-const REVISIONS: usize = 100_000;
+const MAX_TRACKED_REVISIONS: usize = 100_000;
 /// The maximum number of violations to keep. The first one matters most.
-const VIOLATIONS: usize = 50;
+const MAX_VIOLATIONS: usize = 50;
 
 /// The maximum number of characters printed of a request or a response.
-const LINE: usize = 120;
+const MAX_PRINTED_CHARS: usize = 120;
 
 const REAL_TIME: &str = "answers are not older than what was seen before";
-const UNIQUE: &str = "a revision has one write";
-const KEPT: &str = "what was acknowledged stays";
+const UNIQUE_REVISIONS: &str = "a revision has one write";
+const DURABILITY: &str = "what was acknowledged stays";
 
 /// The recorded operations of all key-value clients, and the violations of a round.
 pub(crate) struct KeyHistory {
     start: Instant,
-    inner: Mutex<Inner>,
+    inner: Mutex<HistoryState>,
 }
 
-struct Inner {
+struct HistoryState {
     next_value: u64,
     next_key: u64,
     /// The keys by number: those in use, and those that await their last read and check.
-    keys: BTreeMap<u64, Key>,
+    keys: BTreeMap<u64, TrackedKey>,
     active: Vec<u64>,
     closing: VecDeque<u64>,
-    retired: BTreeMap<String, Last>,
+    retired: BTreeMap<String, FinalState>,
     /// The highest revision in any response. `floor_by` describes that response.
     floor: i64,
     floor_by: Arc<str>,
@@ -68,56 +68,56 @@ struct Inner {
     finishing: bool,
     measuring: bool,
     last_done: Instant,
-    tally: Tally,
+    tally: OperationStats,
     violations: Vec<Violation>,
     file: Option<BufWriter<File>>,
 }
 
 /// An operation in progress.
-pub(crate) struct Job {
-    pub(crate) ask: Ask,
+pub(crate) struct OpenOperation {
+    pub(crate) request: KvRequest,
     pub(crate) client: u64,
     pub(crate) node: u64,
     called: u64,
     floor: i64,
     floor_by: Arc<str>,
-    parts: Vec<(u64, Pending)>,
+    parts: Vec<(u64, PendingOp)>,
     /// Whether this is the last read of a key.
     last: bool,
 }
 
 /// A drawn request, with its effect on each key, and whether it is a key's last read.
-struct Draft {
-    ask: Ask,
-    deeds: Vec<(u64, Deed)>,
+struct PlannedOperation {
+    request: KvRequest,
+    key_ops: Vec<(u64, KeyOp)>,
     last: bool,
 }
 
 /// What a client should do next.
-pub(crate) enum Next {
-    Do(Job),
+pub(crate) enum NextAction {
+    Do(OpenOperation),
     Wait,
     Finished,
 }
 
 /// A key whose last read has completed.
-pub(crate) struct Closed {
-    key: Key,
+pub(crate) struct ClosedKey {
+    key: TrackedKey,
     entry: Option<Entry>,
 }
 
 /// A closed key's name, and the result of its check.
-pub(crate) struct Verdict {
+pub(crate) struct CheckedKey {
     name: String,
-    judged: key::Judged,
+    result: key::KeyCheckResult,
 }
 
-impl Closed {
+impl ClosedKey {
     /// Checks the key's history. This is CPU-intensive.
-    pub(crate) fn judge(self) -> Verdict {
-        Verdict {
+    pub(crate) fn check(self) -> CheckedKey {
+        CheckedKey {
             name: self.key.name.clone(),
-            judged: self.key.judge(self.entry),
+            result: self.key.check(self.entry),
         }
     }
 }
@@ -133,7 +133,7 @@ impl KeyHistory {
 
     fn empty() -> KeyHistory {
         let start = Instant::now();
-        let mut inner = Inner {
+        let mut inner = HistoryState {
             next_value: 1,
             next_key: 1,
             keys: BTreeMap::new(),
@@ -146,12 +146,12 @@ impl KeyHistory {
             finishing: false,
             measuring: false,
             last_done: start,
-            tally: Tally::default(),
+            tally: OperationStats::default(),
             violations: Vec::new(),
             file: None,
         };
-        for number in 0..REGISTERS + LISTS {
-            inner.open_key(if number < REGISTERS { Kind::Register } else { Kind::List });
+        for number in 0..ACTIVE_REGISTERS + ACTIVE_LISTS {
+            inner.open_key(if number < ACTIVE_REGISTERS { KeyKind::Register } else { KeyKind::List });
         }
         KeyHistory {
             start,
@@ -159,7 +159,7 @@ impl KeyHistory {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, HistoryState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -168,23 +168,23 @@ impl KeyHistory {
     }
 
     /// Draws a client's next request to this node, and records its start.
-    pub(crate) fn begin(&self, client: u64, node: u64, random: &mut Random) -> Next {
+    pub(crate) fn begin(&self, client: u64, node: u64, random: &mut Random) -> NextAction {
         let mut inner = self.lock();
-        let Some(Draft { ask, deeds, last }) = inner.draw(random) else {
+        let Some(PlannedOperation { request, key_ops, last }) = inner.draw(random) else {
             return if inner.keys.is_empty() {
-                Next::Finished
+                NextAction::Finished
             } else {
-                Next::Wait
+                NextAction::Wait
             };
         };
         let called = self.now();
         let (floor, floor_by) = (inner.floor, inner.floor_by.clone());
-        let parts = deeds.into_iter().map(|(id, deed)| {
+        let parts = key_ops.into_iter().map(|(id, deed)| {
             let key = inner.keys.get_mut(&id).expect("a key in use");
             (id, key.begin(client, deed, called))
         });
-        Next::Do(Job {
-            ask,
+        NextAction::Do(OpenOperation {
+            request,
             client,
             node,
             called,
@@ -197,10 +197,10 @@ impl KeyHistory {
 
     /// Records the outcome of an operation. If it was a key's last read, returns the key, which the caller checks
     /// outside the lock.
-    pub(crate) fn end(&self, job: &Job, outcome: &Outcome) -> Option<Closed> {
+    pub(crate) fn end(&self, job: &OpenOperation, outcome: &Outcome) -> Option<ClosedKey> {
         let mut inner = self.lock();
         let at = self.now();
-        inner.write_down(job, outcome, at);
+        inner.log_operation(job, outcome, at);
         inner.count(job, outcome);
         match outcome {
             Outcome::Done(told) => inner.done(job, told, at),
@@ -222,18 +222,18 @@ impl KeyHistory {
     }
 
     /// Records the result of a key's check.
-    pub(crate) fn absorb(&self, verdict: Verdict) {
+    pub(crate) fn record_result(&self, verdict: CheckedKey) {
         let mut inner = self.lock();
         inner.tally.keys += 1;
-        inner.tally.undecided += u64::from(verdict.judged.undecided);
-        inner.retired.insert(verdict.name, verdict.judged.last);
-        for violation in verdict.judged.violations {
-            inner.accuse(violation);
+        inner.tally.undecided += u64::from(verdict.result.undecided);
+        inner.retired.insert(verdict.name, verdict.result.last);
+        for violation in verdict.result.violations {
+            inner.report_violation(violation);
         }
     }
 
-    pub(crate) fn accuse(&self, violation: Violation) {
-        self.lock().accuse(violation);
+    pub(crate) fn report_violation(&self, violation: Violation) {
+        self.lock().report_violation(violation);
     }
 
     /// Writes an event other than an operation to the history file.
@@ -246,7 +246,7 @@ impl KeyHistory {
     /// Starts or stops measuring the time without any response as an outage.
     pub(crate) fn measure(&self, on: bool) {
         let mut inner = self.lock();
-        inner.pause_ends();
+        inner.end_outage();
         inner.measuring = on;
         inner.last_done = Instant::now();
     }
@@ -272,7 +272,7 @@ impl KeyHistory {
         self.lock().revisions.clone()
     }
 
-    pub(crate) fn is_spoilt(&self) -> bool {
+    pub(crate) fn has_violation(&self) -> bool {
         !self.lock().violations.is_empty()
     }
 
@@ -285,20 +285,20 @@ impl KeyHistory {
             let entry = found.get(&key[..]).copied();
             if !last.allows(entry) {
                 let text = format!("{key} was left as {:?} and is {entry:?} at the end", last.entry);
-                wrong.push(Violation::new(KEPT, text));
+                wrong.push(Violation::new(DURABILITY, text));
             }
         }
         for key in found.keys().filter(|key| !inner.retired.contains_key(**key)) {
             wrong.push(Violation::new(
-                KEPT,
+                DURABILITY,
                 format!("there is a key {key}, which no client wrote"),
             ));
         }
-        wrong.into_iter().for_each(|violation| inner.accuse(violation));
+        wrong.into_iter().for_each(|violation| inner.report_violation(violation));
     }
 
     /// Flushes the history file, and returns the counters and violations.
-    pub(crate) fn close(&self) -> (Tally, Vec<Violation>) {
+    pub(crate) fn close(&self) -> (OperationStats, Vec<Violation>) {
         let mut inner = self.lock();
         if let Some(file) = &mut inner.file {
             // If the disk is full, the file is simply truncated.
@@ -308,25 +308,25 @@ impl KeyHistory {
     }
 }
 
-impl Inner {
-    fn open_key(&mut self, kind: Kind) {
+impl HistoryState {
+    fn open_key(&mut self, kind: KeyKind) {
         let id = self.next_key;
         self.next_key += 1;
         let name = match kind {
-            Kind::Register => format!("r/{id}"),
-            Kind::List => format!("l/{id}"),
+            KeyKind::Register => format!("r/{id}"),
+            KeyKind::List => format!("l/{id}"),
         };
-        self.keys.insert(id, Key::new(name, kind));
+        self.keys.insert(id, TrackedKey::new(name, kind));
         self.active.push(id);
     }
 
     /// Draws the next request, or returns `None` if there is nothing to do.
-    fn draw(&mut self, random: &mut Random) -> Option<Draft> {
+    fn draw(&mut self, random: &mut Random) -> Option<PlannedOperation> {
         if let Some(id) = self.closing.pop_front() {
             let key = self.keys[&id].name.clone();
-            return Some(Draft {
-                ask: Ask::Get { key, stale: false },
-                deeds: vec![(id, Deed::Read)],
+            return Some(PlannedOperation {
+                request: KvRequest::Get { key, stale: false },
+                key_ops: vec![(id, KeyOp::Read)],
                 last: true,
             });
         }
@@ -335,31 +335,31 @@ impl Inner {
         }
         if random.chance(50) {
             let all = self.active.iter().map(|id| self.keys[id].name.clone());
-            let deeds = self.active.iter().map(|id| (*id, Deed::Read));
-            return Some(Draft {
-                ask: Ask::GetAll(all.collect()),
-                deeds: deeds.collect(),
+            let key_ops = self.active.iter().map(|id| (*id, KeyOp::Read));
+            return Some(PlannedOperation {
+                request: KvRequest::GetAll(all.collect()),
+                key_ops: key_ops.collect(),
                 last: false,
             });
         }
         let id = *random.pick(&self.active);
         let value = self.next_value;
         self.next_value += 1;
-        let (deed, ask) = self.keys[&id].draw(value, random);
-        Some(Draft {
-            ask,
-            deeds: vec![(id, deed)],
+        let (deed, request) = self.keys[&id].draw(value, random);
+        Some(PlannedOperation {
+            request,
+            key_ops: vec![(id, deed)],
             last: false,
         })
     }
 
-    fn done(&mut self, job: &Job, told: &Told, at: u64) {
-        let stale = job.parts.iter().all(|(_, pending)| pending.deed == Deed::StaleRead);
-        let wrote = match (&told.said, &job.parts[0].1.deed) {
-            (Said::Put | Said::Compared(true), Deed::Write(value) | Deed::WriteIf(value, _) | Deed::Append(value)) => {
+    fn done(&mut self, job: &OpenOperation, told: &KvResponse, at: u64) {
+        let stale = job.parts.iter().all(|(_, pending)| pending.op_kind == KeyOp::StaleRead);
+        let wrote = match (&told.body, &job.parts[0].1.op_kind) {
+            (ResponseBody::Put | ResponseBody::Compared(true), KeyOp::Write(value) | KeyOp::WriteIf(value, _) | KeyOp::Append(value)) => {
                 Some(*value)
             }
-            (Said::Deleted(true), _) => Some(0),
+            (ResponseBody::Deleted(true), _) => Some(0),
             _ => None,
         };
         let least = job.floor + i64::from(wrote.is_some());
@@ -371,7 +371,7 @@ impl Inner {
             let mut violation = Violation::new(REAL_TIME, text);
             violation.lines.push(job.floor_by.to_string());
             violation.lines.push(line(job, told, at));
-            self.accuse(violation);
+            self.report_violation(violation);
         }
         if told.revision > self.floor {
             self.floor = told.revision;
@@ -385,18 +385,18 @@ impl Inner {
                     "revision {} wrote both {value} to {name} and {} to {}",
                     told.revision, other.1, other.0
                 );
-                self.accuse(Violation::new(UNIQUE, text));
+                self.report_violation(Violation::new(UNIQUE_REVISIONS, text));
             }
-            if self.revisions.len() > REVISIONS {
+            if self.revisions.len() > MAX_TRACKED_REVISIONS {
                 self.revisions.pop_first();
             }
         }
         for (part, (id, pending)) in job.parts.iter().enumerate() {
-            let seen = match &told.said {
-                Said::Found(found) => Seen::Found(found.get(part).cloned().flatten()),
-                Said::Put | Said::Compared(true) => Seen::Written,
-                Said::Compared(false) => Seen::NotWritten,
-                Said::Deleted(there) => Seen::Deleted(*there),
+            let seen = match &told.body {
+                ResponseBody::Found(found) => KeyResult::Found(found.get(part).cloned().flatten()),
+                ResponseBody::Put | ResponseBody::Compared(true) => KeyResult::Written,
+                ResponseBody::Compared(false) => KeyResult::NotWritten,
+                ResponseBody::Deleted(there) => KeyResult::Deleted(*there),
             };
             let key = self.keys.get_mut(id).expect("a key with an open operation");
             key.done(pending, &seen, told.revision, at);
@@ -404,13 +404,13 @@ impl Inner {
     }
 
     /// Removes and returns a key after its last read. If that read failed, queues it again.
-    fn retire(&mut self, job: &Job, outcome: &Outcome) -> Option<Closed> {
+    fn retire(&mut self, job: &OpenOperation, outcome: &Outcome) -> Option<ClosedKey> {
         if !job.last {
             return None;
         }
         let id = job.parts[0].0;
-        let Outcome::Done(Told {
-            said: Said::Found(found),
+        let Outcome::Done(KvResponse {
+            body: ResponseBody::Found(found),
             ..
         }) = outcome
         else {
@@ -419,7 +419,7 @@ impl Inner {
         };
         let key = self.keys.remove(&id).expect("a key that was read");
         let entry = found.first().cloned().flatten();
-        Some(Closed { key, entry })
+        Some(ClosedKey { key, entry })
     }
 
     fn close_if_full(&mut self, id: u64) {
@@ -437,48 +437,48 @@ impl Inner {
         }
     }
 
-    fn count(&mut self, job: &Job, outcome: &Outcome) {
-        let kind = match &job.ask {
-            Ask::Get { stale: true, .. } => "read at one node",
-            Ask::Get { .. } => "read",
-            Ask::GetAll(_) => "read of all keys",
-            Ask::Put { .. } => "put",
-            Ask::PutIf { .. } if matches!(job.parts[0].1.deed, Deed::Append(_)) => "append",
-            Ask::PutIf { .. } => "put if",
-            Ask::Delete(_) => "delete",
+    fn count(&mut self, job: &OpenOperation, outcome: &Outcome) {
+        let kind = match &job.request {
+            KvRequest::Get { stale: true, .. } => "read at one node",
+            KvRequest::Get { .. } => "read",
+            KvRequest::GetAll(_) => "read of all keys",
+            KvRequest::Put { .. } => "put",
+            KvRequest::PutIf { .. } if matches!(job.parts[0].1.op_kind, KeyOp::Append(_)) => "append",
+            KvRequest::PutIf { .. } => "put if",
+            KvRequest::Delete(_) => "delete",
         };
         self.tally.count(kind, outcome);
-        if matches!(outcome, Outcome::Done(_)) && !matches!(job.ask, Ask::Get { stale: true, .. }) {
-            self.pause_ends();
+        if matches!(outcome, Outcome::Done(_)) && !matches!(job.request, KvRequest::Get { stale: true, .. }) {
+            self.end_outage();
         }
     }
 
-    fn pause_ends(&mut self) {
+    fn end_outage(&mut self) {
         if self.measuring {
-            self.tally.longest_pause = self.tally.longest_pause.max(self.last_done.elapsed());
+            self.tally.longest_outage = self.tally.longest_outage.max(self.last_done.elapsed());
         }
         self.last_done = Instant::now();
     }
 
-    fn accuse(&mut self, violation: Violation) {
+    fn report_violation(&mut self, violation: Violation) {
         self.line(&json!({ "violation": &violation }));
-        if self.violations.len() < VIOLATIONS {
+        if self.violations.len() < MAX_VIOLATIONS {
             self.violations.push(violation);
         }
     }
 
-    fn write_down(&mut self, job: &Job, outcome: &Outcome, at: u64) {
+    fn log_operation(&mut self, job: &OpenOperation, outcome: &Outcome, at: u64) {
         if self.file.is_none() {
             return;
         }
         let (outcome, revision, told) = match outcome {
-            Outcome::Done(told) => ("done", Some(told.revision), format!("{:?}", told.said)),
+            Outcome::Done(told) => ("done", Some(told.revision), format!("{:?}", told.body)),
             Outcome::Refused(reason) => ("refused", None, reason.clone()),
             Outcome::Unknown(reason) => ("unknown", None, reason.clone()),
         };
         self.line(&json!({
             "called_us": job.called, "answered_us": at, "client": job.client, "node": job.node,
-            "asked": format!("{:?}", job.ask), "outcome": outcome, "revision": revision, "told": told,
+            "asked": format!("{:?}", job.request), "outcome": outcome, "revision": revision, "told": told,
         }));
     }
 
@@ -491,9 +491,9 @@ impl Inner {
 }
 
 /// Formats a completed operation as one line.
-fn line(job: &Job, told: &Told, at: u64) -> String {
-    let (asked, said) = (format!("{:?}", job.ask), format!("{:?}", told.said));
-    let short = |text: &str| text.chars().take(LINE).collect::<String>();
+fn line(job: &OpenOperation, told: &KvResponse, at: u64) -> String {
+    let (asked, said) = (format!("{:?}", job.request), format!("{:?}", told.body));
+    let short = |text: &str| text.chars().take(MAX_PRINTED_CHARS).collect::<String>();
     format!(
         "{:>8} .. {at:<8} client {} at node {}: {} -> {} (revision {})",
         job.called,

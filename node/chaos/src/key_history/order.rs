@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::violation::Violation;
 use crate::wire::Entry;
 
-const ORDER: &str = "revisions agree with one order";
+const REVISION_ORDER: &str = "revisions agree with one order";
 
 /// The state of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Fate {
+enum WriteOutcome {
     /// The write is in progress, or its outcome is unknown.
     Open,
     Done(i64),
@@ -22,8 +22,8 @@ enum Fate {
 
 /// The writes and reads of one key, by revision.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Order {
-    fates: HashMap<u64, Fate>,
+pub(crate) struct RevisionOrder {
+    outcomes: HashMap<u64, WriteOutcome>,
     /// The value that each revision wrote, or `None` for a deletion.
     changes: BTreeMap<i64, Option<u64>>,
     /// The distinct reads: each has its revision, and the value that it returned with that value's revision.
@@ -32,17 +32,17 @@ pub(crate) struct Order {
     perhaps_deleted: bool,
 }
 
-impl Order {
-    pub(crate) fn asked(&mut self, value: u64) {
-        self.fates.insert(value, Fate::Open);
+impl RevisionOrder {
+    pub(crate) fn requested(&mut self, value: u64) {
+        self.outcomes.insert(value, WriteOutcome::Open);
     }
 
     pub(crate) fn refused(&mut self, value: u64) {
-        self.fates.insert(value, Fate::Refused);
+        self.outcomes.insert(value, WriteOutcome::Refused);
     }
 
     pub(crate) fn written(&mut self, value: u64, revision: i64) {
-        self.fates.insert(value, Fate::Done(revision));
+        self.outcomes.insert(value, WriteOutcome::Done(revision));
         self.changes.insert(revision, Some(value));
     }
 
@@ -61,7 +61,7 @@ impl Order {
 
     /// Returns the values of the writes with an unknown outcome.
     pub(crate) fn open(&self) -> Vec<u64> {
-        let open = self.fates.iter().filter(|(_, fate)| **fate == Fate::Open);
+        let open = self.outcomes.iter().filter(|(_, fate)| **fate == WriteOutcome::Open);
         open.map(|(value, _)| *value).collect()
     }
 
@@ -70,26 +70,26 @@ impl Order {
     }
 
     /// Checks that the order of revisions explains all reads.
-    pub(crate) fn judge(mut self, key: &str) -> Result<(), Violation> {
-        let wrong = |text: String| Err(Violation::new(ORDER, format!("{key}: {text}")));
+    pub(crate) fn check(mut self, key: &str) -> Result<(), Violation> {
+        let wrong = |text: String| Err(Violation::new(REVISION_ORDER, format!("{key}: {text}")));
         for (at, shown) in &self.reads {
             let Some((value, modified)) = *shown else { continue };
             if modified > *at {
                 return wrong(format!("a read at revision {at} shows a write of revision {modified}"));
             }
-            match self.fates.get(&value) {
+            match self.outcomes.get(&value) {
                 None => return wrong(format!("a read at revision {at} shows {value}, which no client wrote")),
-                Some(Fate::Refused) => {
+                Some(WriteOutcome::Refused) => {
                     return wrong(format!(
                         "a read at revision {at} shows {value}, whose write was refused as certainly not done"
                     ));
                 }
-                Some(Fate::Done(revision)) if *revision != modified => {
+                Some(WriteOutcome::Done(revision)) if *revision != modified => {
                     return wrong(format!(
                         "the write of {value} was done at revision {revision}; a read at {at} shows it at {modified}"
                     ));
                 }
-                Some(Fate::Open | Fate::Done(_)) => {}
+                Some(WriteOutcome::Open | WriteOutcome::Done(_)) => {}
             }
             if let Some(other) = self.changes.insert(modified, Some(value))
                 && other != Some(value)
@@ -141,10 +141,10 @@ mod tests {
     }
 
     /// Values 1 and 2 are written at revisions 10 and 20, 3 is refused, 4 unknown.
-    fn order() -> Order {
-        let mut order = Order::default();
+    fn order() -> RevisionOrder {
+        let mut order = RevisionOrder::default();
         for value in 1..=4 {
-            order.asked(value);
+            order.requested(value);
         }
         order.written(1, 10);
         order.written(2, 20);
@@ -157,11 +157,11 @@ mod tests {
         for (at, found) in reads {
             order.read(*at, found.as_ref());
         }
-        order.judge("k")
+        order.check("k")
     }
 
     #[test]
-    fn what_agrees_is_let_through() {
+    fn consistent_reads_pass() {
         assert_eq!(
             with(&[(5, None), (10, Some(shows(1, 10))), (19, Some(shows(1, 10)))]),
             Ok(())
@@ -170,13 +170,13 @@ mod tests {
         // Only a deletion with an unknown outcome can explain this read.
         let mut order = order();
         order.read(30, None);
-        assert!(order.clone().judge("k").is_err());
+        assert!(order.clone().check("k").is_err());
         order.perhaps_deleted();
-        assert_eq!(order.judge("k"), Ok(()));
+        assert_eq!(order.check("k"), Ok(()));
     }
 
     #[test]
-    fn what_does_not_agree_is_found() {
+    fn inconsistent_reads_are_detected() {
         for (reads, text) in [
             (vec![(25, Some(shows(1, 10)))], "although revision 20 wrote 2"),
             (vec![(25, None)], "shows nothing, although revision 20 wrote 2"),

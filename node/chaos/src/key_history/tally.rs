@@ -9,26 +9,26 @@ use crate::wire::Outcome;
 
 /// Counts of operations and keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct OperationStats {
     /// The outcomes, by kind of operation.
-    pub(crate) operations: BTreeMap<&'static str, Ends>,
+    pub(crate) operations: BTreeMap<&'static str, OutcomeCounts>,
     /// The number of keys that were checked.
     pub(crate) keys: u64,
     /// The number of keys for which the search was undecided.
     pub(crate) undecided: u64,
     /// The longest time during the fault phase in which no client got a response.
-    pub(crate) longest_pause: Duration,
+    pub(crate) longest_outage: Duration,
 }
 
 /// The number of operations with each outcome.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Ends {
+pub(crate) struct OutcomeCounts {
     pub(crate) done: u64,
     pub(crate) refused: u64,
     pub(crate) unknown: u64,
 }
 
-impl Tally {
+impl OperationStats {
     pub(super) fn count(&mut self, kind: &'static str, outcome: &Outcome) {
         let ends = self.operations.entry(kind).or_default();
         match outcome {
@@ -43,7 +43,7 @@ impl Tally {
     }
 
     /// Adds the counts of another round.
-    pub(crate) fn merge(&mut self, other: &Tally) {
+    pub(crate) fn merge(&mut self, other: &OperationStats) {
         for (kind, ends) in &other.operations {
             let sum = self.operations.entry(kind).or_default();
             sum.done += ends.done;
@@ -52,6 +52,6 @@ impl Tally {
         }
         self.keys += other.keys;
         self.undecided += other.undecided;
-        self.longest_pause = self.longest_pause.max(other.longest_pause);
+        self.longest_outage = self.longest_outage.max(other.longest_outage);
     }
 }

@@ -6,15 +6,15 @@ use super::*;
 
 /// An in-memory store that responds immediately, with an optional bug.
 #[derive(Default)]
-struct Store {
+struct FakeStore {
     revision: i64,
     entries: BTreeMap<String, Entry>,
-    lie: Option<Lie>,
-    told: u64,
+    bug: Option<StoreBug>,
+    responses: u64,
 }
 
 #[derive(Copy, Clone, PartialEq)]
-enum Lie {
+enum StoreBug {
     LostWrite,
     DoubledAppend,
     StaleRead,
@@ -22,7 +22,7 @@ enum Lie {
     RefusedAndDone,
 }
 
-impl Store {
+impl FakeStore {
     fn put(&mut self, key: &str, values: Vec<u64>) {
         self.revision += 1;
         let version = self.entries.get(key).map_or(0, |entry| entry.version) + 1;
@@ -35,71 +35,71 @@ impl Store {
         self.entries.insert(key.to_owned(), entry);
     }
 
-    fn answer(&mut self, ask: &Ask) -> Outcome {
-        self.told += 1;
+    fn answer(&mut self, ask: &KvRequest) -> Outcome {
+        self.responses += 1;
         // Trigger the bug often enough that later operations cannot hide it, and not at the very beginning.
-        let lie = self.lie.filter(|_| self.told > 300 && self.told.is_multiple_of(7));
+        let bug = self.bug.filter(|_| self.responses > 300 && self.responses.is_multiple_of(7));
         let said = match ask {
-            Ask::Get { key, .. } if lie == Some(Lie::StaleRead) => {
+            KvRequest::Get { key, .. } if bug == Some(StoreBug::StaleRead) => {
                 let revision = self.revision - 50;
                 let entry = self.entries.get(key).filter(|entry| entry.modified <= revision);
-                let said = Said::Found(vec![entry.cloned()]);
-                return Outcome::Done(Told { revision, said });
+                let said = ResponseBody::Found(vec![entry.cloned()]);
+                return Outcome::Done(KvResponse { revision, body: said });
             }
-            Ask::Get { key, .. } => Said::Found(vec![self.entries.get(key).cloned()]),
-            Ask::GetAll(keys) => Said::Found(keys.iter().map(|key| self.entries.get(key).cloned()).collect()),
-            Ask::Put { .. } if lie == Some(Lie::LostWrite) => {
+            KvRequest::Get { key, .. } => ResponseBody::Found(vec![self.entries.get(key).cloned()]),
+            KvRequest::GetAll(keys) => ResponseBody::Found(keys.iter().map(|key| self.entries.get(key).cloned()).collect()),
+            KvRequest::Put { .. } if bug == Some(StoreBug::LostWrite) => {
                 self.revision += 1;
-                Said::Put
+                ResponseBody::Put
             }
-            Ask::Put { key, values } => {
+            KvRequest::Put { key, values } => {
                 self.put(key, values.clone());
-                match lie {
-                    Some(Lie::RefusedAndDone) => return Outcome::Refused("no leader".to_owned()),
-                    Some(Lie::ReusedRevision) => self.revision -= 1,
+                match bug {
+                    Some(StoreBug::RefusedAndDone) => return Outcome::Refused("no leader".to_owned()),
+                    Some(StoreBug::ReusedRevision) => self.revision -= 1,
                     _ => {}
                 }
-                Said::Put
+                ResponseBody::Put
             }
-            Ask::PutIf { key, is, values } => {
+            KvRequest::PutIf { key, is, values } => {
                 let entry = self.entries.get(key);
                 let holds = match is {
-                    crate::wire::If::Version(version) => entry.map_or(0, |entry| entry.version) == *version,
-                    crate::wire::If::Value(value) => entry.is_some_and(|entry| entry.values == [*value]),
-                    crate::wire::If::Modified(at) => entry.is_some_and(|entry| entry.modified == *at),
+                    crate::wire::Condition::Version(version) => entry.map_or(0, |entry| entry.version) == *version,
+                    crate::wire::Condition::Value(value) => entry.is_some_and(|entry| entry.values == [*value]),
+                    crate::wire::Condition::Modified(at) => entry.is_some_and(|entry| entry.modified == *at),
                 };
                 if holds {
                     let mut values = values.clone();
-                    if lie == Some(Lie::DoubledAppend) && key.starts_with('l') {
+                    if bug == Some(StoreBug::DoubledAppend) && key.starts_with('l') {
                         values.extend(values.last().copied());
                     }
                     self.put(key, values);
                 }
-                Said::Compared(holds)
+                ResponseBody::Compared(holds)
             }
-            Ask::Delete(key) => {
+            KvRequest::Delete(key) => {
                 let there = self.entries.remove(key).is_some();
                 self.revision += i64::from(there);
-                Said::Deleted(there)
+                ResponseBody::Deleted(there)
             }
         };
         let revision = self.revision;
-        Outcome::Done(Told { revision, said })
+        Outcome::Done(KvResponse { revision, body: said })
     }
 }
 
 /// Returns the properties that are violated after a few thousand operations on a store with this bug.
-fn violated(lie: Option<Lie>) -> Vec<&'static str> {
-    let (history, mut store) = (KeyHistory::empty(), Store::default());
-    store.lie = lie;
+fn violated(bug: Option<StoreBug>) -> Vec<&'static str> {
+    let (history, mut store) = (KeyHistory::empty(), FakeStore::default());
+    store.bug = bug;
     let mut random = Random::new(7, RandomStream::Workload);
     for count in 0_u64.. {
         if count == 4000 {
             history.finish();
         }
         match history.begin(count % 5, 1, &mut random) {
-            Next::Do(job) => {
-                let outcome = store.answer(&job.ask);
+            NextAction::Do(job) => {
+                let outcome = store.answer(&job.request);
                 // Occasionally lose a response.
                 let outcome = if count.is_multiple_of(41) && !job.last {
                     Outcome::Unknown("lost".to_owned())
@@ -107,11 +107,11 @@ fn violated(lie: Option<Lie>) -> Vec<&'static str> {
                     outcome
                 };
                 if let Some(closed) = history.end(&job, &outcome) {
-                    history.absorb(closed.judge());
+                    history.record_result(closed.check());
                 }
             }
-            Next::Wait => panic!("no other operation is open"),
-            Next::Finished => break,
+            NextAction::Wait => panic!("no other operation is open"),
+            NextAction::Finished => break,
         }
     }
     let content: Vec<_> = store.entries.clone().into_iter().collect();
@@ -125,40 +125,40 @@ fn violated(lie: Option<Lie>) -> Vec<&'static str> {
 }
 
 #[test]
-fn an_honest_store_is_acquitted_and_every_lie_is_found() {
+fn a_correct_store_passes_and_every_bug_is_detected() {
     assert_eq!(violated(None), <[&str; 0]>::default());
-    for (lie, expected) in [
-        (Lie::LostWrite, "linearizable"),
-        (Lie::DoubledAppend, "appends happen once"),
-        (Lie::StaleRead, REAL_TIME),
-        (Lie::ReusedRevision, UNIQUE),
-        (Lie::RefusedAndDone, "revisions agree with one order"),
+    for (bug, expected) in [
+        (StoreBug::LostWrite, "linearizable"),
+        (StoreBug::DoubledAppend, "appends happen once"),
+        (StoreBug::StaleRead, REAL_TIME),
+        (StoreBug::ReusedRevision, UNIQUE_REVISIONS),
+        (StoreBug::RefusedAndDone, "revisions agree with one order"),
     ] {
-        let found = violated(Some(lie));
+        let found = violated(Some(bug));
         assert!(found.contains(&expected), "{expected}: {found:?}");
     }
 }
 
 #[test]
 fn lost_keys_and_invented_keys_are_found() {
-    let (history, mut store) = (KeyHistory::empty(), Store::default());
+    let (history, mut store) = (KeyHistory::empty(), FakeStore::default());
     let mut random = Random::new(8, RandomStream::Workload);
     for count in 0_u64.. {
         if count == 500 {
             history.finish();
         }
-        let Next::Do(job) = history.begin(1, 1, &mut random) else {
+        let NextAction::Do(job) = history.begin(1, 1, &mut random) else {
             break;
         };
-        if let Some(closed) = history.end(&job, &store.answer(&job.ask)) {
-            history.absorb(closed.judge());
+        if let Some(closed) = history.end(&job, &store.answer(&job.request)) {
+            history.record_result(closed.check());
         }
     }
     let mut content: Vec<_> = store.entries.into_iter().collect();
     history.compare(&content);
-    assert!(!history.is_spoilt());
+    assert!(!history.has_violation());
     content[0].0 = "other".to_owned();
     history.compare(&content);
     let (_, violations) = history.close();
-    assert!(violations.len() == 2 && violations.iter().all(|violation| violation.property == KEPT));
+    assert!(violations.len() == 2 && violations.iter().all(|violation| violation.property == DURABILITY));
 }

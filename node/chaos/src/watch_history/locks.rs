@@ -2,29 +2,29 @@
 //! its acquisition to the revision in which its key is deleted. So a store that compares revisions can reject a late
 //! holder.
 
-use super::audience::Events;
+use super::audience::EventLog;
 use crate::key_history::Violation;
-use crate::wire::lease::Held;
+use crate::wire::lease::HeldLock;
 
-const ONE: &str = "no two hold a lock at once";
+const MUTUAL_EXCLUSION: &str = "no two hold a lock at once";
 
 /// All acquisitions of the single lock.
 #[derive(Default)]
-pub(super) struct Locks(Vec<Held>);
+pub(super) struct LockHistory(Vec<HeldLock>);
 
-impl Locks {
-    pub(super) fn holds(&mut self, held: Held) {
+impl LockHistory {
+    pub(super) fn on_acquired(&mut self, held: HeldLock) {
         self.0.push(held);
     }
 
-    pub(super) fn judge(&self, events: &Events) -> Result<(), Violation> {
+    pub(super) fn check(&self, events: &EventLog) -> Result<(), Violation> {
         let mut tenures = Vec::new();
-        for Held { key, revision } in &self.0 {
+        for HeldLock { key, revision } in &self.0 {
             let own = || events.iter().filter(|((_, other), _)| other == key);
             let before = own().take_while(|((at, _), _)| at <= revision).last();
             let Some((_, Some(place))) = before else {
                 let text = format!("{key} acquired the lock at revision {revision}, but did not exist then");
-                return Err(Violation::new(ONE, text));
+                return Err(Violation::new(MUTUAL_EXCLUSION, text));
             };
             let gone = own().find(|((at, _), put)| at > revision && put.is_none());
             tenures.push((place.created, *revision, gone.map_or(i64::MAX, |((at, _), _)| *at), key));
@@ -37,7 +37,7 @@ impl Locks {
                 let text = format!(
                     "{holder} holds the lock from revision {since} to {until}, and {other}, with token {token}, from {next} on"
                 );
-                return Err(Violation::new(ONE, text));
+                return Err(Violation::new(MUTUAL_EXCLUSION, text));
             }
         }
         Ok(())
@@ -46,36 +46,36 @@ impl Locks {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Kept;
+    use super::super::KeyState;
     use super::*;
 
     #[test]
     fn two_holders_at_once_are_found() {
-        let kept = |created| Kept {
+        let kept = |created| KeyState {
             values: vec![1],
             created,
             modified: created,
             version: 1,
         };
-        let events = Events::from([
+        let events = EventLog::from([
             ((2, "a".to_owned()), Some(kept(2))),
             ((3, "b".to_owned()), Some(kept(3))),
             ((5, "a".to_owned()), None),
             ((7, "b".to_owned()), None),
         ]);
-        let judge = |held: &[(&str, i64)]| {
-            let mut locks = Locks::default();
+        let check = |held: &[(&str, i64)]| {
+            let mut locks = LockHistory::default();
             for (key, revision) in held {
-                locks.holds(Held {
+                locks.on_acquired(HeldLock {
                     key: (*key).to_owned(),
                     revision: *revision,
                 });
             }
-            locks.judge(&events)
+            locks.check(&events)
         };
-        assert_eq!(judge(&[("a", 2), ("b", 5)]), Ok(()));
-        assert_eq!(judge(&[("b", 6), ("a", 4)]), Ok(()));
-        assert!(judge(&[("a", 2), ("b", 4)]).is_err());
-        assert!(judge(&[("a", 6)]).is_err());
+        assert_eq!(check(&[("a", 2), ("b", 5)]), Ok(()));
+        assert_eq!(check(&[("b", 6), ("a", 4)]), Ok(()));
+        assert!(check(&[("a", 2), ("b", 4)]).is_err());
+        assert!(check(&[("a", 6)]).is_err());
     }
 }

@@ -13,29 +13,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use crate::key_history::{KeyHistory, Violation};
-use crate::wire::lease::Held;
-use crate::wire::{Entry, Heard, Interest};
-use audience::Audience;
-use leases::Leases;
-use locks::Locks;
+use crate::wire::lease::HeldLock;
+use crate::wire::{Entry, WatchUpdate, WatchSpec};
+use audience::WatcherSet;
+use leases::LeaseHistory;
+use locks::LockHistory;
 
 /// The prefix of the keys that are attached to a lease.
-pub(crate) const LEASED: &str = "leased/";
+pub(crate) const LEASED_PREFIX: &str = "leased/";
 
 /// One change, as a watcher receives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Event {
+pub(crate) struct WatchEvent {
     pub(crate) revision: i64,
     pub(crate) key: String,
     /// The new content, or `None` if the key was deleted.
-    pub(crate) put: Option<Kept>,
+    pub(crate) put: Option<KeyState>,
     /// The previous content, if the watcher requested it.
-    pub(crate) previous: Option<Kept>,
+    pub(crate) previous: Option<KeyState>,
 }
 
 /// The content of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Kept {
+pub(crate) struct KeyState {
     pub(crate) values: Vec<u64>,
     pub(crate) created: i64,
     pub(crate) modified: i64,
@@ -45,14 +45,14 @@ pub(crate) struct Kept {
 /// The recorded watch events, leases and lock acquisitions of a round.
 pub(crate) struct WatchHistory {
     history: Arc<KeyHistory>,
-    inner: Mutex<Inner>,
+    inner: Mutex<HistoryState>,
 }
 
 #[derive(Default)]
-struct Inner {
-    audience: Audience,
-    leases: Leases,
-    locks: Locks,
+struct HistoryState {
+    watchers: WatcherSet,
+    leases: LeaseHistory,
+    locks: LockHistory,
     /// The final revision. Watchers stop once they have all events up to it.
     end: Option<i64>,
     counts: BTreeMap<&'static str, u64>,
@@ -66,7 +66,7 @@ impl WatchHistory {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, HistoryState> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -79,80 +79,80 @@ impl WatchHistory {
         self.lock().counts.clone()
     }
 
-    fn accuse(&self, verdict: Result<(), Violation>) {
+    fn report(&self, verdict: Result<(), Violation>) {
         if let Err(violation) = verdict {
-            self.history.accuse(violation);
+            self.history.report_violation(violation);
         }
     }
 
     /// Adds a watcher and returns its number.
-    pub(crate) fn joins(&self, interest: Interest) -> usize {
-        self.lock().audience.joins(interest)
+    pub(crate) fn add_watcher(&self, interest: WatchSpec) -> usize {
+        self.lock().watchers.add(interest)
     }
 
     /// Returns the revision from which a watcher must continue, or `None` if it has all events.
-    pub(crate) fn next(&self, watcher: usize) -> Option<i64> {
+    pub(crate) fn next_revision(&self, watcher: usize) -> Option<i64> {
         let inner = self.lock();
-        let known = inner.audience.known(watcher);
+        let known = inner.watchers.known(watcher);
         inner.end.is_none_or(|end| known < end).then_some(known + 1)
     }
 
     /// Records and checks a response that a watcher has received from a node.
-    pub(crate) fn hears(&self, watcher: usize, node: u64, heard: &Heard) {
+    pub(crate) fn on_response(&self, watcher: usize, node: u64, heard: &WatchUpdate) {
         let now = Instant::now();
         let mut inner = self.lock();
-        let mut verdict = inner.audience.hears(watcher, node, heard);
-        if let Heard::Events(events) = heard {
+        let mut verdict = inner.watchers.receive(watcher, node, heard);
+        if let WatchUpdate::Events(events) = heard {
             *inner.counts.entry("events told").or_default() += events.len() as u64;
             let gone = events.iter().filter(|event| event.put.is_none());
-            for lease in gone.filter_map(|event| event.key.strip_prefix(LEASED)?.parse().ok()) {
+            for lease in gone.filter_map(|event| event.key.strip_prefix(LEASED_PREFIX)?.parse().ok()) {
                 verdict = verdict.and(inner.leases.ended(lease, now, "its key was deleted"));
             }
         }
         drop(inner);
-        self.accuse(verdict);
+        self.report(verdict);
     }
 
     /// Records that a lease was confirmed for `seconds`, counted from `asked`.
-    pub(crate) fn promised(&self, lease: i64, asked: Instant, seconds: i64) {
-        let verdict = self.lock().leases.promised(lease, asked, seconds);
-        self.accuse(verdict);
+    pub(crate) fn on_renewed(&self, lease: i64, asked: Instant, seconds: i64) {
+        let verdict = self.lock().leases.on_renewed(lease, asked, seconds);
+        self.report(verdict);
     }
 
     /// Records that a client is about to revoke its lease, which may then end at any time.
-    pub(crate) fn revokes(&self, lease: i64) {
-        self.lock().leases.revokes(lease);
+    pub(crate) fn on_revoking(&self, lease: i64) {
+        self.lock().leases.on_revoking(lease);
     }
 
     /// Records that a client has learned that its lease no longer exists.
     pub(crate) fn ended(&self, lease: i64, sign: &str) {
         let verdict = self.lock().leases.ended(lease, Instant::now(), sign);
-        self.accuse(verdict);
+        self.report(verdict);
     }
 
     /// Checks whether the key of an ended lease was still found.
-    pub(crate) fn finds_key(&self, lease: i64, found: bool) {
-        self.accuse(leases::without_key(lease, found));
+    pub(crate) fn on_key_read(&self, lease: i64, found: bool) {
+        self.report(leases::check_key_deleted(lease, found));
     }
 
     /// Records that a client has acquired the lock.
-    pub(crate) fn holds(&self, held: Held) {
-        self.lock().locks.holds(held);
+    pub(crate) fn on_acquired(&self, held: HeldLock) {
+        self.lock().locks.on_acquired(held);
     }
 
     /// Sets the last revision for which there are events.
-    pub(crate) fn ends_at(&self, revision: i64) {
+    pub(crate) fn set_final_revision(&self, revision: i64) {
         self.lock().end = Some(revision);
     }
 
     /// Runs the final checks against the store's `content`, after all watchers have received all events.
-    pub(crate) fn judge(&self, content: &[(String, Entry)]) {
+    pub(crate) fn check(&self, content: &[(String, Entry)]) {
         let inner = self.lock();
         let verdicts = [
-            inner.audience.judge(content, &self.history.acknowledged()),
-            inner.locks.judge(&inner.audience.events),
+            inner.watchers.check(content, &self.history.acknowledged()),
+            inner.locks.check(&inner.watchers.events),
         ];
         drop(inner);
-        verdicts.into_iter().for_each(|verdict| self.accuse(verdict));
+        verdicts.into_iter().for_each(|verdict| self.report(verdict));
     }
 }

@@ -11,26 +11,26 @@ use proto::v3lockpb::{LockRequest, UnlockRequest};
 use tonic::codegen::tokio_stream;
 use tonic::{Code, Request, Status};
 
-use super::{If, Link, PATIENCE, TxnOp, compare, put, range, step, timed};
+use super::{Condition, Connection, REQUEST_TIMEOUT, TxnOp, compare, put, range, step, with_deadline};
 
 /// How long a client waits for a lock.
-const LINE: Duration = Duration::from_secs(4);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// An acquired lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Held {
+pub(crate) struct HeldLock {
     /// The key that exists as long as the lock is held.
     pub(crate) key: String,
     /// The store's revision at the acquisition.
     pub(crate) revision: i64,
 }
 
-impl Link {
+impl Connection {
     /// Requests a lease with this ID, and returns its TTL in seconds.
     pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<i64, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
-        let request = timed(LeaseGrantRequest { id, ttl });
-        Ok(within(PATIENCE, client.lease_grant(request)).await?.into_inner().ttl)
+        let request = with_deadline(LeaseGrantRequest { id, ttl });
+        Ok(with_timeout(REQUEST_TIMEOUT, client.lease_grant(request)).await?.into_inner().ttl)
     }
 
     /// Renews a lease. Returns its new TTL in seconds, or 0 if it does not exist.
@@ -41,7 +41,7 @@ impl Link {
             let mut answers = client.lease_keep_alive(question).await?.into_inner();
             answers.message().await
         };
-        let answer = within(PATIENCE, answer).await?;
+        let answer = with_timeout(REQUEST_TIMEOUT, answer).await?;
         answer
             .map(|kept| kept.ttl)
             .ok_or_else(|| Status::unavailable("no answer"))
@@ -49,14 +49,14 @@ impl Link {
 
     pub(crate) async fn revoke(&self, id: i64) -> Result<(), Status> {
         let mut client = LeaseClient::new(self.channel.clone());
-        within(PATIENCE, client.lease_revoke(timed(LeaseRevokeRequest { id }))).await?;
+        with_timeout(REQUEST_TIMEOUT, client.lease_revoke(with_deadline(LeaseRevokeRequest { id }))).await?;
         Ok(())
     }
 
     /// Returns the IDs of all leases.
     pub(crate) async fn leases(&self) -> Result<Vec<i64>, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
-        let answer = within(PATIENCE, client.lease_leases(timed(LeaseLeasesRequest {}))).await?;
+        let answer = with_timeout(REQUEST_TIMEOUT, client.lease_leases(with_deadline(LeaseLeasesRequest {}))).await?;
         Ok(answer.into_inner().leases.into_iter().map(|lease| lease.id).collect())
     }
 
@@ -66,63 +66,63 @@ impl Link {
             lease,
             ..put(key, &[1])
         };
-        within(PATIENCE, self.client.put(timed(request))).await?;
+        with_timeout(REQUEST_TIMEOUT, self.client.put(with_deadline(request))).await?;
         Ok(())
     }
 
     /// Returns whether the key exists.
-    pub(crate) async fn finds(&mut self, key: &str) -> Result<bool, Status> {
-        let answer = within(PATIENCE, self.client.range(timed(range(key, false)))).await?;
+    pub(crate) async fn exists(&mut self, key: &str) -> Result<bool, Status> {
+        let answer = with_timeout(REQUEST_TIMEOUT, self.client.range(with_deadline(range(key, false)))).await?;
         Ok(!answer.into_inner().kvs.is_empty())
     }
 
     /// Waits for a lock, and acquires it with this lease.
-    pub(crate) async fn lock(&self, name: &str, lease: i64) -> Result<Held, Status> {
+    pub(crate) async fn lock(&self, name: &str, lease: i64) -> Result<HeldLock, Status> {
         let mut client = LockClient::new(self.channel.clone());
         let mut request = Request::new(LockRequest {
             name: name.to_owned().into(),
             lease,
         });
-        request.set_timeout(LINE);
-        let answer = within(LINE * 11 / 10, client.lock(request)).await?.into_inner();
-        Ok(Held {
+        request.set_timeout(LOCK_TIMEOUT);
+        let answer = with_timeout(LOCK_TIMEOUT * 11 / 10, client.lock(request)).await?.into_inner();
+        Ok(HeldLock {
             key: String::from_utf8_lossy(&answer.key).into_owned(),
             revision: answer.header.map_or(0, |header| header.revision),
         })
     }
 
     /// Sabotage: joins the lock's queue, and claims the lock without waiting for earlier clients.
-    pub(crate) async fn push_in(&mut self, name: &str, lease: i64) -> Result<Held, Status> {
+    pub(crate) async fn lock_without_waiting(&mut self, name: &str, lease: i64) -> Result<HeldLock, Status> {
         let key = format!("{name}/{lease:x}");
         let place = PutRequest {
             lease,
             ..put(&key, &[1])
         };
         let txn = TxnRequest {
-            compare: vec![compare(&key, If::Version(0))],
+            compare: vec![compare(&key, Condition::Version(0))],
             success: vec![step(TxnOp::RequestPut(place))],
             ..TxnRequest::default()
         };
-        let answer = within(PATIENCE, self.client.txn(timed(txn))).await?.into_inner();
+        let answer = with_timeout(REQUEST_TIMEOUT, self.client.txn(with_deadline(txn))).await?.into_inner();
         let revision = answer.header.map_or(0, |header| header.revision);
-        Ok(Held { key, revision })
+        Ok(HeldLock { key, revision })
     }
 
-    pub(crate) async fn unlock(&self, held: &Held) -> Result<(), Status> {
+    pub(crate) async fn unlock(&self, held: &HeldLock) -> Result<(), Status> {
         let mut client = LockClient::new(self.channel.clone());
         let key = held.key.clone().into();
-        within(PATIENCE, client.unlock(timed(UnlockRequest { key }))).await?;
+        with_timeout(REQUEST_TIMEOUT, client.unlock(with_deadline(UnlockRequest { key }))).await?;
         Ok(())
     }
 }
 
 /// Returns whether this error means that the lease does not exist.
-pub(crate) fn is_without_lease(status: &Status) -> bool {
+pub(crate) fn is_lease_not_found(status: &Status) -> bool {
     status.code() == Code::NotFound && status.message() == "etcdserver: requested lease not found"
 }
 
 /// Enforces the deadline at the client, because a paused node does not.
-async fn within<T>(limit: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+async fn with_timeout<T>(limit: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let answer = tokio::time::timeout(limit, answer).await;
     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")))
 }

@@ -16,16 +16,16 @@ use proto::etcdserverpb::{
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-pub(crate) use watch::{Heard, Interest, Stream};
+pub(crate) use watch::{WatchUpdate, WatchSpec, WatchStream};
 
 /// How long a client waits for a response before it treats the outcome as unknown.
-pub(crate) const PATIENCE: Duration = Duration::from_millis(1500);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a client waits for a connection.
-const CONNECT: Duration = Duration::from_millis(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A key-value request.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Ask {
+pub(crate) enum KvRequest {
     /// Reads a key. With `stale`, the read is serializable.
     Get { key: String, stale: bool },
     /// Reads several keys at one revision.
@@ -33,14 +33,14 @@ pub(crate) enum Ask {
     /// Writes a key.
     Put { key: String, values: Vec<u64> },
     /// Writes if the comparison holds.
-    PutIf { key: String, is: If, values: Vec<u64> },
+    PutIf { key: String, is: Condition, values: Vec<u64> },
     /// Deletes a key.
     Delete(String),
 }
 
 /// The condition of a write on its key.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum If {
+pub(crate) enum Condition {
     Version(i64),
     Value(u64),
     Modified(i64),
@@ -58,13 +58,13 @@ pub(crate) struct Entry {
 
 /// A response, with the store's revision from its header.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Told {
+pub(crate) struct KvResponse {
     pub(crate) revision: i64,
-    pub(crate) said: Said,
+    pub(crate) body: ResponseBody,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Said {
+pub(crate) enum ResponseBody {
     Found(Vec<Option<Entry>>),
     Put,
     Compared(bool),
@@ -74,7 +74,7 @@ pub(crate) enum Said {
 /// The outcome of an operation, as its client sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Outcome {
-    Done(Told),
+    Done(KvResponse),
     /// The operation definitely had no effect.
     Refused(String),
     /// The operation may have taken effect, or may do so later.
@@ -82,19 +82,19 @@ pub(crate) enum Outcome {
 }
 
 /// A client's connection to one node.
-pub(crate) struct Link {
+pub(crate) struct Connection {
     pub(crate) node: u64,
     channel: Channel,
     client: KvClient<Channel>,
 }
 
-impl Link {
+impl Connection {
     /// Connects to a node. Returns `None` if it does not accept the connection in time.
-    pub(crate) async fn open(node: u64, port: u16) -> Option<Link> {
+    pub(crate) async fn open(node: u64, port: u16) -> Option<Connection> {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).ok()?;
-        let connected = tokio::time::timeout(CONNECT, endpoint.connect_timeout(CONNECT).connect()).await;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_timeout(CONNECT_TIMEOUT).connect()).await;
         let channel = connected.ok()?.ok()?;
-        Some(Link {
+        Some(Connection {
             node,
             client: KvClient::new(channel.clone()),
             channel,
@@ -102,9 +102,9 @@ impl Link {
     }
 
     /// Sends a request, and waits for the response until the client's deadline.
-    pub(crate) async fn ask(&mut self, ask: &Ask) -> Outcome {
+    pub(crate) async fn request(&mut self, request: &KvRequest) -> Outcome {
         // The request carries the deadline, but the client enforces it too, because a paused node does not.
-        match tokio::time::timeout(PATIENCE * 11 / 10, self.send(ask)).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT * 11 / 10, self.send(request)).await {
             Ok(Ok(told)) => Outcome::Done(told),
             Ok(Err(status)) => outcome(&status),
             Err(_) => Outcome::Unknown("no answer".to_owned()),
@@ -117,56 +117,56 @@ impl Link {
             value: value.to_vec().into(),
             ..put(key, &[])
         };
-        let response = tokio::time::timeout(PATIENCE, self.client.put(timed(request))).await;
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, self.client.put(with_deadline(request))).await;
         matches!(response, Ok(Ok(_)))
     }
 
-    async fn send(&mut self, ask: &Ask) -> Result<Told, Status> {
+    async fn send(&mut self, ask: &KvRequest) -> Result<KvResponse, Status> {
         match ask {
-            Ask::Get { key, stale } => {
-                let answer = self.client.range(timed(range(key, *stale))).await?.into_inner();
+            KvRequest::Get { key, stale } => {
+                let answer = self.client.range(with_deadline(range(key, *stale))).await?.into_inner();
                 let found = vec![entry(&answer)];
-                told(answer.header, Said::Found(found))
+                told(answer.header, ResponseBody::Found(found))
             }
-            Ask::GetAll(keys) => {
+            KvRequest::GetAll(keys) => {
                 let success = keys.iter().map(|key| step(TxnOp::RequestRange(range(key, false))));
                 let txn = TxnRequest {
                     success: success.collect(),
                     ..TxnRequest::default()
                 };
-                let answer = self.client.txn(timed(txn)).await?.into_inner();
+                let answer = self.client.txn(with_deadline(txn)).await?.into_inner();
                 let found = answer.responses.iter().map(|one| match &one.response {
                     Some(TxnOpResponse::ResponseRange(range)) => Ok(entry(range)),
                     other => Err(Status::internal(format!("a range was answered with {other:?}"))),
                 });
-                told(answer.header, Said::Found(found.collect::<Result<_, _>>()?))
+                told(answer.header, ResponseBody::Found(found.collect::<Result<_, _>>()?))
             }
-            Ask::Put { key, values } => {
-                let answer = self.client.put(timed(put(key, values))).await?.into_inner();
-                told(answer.header, Said::Put)
+            KvRequest::Put { key, values } => {
+                let answer = self.client.put(with_deadline(put(key, values))).await?.into_inner();
+                told(answer.header, ResponseBody::Put)
             }
-            Ask::PutIf { key, is, values } => {
+            KvRequest::PutIf { key, is, values } => {
                 let txn = TxnRequest {
                     compare: vec![compare(key, *is)],
                     success: vec![step(TxnOp::RequestPut(put(key, values)))],
                     ..TxnRequest::default()
                 };
-                let answer = self.client.txn(timed(txn)).await?.into_inner();
-                told(answer.header, Said::Compared(answer.succeeded))
+                let answer = self.client.txn(with_deadline(txn)).await?.into_inner();
+                told(answer.header, ResponseBody::Compared(answer.succeeded))
             }
-            Ask::Delete(key) => {
+            KvRequest::Delete(key) => {
                 let request = DeleteRangeRequest {
                     key: key.clone().into(),
                     ..DeleteRangeRequest::default()
                 };
-                let answer = self.client.delete_range(timed(request)).await?.into_inner();
-                told(answer.header, Said::Deleted(answer.deleted > 0))
+                let answer = self.client.delete_range(with_deadline(request)).await?.into_inner();
+                told(answer.header, ResponseBody::Deleted(answer.deleted > 0))
             }
         }
     }
 
     /// Returns the revision and all keys of the node's local state.
-    pub(crate) async fn everything(&mut self) -> Result<(i64, Vec<(String, Entry)>), Status> {
+    pub(crate) async fn read_all(&mut self) -> Result<(i64, Vec<(String, Entry)>), Status> {
         let request = RangeRequest {
             key: vec![0].into(),
             range_end: vec![0].into(),
@@ -212,17 +212,17 @@ fn outcome(status: &Status) -> Outcome {
     }
 }
 
-fn timed<T>(message: T) -> Request<T> {
+fn with_deadline<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.set_timeout(PATIENCE);
+    request.set_timeout(REQUEST_TIMEOUT);
     request
 }
 
-fn told(header: Option<ResponseHeader>, said: Said) -> Result<Told, Status> {
+fn told(header: Option<ResponseHeader>, body: ResponseBody) -> Result<KvResponse, Status> {
     let header = header.ok_or_else(|| Status::internal("an answer without a header"))?;
-    Ok(Told {
+    Ok(KvResponse {
         revision: header.revision,
-        said,
+        body,
     })
 }
 
@@ -246,11 +246,11 @@ fn step(request: TxnOp) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-fn compare(key: &str, is: If) -> Compare {
+fn compare(key: &str, is: Condition) -> Compare {
     let (target, operand) = match is {
-        If::Version(version) => (CompareTarget::Version, TargetUnion::Version(version)),
-        If::Value(value) => (CompareTarget::Value, TargetUnion::Value(text(&[value]).into())),
-        If::Modified(revision) => (CompareTarget::Mod, TargetUnion::ModRevision(revision)),
+        Condition::Version(version) => (CompareTarget::Version, TargetUnion::Version(version)),
+        Condition::Value(value) => (CompareTarget::Value, TargetUnion::Value(text(&[value]).into())),
+        Condition::Modified(revision) => (CompareTarget::Mod, TargetUnion::ModRevision(revision)),
     };
     Compare {
         result: CompareResult::Equal.into(),
@@ -290,7 +290,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_node_promises_is_taken_as_not_done() {
+    fn only_definite_errors_count_as_refused() {
         let refused = |status: Status| matches!(outcome(&status), Outcome::Refused(_));
         assert!(refused(Status::unavailable("etcdserver: no leader")));
         assert!(refused(Status::resource_exhausted("etcdserver: too many requests")));
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_what_was_written() {
+    fn values_round_trip() {
         assert_eq!(numbers(text(&[3, 1, 2]).as_bytes()), [3, 1, 2]);
         assert_eq!(numbers(b"what"), [0]);
         let large = text(&[3, 16]);

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use proto::etcdserverpb::RangeRequest;
 use tokio::time::timeout;
 
-use super::{Link, PATIENCE, put, range, timed};
+use super::{Connection, REQUEST_TIMEOUT, put, range, with_deadline};
 
-impl Link {
+impl Connection {
     /// Writes a key. Returns the log's ID, or `None` if the write was not acknowledged.
     pub(crate) async fn add_key(&mut self, key: &str) -> Option<u64> {
-        let answer = timeout(PATIENCE, self.client.put(timed(put(key, &[1])))).await;
+        let answer = timeout(REQUEST_TIMEOUT, self.client.put(with_deadline(put(key, &[1])))).await;
         Some(answer.ok()?.ok()?.into_inner().header?.cluster_id)
     }
 
@@ -20,7 +20,7 @@ impl Link {
             range_end: vec![0].into(),
             ..range("\0", false)
         };
-        let answer = timeout(PATIENCE, self.client.range(timed(request))).await;
+        let answer = timeout(REQUEST_TIMEOUT, self.client.range(with_deadline(request))).await;
         let answer = answer.ok()?.ok()?.into_inner();
         let keys = answer
             .kvs

@@ -9,12 +9,12 @@ use tokio::sync::mpsc::{Sender, channel};
 use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
-use super::{Link, PATIENCE, numbers};
-use crate::watch_history::{Event, Kept};
+use super::{Connection, REQUEST_TIMEOUT, numbers};
+use crate::watch_history::{WatchEvent, KeyState};
 
 /// What a watcher watches.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Interest {
+pub(crate) struct WatchSpec {
     pub(crate) prefix: &'static str,
     /// Whether events include the previous content of their keys.
     pub(crate) previous: bool,
@@ -22,8 +22,8 @@ pub(crate) struct Interest {
 
 /// One response, as the client sees it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Heard {
-    Events(Vec<Event>),
+pub(crate) enum WatchUpdate {
+    Events(Vec<WatchEvent>),
     /// All events up to this revision were sent.
     Progress(i64),
     /// The next events have been compacted.
@@ -31,13 +31,13 @@ pub(crate) enum Heard {
 }
 
 /// A watch at one node.
-pub(crate) struct Stream {
+pub(crate) struct WatchStream {
     pub(crate) node: u64,
     requests: Sender<WatchRequest>,
     responses: Streaming<WatchResponse>,
 }
 
-impl Interest {
+impl WatchSpec {
     fn request(self, start: i64) -> WatchCreateRequest {
         let (key, range_end) = if self.prefix.is_empty() {
             (vec![0], vec![0])
@@ -58,9 +58,9 @@ impl Interest {
     }
 }
 
-impl Stream {
+impl WatchStream {
     /// Starts a watch at revision `start`. Returns `None` if the node does not respond.
-    pub(crate) async fn open(link: &Link, interest: Interest, start: i64) -> Option<Stream> {
+    pub(crate) async fn open(link: &Connection, interest: WatchSpec, start: i64) -> Option<WatchStream> {
         let (requests, outbox) = channel(4);
         requests
             .send(wrap(RequestUnion::CreateRequest(interest.request(start))))
@@ -70,8 +70,8 @@ impl Stream {
         // As Kubernetes does, ask the node to cancel the watch when it has no leader.
         request.metadata_mut().insert("hasleader", "true".parse().ok()?);
         let mut client = WatchClient::new(link.channel.clone()).max_decoding_message_size(1 << 30);
-        let opened = tokio::time::timeout(PATIENCE, client.watch(request)).await;
-        Some(Stream {
+        let opened = tokio::time::timeout(REQUEST_TIMEOUT, client.watch(request)).await;
+        Some(WatchStream {
             node: link.node,
             requests,
             responses: opened.ok()?.ok()?.into_inner(),
@@ -79,7 +79,7 @@ impl Stream {
     }
 
     /// Requests a progress notification.
-    pub(crate) fn ask_progress(&self) {
+    pub(crate) fn request_progress(&self) {
         // If the queue is full, a request is already waiting.
         let _ = self
             .requests
@@ -87,7 +87,7 @@ impl Stream {
     }
 
     /// Returns the next response, or `None` if the stream has ended for any reason other than compaction.
-    pub(crate) async fn next(&mut self) -> Option<Heard> {
+    pub(crate) async fn next(&mut self) -> Option<WatchUpdate> {
         loop {
             let mut response = self.responses.message().await.ok()??;
             let mut events = std::mem::take(&mut response.events);
@@ -98,13 +98,13 @@ impl Stream {
             }
             if response.canceled {
                 let compacted = response.compact_revision != 0;
-                return compacted.then_some(Heard::Compacted(response.cancel_reason));
+                return compacted.then_some(WatchUpdate::Compacted(response.cancel_reason));
             }
             if !events.is_empty() {
-                return Some(Heard::Events(events.iter().map(|event| read(event)).collect()));
+                return Some(WatchUpdate::Events(events.iter().map(|event| read(event)).collect()));
             }
             if !response.created {
-                return Some(Heard::Progress(response.header.map_or(0, |header| header.revision)));
+                return Some(WatchUpdate::Progress(response.header.map_or(0, |header| header.revision)));
             }
         }
     }
@@ -116,20 +116,20 @@ fn wrap(request: RequestUnion) -> WatchRequest {
     }
 }
 
-fn read(event: &[u8]) -> Event {
+fn read(event: &[u8]) -> WatchEvent {
     let event = mvccpb::Event::decode(event).expect("the node sends valid events");
     let deleted = event.r#type() == EventType::Delete;
     let kv = event.kv.expect("an event has a key");
-    Event {
+    WatchEvent {
         revision: kv.mod_revision,
         key: String::from_utf8_lossy(&kv.key).into_owned(),
-        put: (!deleted).then(|| kept(&kv)),
-        previous: event.prev_kv.as_ref().map(kept),
+        put: (!deleted).then(|| key_state(&kv)),
+        previous: event.prev_kv.as_ref().map(key_state),
     }
 }
 
-fn kept(kv: &mvccpb::KeyValue) -> Kept {
-    Kept {
+fn key_state(kv: &mvccpb::KeyValue) -> KeyState {
+    KeyState {
         values: numbers(&kv.value),
         created: kv.create_revision,
         modified: kv.mod_revision,
