@@ -8,8 +8,8 @@
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    keep_pages_small();
-    allow_many_files();
+    disable_huge_pages();
+    raise_open_file_limit();
     cli::run()
 }
 
@@ -17,7 +17,7 @@ fn main() -> std::process::ExitCode {
 ///
 /// A node keeps every file of its store open, plus one socket per client. The soft limit is often 1024, for the sake of
 /// old programs that use `select`. Nodes that a command starts inherit the raised limit.
-fn allow_many_files() {
+fn raise_open_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     if current != maximum {
@@ -32,7 +32,7 @@ fn allow_many_files() {
 
 /// Disables transparent huge pages. The allocator requests them, but they are no faster here and use a third more
 /// memory, because connections mostly touch only the first page of their buffers.
-fn keep_pages_small() {
+fn disable_huge_pages() {
     // The call fails on a kernel without huge pages, which is harmless.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);

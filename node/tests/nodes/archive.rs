@@ -34,32 +34,32 @@ fn file() -> Vec<u8> {
     file
 }
 
-fn decode(file: &[u8], at_once: usize) -> Result<SnapshotSummary, DecodeError> {
+fn decode(file: &[u8], chunk_size: usize) -> Result<SnapshotSummary, DecodeError> {
     let mut decoder = Decoder::default();
-    for bytes in file.chunks(at_once) {
+    for bytes in file.chunks(chunk_size) {
         decoder.feed(bytes, &mut |_| Ok(()), &mut |_, _| Ok(()))?;
     }
     decoder.finish()
 }
 
 #[test]
-fn what_is_written_is_read_however_it_comes_in() {
+fn decoding_is_independent_of_the_chunk_size() {
     let file = file();
     let summary = decode(&file, file.len()).expect("the file is intact");
     assert_eq!((summary.rows, summary.header.origin.cluster.as_str()), (50, "test"));
-    for at_once in [1, 3, 100, 512] {
+    for chunk_size in [1, 3, 100, 512] {
         assert_eq!(
-            decode(&file, at_once),
+            decode(&file, chunk_size),
             Ok(summary.clone()),
             "chunks of {} bytes",
-            at_once
+            chunk_size
         );
     }
 }
 
 /// Repeats the check that `etcdctl snapshot save` makes.
 #[test]
-fn the_end_is_as_etcds_tool_wants_it() {
+fn trailer_has_the_checksum_that_etcdctl_expects() {
     let file = file();
     assert_eq!(file.len() % 512, 32);
     let (body, sum) = file.split_at(file.len() - 32);
@@ -67,7 +67,7 @@ fn the_end_is_as_etcds_tool_wants_it() {
 }
 
 #[test]
-fn a_file_that_is_cut_off_or_goes_on_is_refused() {
+fn truncated_or_extended_file_is_rejected() {
     let file = file();
     for len in 0..file.len() {
         let fault = decode(&file[..len], 4096).expect_err("the file is truncated");
@@ -75,13 +75,13 @@ fn a_file_that_is_cut_off_or_goes_on_is_refused() {
     }
     let longer = [&file[..], b"x"].concat();
     let end = file.len() as u64;
-    for at_once in [1, 4096] {
-        assert_eq!(decode(&longer, at_once), Err(DecodeError::TrailingBytes { end }));
+    for chunk_size in [1, 4096] {
+        assert_eq!(decode(&longer, chunk_size), Err(DecodeError::TrailingBytes { end }));
     }
 }
 
 #[test]
-fn strangers_and_newer_files_are_told_apart() {
+fn unknown_and_newer_formats_have_distinct_errors() {
     assert_eq!(decode(b"SQLite format 3\0 and so on", 4096), Err(DecodeError::NotSnapshot));
     let mut newer = file();
     newer[15] = b'2';

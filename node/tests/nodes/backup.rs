@@ -19,12 +19,12 @@ pub(crate) fn synod(arguments: &[&str]) -> Output {
         .expect("the binary runs")
 }
 
-pub(crate) fn told(output: &Output) -> String {
+pub(crate) fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr)
 }
 
-pub(crate) fn facts(output: &Output) -> serde_json::Value {
-    assert!(output.status.success(), "{}", told(output));
+pub(crate) fn json_output(output: &Output) -> serde_json::Value {
+    assert!(output.status.success(), "{}", output_text(output));
     serde_json::from_slice(&output.stdout).expect("JSON")
 }
 
@@ -62,7 +62,7 @@ fn load(member: &Member, stop: &Arc<AtomicBool>) -> tokio::task::JoinHandle<u64>
     })
 }
 
-async fn saved_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
+async fn save_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = cluster.members.iter().map(|member| load(member, &stop)).collect();
     let follower = (cluster.leader().await + 1) % 3;
@@ -78,15 +78,15 @@ async fn saved_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
     for writer in writers {
         assert!(writer.await.expect("no panic") > 0);
     }
-    let saved = facts(&saved);
-    let again = facts(&synod(&["snapshot", "status", path, "-o", "json"]));
+    let saved = json_output(&saved);
+    let again = json_output(&synod(&["snapshot", "status", path, "-o", "json"]));
     assert_eq!(saved, again);
     assert_eq!((&saved["cluster"], &saved["keys"]), (&"test".into(), &500.into()));
     let refused = synod(&save);
     assert!(
-        !refused.status.success() && told(&refused).contains("exists already"),
+        !refused.status.success() && output_text(&refused).contains("exists already"),
         "{}",
-        told(&refused)
+        output_text(&refused)
     );
     (
         saved["revision"].as_i64().expect("a number"),
@@ -95,10 +95,10 @@ async fn saved_under_load(cluster: &Cluster, file: &Path) -> (i64, u64) {
 }
 
 /// Checks that `restore` rejects invalid files and the name of the original cluster.
-fn refusals(cluster: &Cluster, file: &Path, restored: &Member, folder: &Path) {
+fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, directory: &Path) {
     let bytes = std::fs::read(file).expect("it was saved");
     let settings = restored.settings().to_str().expect("a plain path");
-    let bad = cluster.folder.path().join("bad.snap");
+    let bad = cluster.directory.path().join("bad.snap");
     let path = bad.to_str().expect("a plain path");
     let mut flipped = bytes.clone();
     flipped[bytes.len() / 2] ^= 1;
@@ -114,38 +114,38 @@ fn refusals(cluster: &Cluster, file: &Path, restored: &Member, folder: &Path) {
         ] {
             let refused = synod(arguments);
             assert!(
-                !refused.status.success() && told(&refused).contains(reason),
+                !refused.status.success() && output_text(&refused).contains(reason),
                 "{}",
-                told(&refused)
+                output_text(&refused)
             );
         }
     }
-    assert!(!folder.exists(), "an invalid backup creates no directory");
+    assert!(!directory.exists(), "an invalid backup creates no directory");
     let path = file.to_str().expect("a plain path");
     let own = cluster.members[0].settings().to_str().expect("a plain path");
-    let free = cluster.folder.path().join("free");
+    let free = cluster.directory.path().join("free");
     let free = free.to_str().expect("a plain path");
     let refused = synod(&["snapshot", "restore", path, "--settings", own, "--data-dir", free]);
-    assert!(told(&refused).contains("Give it another name"), "{}", told(&refused));
+    assert!(output_text(&refused).contains("Give it another name"), "{}", output_text(&refused));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn what_is_saved_under_load_is_restored_into_another_cluster() {
+async fn backup_saved_under_load_restores_into_another_cluster() {
     let cluster = Cluster::start(3, "majority").await;
-    let file = cluster.folder.path().join("backup.snap");
-    let (revision, slot) = saved_under_load(&cluster, &file).await;
+    let file = cluster.directory.path().join("backup.snap");
+    let (revision, slot) = save_under_load(&cluster, &file).await;
     let expected = keys(&cluster.members[0], revision).await;
     assert_eq!(expected.len(), 500);
 
     let mut other = Cluster::prepare_as("other", 3, "majority");
-    let folder = |other: &Cluster, node: u64| other.folder.path().join(format!("data-{node}"));
-    refusals(&cluster, &file, &other.members[0], &folder(&other, 1));
+    let directory = |other: &Cluster, node: u64| other.directory.path().join(format!("data-{node}"));
+    check_restore_rejections(&cluster, &file, &other.members[0], &directory(&other, 1));
     // Simulate an interrupted restore: the node must not start on that directory, and the next restore replaces it.
     for left in ["making/incoming", "state"] {
-        std::fs::create_dir_all(folder(&other, 1).join(left)).expect("a folder");
+        std::fs::create_dir_all(directory(&other, 1).join(left)).expect("a folder");
     }
     other.members[0].start(false);
-    let (code, reason) = other.members[0].ended().await;
+    let (code, reason) = other.members[0].await_exit().await;
     assert!(
         code == Some(1) && reason.contains("was interrupted"),
         "{code:?} {reason}"
@@ -155,9 +155,9 @@ async fn what_is_saved_under_load_is_restored_into_another_cluster() {
         let path = file.to_str().expect("a plain path");
         let restore = ["snapshot", "restore", path, "--settings", &settings];
         let restored = synod(&restore);
-        assert!(restored.status.success(), "{}", told(&restored));
+        assert!(restored.status.success(), "{}", output_text(&restored));
         let refused = synod(&restore);
-        assert!(told(&refused).contains("is not empty"), "{}", told(&refused));
+        assert!(output_text(&refused).contains("is not empty"), "{}", output_text(&refused));
         member.start(false);
     }
     other.leader().await;
@@ -181,7 +181,7 @@ async fn what_is_saved_under_load_is_restored_into_another_cluster() {
 
 /// `etcdctl` can save a backup too, because it only verifies the trailing checksum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn etcds_tool_saves_a_snapshot() {
+async fn etcdctl_saves_a_snapshot() {
     if !Path::new(ETCDCTL).exists() {
         eprintln!("etcdctl is not installed (Debian: etcd-client)");
         return;
@@ -189,7 +189,7 @@ async fn etcds_tool_saves_a_snapshot() {
     let cluster = Cluster::start(1, "majority").await;
     let mut client = cluster.members[0].client().await.expect("it listens");
     client.put(put("a", "1")).await.expect("a leader");
-    let file = cluster.folder.path().join("by-etcdctl.snap");
+    let file = cluster.directory.path().join("by-etcdctl.snap");
     let path = file.to_str().expect("a plain path");
     let saved = Command::new(ETCDCTL)
         .env("ETCDCTL_API", "3")
@@ -197,7 +197,7 @@ async fn etcds_tool_saves_a_snapshot() {
         .args(["snapshot", "save", path])
         .output()
         .expect("etcdctl runs");
-    assert!(saved.status.success(), "{}", told(&saved));
-    let status = facts(&synod(&["snapshot", "status", path, "-o", "json"]));
+    assert!(saved.status.success(), "{}", output_text(&saved));
+    let status = json_output(&synod(&["snapshot", "status", path, "-o", "json"]));
     assert_eq!((&status["keys"], &status["revision"]), (&1.into(), &2.into()));
 }

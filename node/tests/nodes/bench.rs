@@ -8,7 +8,7 @@ use crate::support::Cluster;
 use crate::support::operator::synod;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_values_are_filled_in_by_requests_that_a_node_takes() {
+async fn prefill_with_large_values_stays_within_the_request_size_limit() {
     let cluster = Cluster::start(1, "majority").await;
     let endpoint = cluster.members[0].endpoint();
     let endpoint = endpoint.trim_start_matches("http://");
@@ -28,7 +28,7 @@ async fn large_values_are_filled_in_by_requests_that_a_node_takes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_lost_before_the_start_ends_the_run() {
+async fn run_fails_if_a_node_is_unreachable_at_the_start() {
     let cluster = Cluster::start(1, "majority").await;
     let node = format!("127.0.0.1:{}", cluster.members[0].clients);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::RangeRequest;
 use status::{SnapshotTransferStatus, NodeStatus};
 
-use crate::support::{Cluster, PATIENCE, put, read_prefix};
+use crate::support::{Cluster, TIMEOUT, put, read_prefix};
 
 /// Settings that trim journals aggressively and slow a snapshot transfer down to several seconds.
 pub(crate) const SETTINGS: &str =
@@ -59,7 +59,7 @@ pub(crate) async fn fill(cluster: &Cluster, through: usize, mebibytes: u64) {
 }
 
 /// Waits until all of `members` have trimmed slots that a new member would need.
-pub(crate) async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
+pub(crate) async fn await_trimmed(cluster: &Cluster, members: &[usize]) {
     for member in members {
         eventually!(cluster, format!("member {member} trims its journal"), {
             let status = cluster.members[*member].status().await;
@@ -69,7 +69,7 @@ pub(crate) async fn trimmed_everywhere(cluster: &Cluster, members: &[usize]) {
 }
 
 /// Waits until a member is in the middle of a snapshot transfer.
-async fn halfway(cluster: &Cluster, member: usize) -> SnapshotTransferStatus {
+async fn await_transfer_in_progress(cluster: &Cluster, member: usize) -> SnapshotTransferStatus {
     eventually!(cluster, "a snapshot transfer is in progress", {
         let status = cluster.members[member].status().await;
         let copy = status.and_then(|status| status.catching_up);
@@ -78,7 +78,7 @@ async fn halfway(cluster: &Cluster, member: usize) -> SnapshotTransferStatus {
 }
 
 /// Waits until all members have applied the same slots, and asserts that their digests are equal.
-pub(crate) async fn alike(cluster: &Cluster) -> NodeStatus {
+pub(crate) async fn await_convergence(cluster: &Cluster) -> NodeStatus {
     eventually!(cluster, "all members converge", {
         let mut found: Vec<NodeStatus> = Vec::new();
         for member in &cluster.members {
@@ -101,7 +101,7 @@ pub(crate) async fn alike(cluster: &Cluster) -> NodeStatus {
 }
 
 /// Returns the number of keys in a member's local state.
-async fn keys_at(cluster: &Cluster, member: usize) -> i64 {
+async fn local_key_count(cluster: &Cluster, member: usize) -> i64 {
     let mut client = cluster.members[member].client().await.expect("the node answers");
     let request = RangeRequest {
         key: "fill/".into(),
@@ -114,7 +114,7 @@ async fn keys_at(cluster: &Cluster, member: usize) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
+async fn snapshot_transfer_survives_kills_of_receiver_and_sender() {
     let mut cluster = Cluster::prepare_with(4, "majority", &[4], SETTINGS);
     let (voters, learner) = ([0, 1, 2], 3);
     for voter in voters {
@@ -122,17 +122,17 @@ async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
     }
     let leader = cluster.leader().await;
     fill(&cluster, leader, 48).await;
-    trimmed_everywhere(&cluster, &voters).await;
+    await_trimmed(&cluster, &voters).await;
 
     // Kill the receiver during the transfer. The restarted process discards the staged pieces and starts over.
     cluster.members[learner].start(true);
-    let copy = halfway(&cluster, learner).await;
+    let copy = await_transfer_in_progress(&cluster, learner).await;
     println!("the learner is killed: {copy:?}");
     cluster.members[learner].kill();
     cluster.members[learner].start(false);
 
     // Kill the sender during the transfer. Another node then serves a snapshot.
-    let copy = halfway(&cluster, learner).await;
+    let copy = await_transfer_in_progress(&cluster, learner).await;
     println!("its source is killed: {copy:?}");
     let server = copy.from as usize - 1;
     let page = cluster.members[learner]
@@ -149,9 +149,9 @@ async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
     println!("member {} serves", next.from);
     cluster.members[server].start(false);
     cluster.leader().await;
-    let status = alike(&cluster).await;
+    let status = await_convergence(&cluster).await;
     assert!(status.digest_slot > 0);
-    assert_eq!(keys_at(&cluster, learner).await, 8 * 96);
+    assert_eq!(local_key_count(&cluster, learner).await, 8 * 96);
     assert!(
         cluster.members[learner].is_alive(),
         "the snapshot was installed without a process restart"
@@ -164,7 +164,7 @@ async fn a_late_member_gets_a_copy_although_nodes_are_killed_meanwhile() {
         .await
         .expect("a write through the learner");
     assert_eq!(read_prefix(&mut client, "after/").await.kvs.len(), 1);
-    alike(&cluster).await;
+    await_convergence(&cluster).await;
     eventually!(
         cluster,
         "the learner is ready",
@@ -184,14 +184,14 @@ async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
     let leader = cluster.leader().await;
     // The journal is trimmed in large steps, so much must be written before it can no longer rebuild the lost state.
     fill(&cluster, leader, 100).await;
-    trimmed_everywhere(&cluster, &[0, 1, 2]).await;
+    await_trimmed(&cluster, &[0, 1, 2]).await;
     let victim = (leader + 1) % 3;
     cluster.members[victim].kill();
     std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the folder");
     cluster.members[victim].start(false);
     // The victim votes immediately: once another member is down, writes depend on its vote.
     let third = (leader + 2) % 3;
-    halfway(&cluster, victim).await;
+    await_transfer_in_progress(&cluster, victim).await;
     // Until its state is restored, the victim rejects serializable reads instead of returning no keys.
     let mut client = cluster.members[victim].client().await.expect("the victim answers");
     let everything = RangeRequest {
@@ -207,8 +207,8 @@ async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
     let mut client = cluster.members[leader].client().await.expect("the leader answers");
     client.put(put("meanwhile/1", "x")).await.expect("two of three vote");
     cluster.members[third].start(false);
-    alike(&cluster).await;
-    assert_eq!(keys_at(&cluster, victim).await, 8 * 200);
+    await_convergence(&cluster).await;
+    assert_eq!(local_key_count(&cluster, victim).await, 8 * 200);
     let mut client = cluster.members[victim].client().await.expect("the victim answers");
     assert_eq!(read_prefix(&mut client, "meanwhile/").await.kvs.len(), 1);
 }

@@ -8,7 +8,7 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{CompactionRequest, HashKvRequest, HashKvResponse, RangeRequest};
 use tonic::transport::Channel;
 
-use crate::support::{Cluster, Member, PATIENCE, put, read_prefix};
+use crate::support::{Cluster, Member, TIMEOUT, put, read_prefix};
 
 const ETCDCTL: &str = "/usr/bin/etcdctl";
 
@@ -39,8 +39,8 @@ async fn until<T>(cluster: &Cluster, what: &str, ask: impl AsyncFn() -> Option<T
             return answer;
         }
         assert!(
-            begin.elapsed() < PATIENCE,
-            "not within {PATIENCE:?}: {what}; logs:\n{}",
+            begin.elapsed() < TIMEOUT,
+            "not within {TIMEOUT:?}: {what}; logs:\n{}",
             cluster.logs()
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -157,7 +157,7 @@ async fn a_compaction_reaches_every_node_and_survives_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_compacts_what_the_settings_do_not_keep() {
+async fn leader_compacts_revisions_beyond_the_configured_retention() {
     let mut cluster = Cluster::prepare(3, "majority");
     for member in &mut cluster.members {
         member.configure("[compaction]\nmode = \"revisions\"\nkeep = 20\ninterval = \"1s\"\n");

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use crate::faulty_disk::FaultyDisk;
-use crate::keyspaces::put_soon;
+use crate::keyspaces::put_with_retry;
 use crate::support::operator::move_leader;
-use crate::support::writer::{Writers, assert_all_there};
+use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, put};
 
 /// Default number of kills.
@@ -17,7 +17,7 @@ fn kills() -> u64 {
 }
 
 /// Returns a pseudo-random number below `limit` (splitmix64).
-fn below(seed: &mut u64, limit: u64) -> u64 {
+fn random_below(seed: &mut u64, limit: u64) -> u64 {
     *seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let mixed = (*seed ^ (*seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -25,9 +25,9 @@ fn below(seed: &mut u64, limit: u64) -> u64 {
 }
 
 /// Moves a node's data directory onto a faulty disk.
-fn place(cluster: &mut Cluster, index: usize, disk: &FaultyDisk) {
-    let folder = disk.folder().join("data").display().to_string();
-    cluster.members[index].arguments = vec!["--data-dir".to_owned(), folder];
+fn use_disk(cluster: &mut Cluster, index: usize, disk: &FaultyDisk) {
+    let directory = disk.folder().join("data").display().to_string();
+    cluster.members[index].arguments = vec!["--data-dir".to_owned(), directory];
 }
 
 /// Kills one, two or all three nodes at random under load. With faulty disks, unsynced writes are lost too.
@@ -40,14 +40,14 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
     let (writers, large) = (Writers::start(&cluster, 3, 20), Writers::start(&cluster, 1, 5_000));
     let (mut seed, mut dropped) = (1, 0);
     for round in 0..kills() {
-        writers.wait_for(&cluster, 1 + below(&mut seed, 200)).await;
-        let count = [1, 1, 1, 2, 3][below(&mut seed, 5) as usize];
-        let first = below(&mut seed, 3) as usize;
+        writers.wait_for(&cluster, 1 + random_below(&mut seed, 200)).await;
+        let count = [1, 1, 1, 2, 3][random_below(&mut seed, 5) as usize];
+        let first = random_below(&mut seed, 3) as usize;
         let victims: Vec<usize> = (0..count).map(|victim| (first + victim) % 3).collect();
         for victim in &victims {
             cluster.members[*victim].kill();
             if let Some(disk) = disks.get_mut(*victim) {
-                let way = if below(&mut seed, 2) == 0 {
+                let way = if random_below(&mut seed, 2) == 0 {
                     "all".to_owned()
                 } else {
                     format!("tail {round}")
@@ -56,7 +56,7 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
             }
         }
         // Some stay down for a while, some restart at once, perhaps before the others have detected the failure.
-        tokio::time::sleep(Duration::from_millis(below(&mut seed, 3) * 200)).await;
+        tokio::time::sleep(Duration::from_millis(random_below(&mut seed, 3) * 200)).await;
         for victim in &victims {
             cluster.members[*victim].start(false);
         }
@@ -64,8 +64,8 @@ async fn kill_and_compare(mut disks: Vec<FaultyDisk>, mut cluster: Cluster) {
     writers.wait_for(&cluster, 10).await;
     let mut acknowledged = writers.stop().await;
     acknowledged.extend(large.stop().await);
-    let content = cluster.agreement().await;
-    assert_all_there(&acknowledged, &content, &cluster.logs());
+    let content = cluster.await_agreement().await;
+    assert_all_present(&acknowledged, &content, &cluster.logs());
     println!(
         "{} kills, {} puts acknowledged, {} keys on every node, {dropped} unsynced writes dropped; lost: 0",
         kills(),
@@ -88,7 +88,7 @@ async fn what_a_cluster_acknowledged_survives_power_cuts_of_any_nodes() {
         let Some(disk) = FaultyDisk::mount(env!("CARGO"), None) else {
             return;
         };
-        place(&mut cluster, index, &disk);
+        use_disk(&mut cluster, index, &disk);
         disks.push(disk);
     }
     kill_and_compare(disks, cluster).await;
@@ -97,12 +97,12 @@ async fn what_a_cluster_acknowledged_survives_power_cuts_of_any_nodes() {
 /// A5: after any disk error, the node exits immediately with the cause in its last line. It restarts once the disk
 /// works again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
+async fn disk_error_stops_the_node_immediately_and_loses_nothing() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
     let mut cluster = Cluster::prepare(3, "majority");
-    place(&mut cluster, 0, &disk);
+    use_disk(&mut cluster, 0, &disk);
     for member in &mut cluster.members {
         member.start(true);
     }
@@ -120,10 +120,10 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
         ("fail write state/0*.sst 0 * 5", "the state"),
     ] {
         // Wait for this node to start, because the others acknowledge writes while it is still opening its directory.
-        put_soon(&cluster, cluster.members[0].clients, put("started", "")).await;
+        put_with_retry(&cluster, cluster.members[0].clients, put("started", "")).await;
         writers.wait_for(&cluster, 20).await;
         disk.order(fault);
-        let (code, last) = cluster.members[0].ended().await;
+        let (code, last) = cluster.members[0].await_exit().await;
         println!("{fault}: exit code {code:?}, \"{last}\"");
         assert_eq!(code, Some(1), "{fault}");
         assert!(
@@ -136,8 +136,8 @@ async fn an_error_of_the_disk_ends_the_node_at_once_and_loses_nothing() {
     }
     writers.wait_for(&cluster, 20).await;
     let acknowledged = writers.stop().await;
-    let content = cluster.agreement().await;
-    assert_all_there(&acknowledged, &content, &cluster.logs());
+    let content = cluster.await_agreement().await;
+    assert_all_present(&acknowledged, &content, &cluster.logs());
     println!("{} puts acknowledged and found on every node", acknowledged.len());
 }
 
@@ -151,20 +151,20 @@ async fn put_through(cluster: &Cluster, index: usize, key: &str) -> Result<(), (
 }
 
 /// Waits until an HTTP page of the node contains `text`, or no longer contains it.
-async fn page_says(cluster: &Cluster, index: usize, page: &str, text: &str, says: bool) {
+async fn await_page(cluster: &Cluster, index: usize, page: &str, text: &str, is_expected: bool) {
     let begin = std::time::Instant::now();
     loop {
         let body = cluster.members[index].get(page).await.unwrap_or_default();
-        if !body.is_empty() && body.contains(text) == says {
+        if !body.is_empty() && body.contains(text) == is_expected {
             return;
         }
-        assert!(begin.elapsed() < crate::support::PATIENCE, "{page}: {body}");
+        assert!(begin.elapsed() < crate::support::TIMEOUT, "{page}: {body}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
+async fn full_disk_raises_an_alarm_that_clears_automatically() {
     use proto::etcdserverpb::maintenance_client::MaintenanceClient;
     use proto::etcdserverpb::{AlarmRequest, AlarmType};
 
@@ -172,7 +172,7 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
         return;
     };
     let mut cluster = Cluster::prepare(3, "majority");
-    place(&mut cluster, 0, &disk);
+    use_disk(&mut cluster, 0, &disk);
     cluster.members[0]
         .arguments
         .extend(["--set".to_owned(), "storage.reserve_bytes=64MiB".to_owned()]);
@@ -186,9 +186,9 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
 
     let used = FaultyDisk::count(&disk.order("count"), "used");
     disk.order(&format!("space {}", used + (32 << 20)));
-    page_says(&cluster, 0, "/readyz", "alarm NOSPACE", true).await;
-    page_says(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 1", true).await;
-    page_says(&cluster, 0, "/v1/status", "\"enough\":false", true).await;
+    await_page(&cluster, 0, "/readyz", "alarm NOSPACE", true).await;
+    await_page(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 1", true).await;
+    await_page(&cluster, 0, "/v1/status", "\"enough\":false", true).await;
     let refused = (
         tonic::Code::ResourceExhausted,
         "etcdserver: mvcc: database space exceeded".to_owned(),
@@ -223,22 +223,22 @@ async fn a_node_that_runs_out_of_room_says_so_and_recovers_by_itself() {
     disk.order("space 17179869184");
     let is_ready = async || cluster.members[0].get("/readyz").await.filter(|page| page == "ok\n");
     cluster.until("the node is ready again", is_ready).await;
-    page_says(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 0", true).await;
+    await_page(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 0", true).await;
     assert_eq!(put_through(&cluster, 0, "after").await, Ok(()));
-    let keys: Vec<_> = cluster.agreement().await.into_iter().map(|(key, _, _)| key).collect();
+    let keys: Vec<_> = cluster.await_agreement().await.into_iter().map(|(key, _, _)| key).collect();
     assert_eq!(keys, [&b"after"[..], b"before", b"others"]);
 }
 
 /// A hung disk blocks only its own node, and the blocked requests complete when it recovers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_go_on_while_the_leaders_disk_hangs() {
+async fn writes_continue_while_the_leaders_disk_hangs() {
     let mut disks = Vec::new();
     let mut cluster = Cluster::prepare(3, "majority");
     for index in 0..3 {
         let Some(disk) = FaultyDisk::mount(env!("CARGO"), None) else {
             return;
         };
-        place(&mut cluster, index, &disk);
+        use_disk(&mut cluster, index, &disk);
         disks.push(disk);
     }
     for member in &mut cluster.members {
@@ -257,6 +257,6 @@ async fn clients_go_on_while_the_leaders_disk_hangs() {
     disks[leader].order("heal");
     writers.wait_for(&cluster, 20).await;
     let acknowledged = writers.stop().await;
-    let content = cluster.agreement().await;
-    assert_all_there(&acknowledged, &content, &cluster.logs());
+    let content = cluster.await_agreement().await;
+    assert_all_present(&acknowledged, &content, &cluster.logs());
 }

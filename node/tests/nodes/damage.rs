@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use proto::etcdserverpb::RangeRequest;
 
 use crate::catch_up;
-use crate::keyspaces::put_soon;
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::keyspaces::put_with_retry;
+use crate::support::{Cluster, Member, TIMEOUT, put};
 
 const KEYS: u64 = 400;
 
@@ -42,9 +42,9 @@ async fn write_all(cluster: &Cluster, through: usize, round: u64) {
 }
 
 /// Corrupts the data blocks of each SST file except the first, but nothing that is read when the directory is opened.
-fn rot(folder: &Path) {
+fn corrupt_blocks(directory: &Path) {
     let mut corrupted = 0;
-    for file in std::fs::read_dir(folder).expect("the folder") {
+    for file in std::fs::read_dir(directory).expect("the folder") {
         let path = file.expect("a file").path();
         if path.extension().is_some_and(|extension| extension == "sst") {
             let file = std::fs::File::options().write(true).open(&path).expect("a file");
@@ -59,37 +59,37 @@ fn rot(folder: &Path) {
             }
         }
     }
-    assert!(corrupted > 10, "{corrupted} blocks in {}", folder.display());
+    assert!(corrupted > 10, "{corrupted} blocks in {}", directory.display());
 }
 
 /// Starts three nodes with the same state, and corrupts the state of one of them. Returns that node's index too.
-async fn spoilt() -> (Cluster, usize) {
+async fn cluster_with_corrupt_state() -> (Cluster, usize) {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
     for member in &mut cluster.members {
         member.start(true);
     }
     let leader = cluster.leader().await;
     write_all(&cluster, leader, 1).await;
-    cluster.agreement().await;
+    cluster.await_agreement().await;
     let victim = (leader + 1) % 3;
     cluster.members[victim].stop();
-    rot(&cluster.members[victim].data().join("state"));
+    corrupt_blocks(&cluster.members[victim].data().join("state"));
     cluster.members[victim].start(false);
     (cluster, victim)
 }
 
 /// Asserts that the victim exits with the cause, and recovers with a peer's snapshot.
-async fn recovers(mut cluster: Cluster, victim: usize, met: &str) {
-    let (code, line) = cluster.members[victim].ended().await;
+async fn assert_recovers(mut cluster: Cluster, victim: usize, context: &str) {
+    let (code, line) = cluster.members[victim].await_exit().await;
     assert_eq!(code, Some(1), "{line}");
     // Counting the keys after a start may find a damaged block first.
-    let first = line.contains(met) || line.contains("the keys cannot be counted");
+    let first = line.contains(context) || line.contains("the keys cannot be counted");
     assert!(
         first && line.contains("is damaged") && line.contains("fetches a peer's"),
         "{line}"
     );
     cluster.members[victim].start(false);
-    let keys = cluster.agreement().await;
+    let keys = cluster.await_agreement().await;
     assert_eq!(keys.len() as u64, KEYS);
     assert!(cluster.members[victim].data().join("state.damaged").exists());
     let page = cluster.members[victim].get("/metrics").await.expect("a page");
@@ -97,8 +97,8 @@ async fn recovers(mut cluster: Cluster, victim: usize, met: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_reads_a_spoilt_block_gets_no_answer_and_the_node_gets_a_new_state() {
-    let (mut cluster, victim) = spoilt().await;
+async fn client_read_of_a_corrupt_block_fails_and_the_node_fetches_a_snapshot() {
+    let (mut cluster, victim) = cluster_with_corrupt_state().await;
     let everything = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
@@ -109,7 +109,7 @@ async fn a_client_that_reads_a_spoilt_block_gets_no_answer_and_the_node_gets_a_n
     let begin = std::time::Instant::now();
     while cluster.members[victim].is_alive() {
         assert!(
-            begin.elapsed() < crate::support::PATIENCE,
+            begin.elapsed() < crate::support::TIMEOUT,
             "no read has found the damage: {}",
             cluster.logs()
         );
@@ -127,19 +127,19 @@ async fn a_client_that_reads_a_spoilt_block_gets_no_answer_and_the_node_gets_a_n
             }
         }
     }
-    recovers(cluster, victim, "read for a client").await;
+    assert_recovers(cluster, victim, "read for a client").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_needs_a_spoilt_block_ends_the_node_and_it_gets_a_new_state() {
-    let (cluster, victim) = spoilt().await;
+async fn applying_over_a_corrupt_block_stops_the_node_and_it_fetches_a_snapshot() {
+    let (cluster, victim) = cluster_with_corrupt_state().await;
     write_all(&cluster, (victim + 1) % 3, 2).await;
-    recovers(cluster, victim, "the state machine cannot go on").await;
+    assert_recovers(cluster, victim, "the state machine cannot go on").await;
 }
 
 /// A6: corruption found while serving a peer has the same consequences as corruption found by the scrub.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_journal_for_whole() {
+async fn serving_a_corrupt_slot_stops_the_node_and_prevents_a_restart() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], SETTINGS);
     for member in &mut cluster.members {
         member.start(true);
@@ -158,13 +158,13 @@ async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_jo
     }
     cluster.leader().await;
     for other in others {
-        rot(&cluster.members[other].data().join("journal"));
+        corrupt_blocks(&cluster.members[other].data().join("journal"));
     }
     cluster.members[behind].start(false);
     let begin = std::time::Instant::now();
     let asked = loop {
         assert!(
-            begin.elapsed() < crate::support::PATIENCE,
+            begin.elapsed() < crate::support::TIMEOUT,
             "no read has found the damage: {}",
             cluster.logs()
         );
@@ -173,14 +173,14 @@ async fn a_peer_that_needs_a_spoilt_slot_ends_the_node_and_no_start_takes_its_jo
         }
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     };
-    let (code, line) = cluster.members[asked].ended().await;
+    let (code, line) = cluster.members[asked].await_exit().await;
     assert_eq!(code, Some(1), "{line}");
     assert!(
         line.contains("read for a peer that is behind") && line.contains("must not vote any more"),
         "{line}"
     );
     cluster.members[asked].start(false);
-    let (code, line) = cluster.members[asked].ended().await;
+    let (code, line) = cluster.members[asked].await_exit().await;
     assert_eq!(code, Some(1), "{line}");
     assert!(line.contains("must not vote"), "{line}");
 }
@@ -195,23 +195,23 @@ async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
     let (data, large) = (cluster.members[victim].data(), "m".repeat(9000));
     let begun = Instant::now();
     let file = loop {
-        put_soon(&cluster, port, put("!first", &large)).await;
-        cluster.agreement().await;
+        put_with_retry(&cluster, port, put("!first", &large)).await;
+        cluster.await_agreement().await;
         let mut files = std::fs::read_dir(data.join("state")).expect("a state").flatten();
         match files.find(|file| file.path().extension() == Some("values".as_ref())) {
             Some(file) => break file,
-            None => assert!(begun.elapsed() < PATIENCE, "no value log is written"),
+            None => assert!(begun.elapsed() < TIMEOUT, "no value log is written"),
         }
     };
     // A new process writes to a new file, so the journal can release this one.
     cluster.members[victim].stop();
     cluster.members[victim].start(false);
     while data.join("journal").join(file.file_name()).exists() {
-        assert!(begun.elapsed() < PATIENCE, "the journal keeps the file");
-        put_soon(&cluster, port, put("filler", &"f".repeat(1_000_000))).await;
+        assert!(begun.elapsed() < TIMEOUT, "the journal keeps the file");
+        put_with_retry(&cluster, port, put("filler", &"f".repeat(1_000_000))).await;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let expected = cluster.agreement().await;
+    let expected = cluster.await_agreement().await;
     cluster.members[victim].stop();
     let mut bytes = std::fs::read(file.path()).expect("the state keeps it");
     let at = bytes.windows(100).rposition(|run| run == [b'm'; 100]);
@@ -220,25 +220,25 @@ async fn a_damaged_large_value_of_the_first_key_is_fetched_again() {
 
     cluster.members[victim].start(false);
     while cluster.members[victim].is_alive() {
-        assert!(begun.elapsed() < 2 * PATIENCE, "{}", cluster.logs());
+        assert!(begun.elapsed() < 2 * TIMEOUT, "{}", cluster.logs());
         assert_eq!(cluster.members[victim].content().await, None, "damage is served");
     }
     cluster.members[victim].start(false);
-    assert!(cluster.agreement().await == expected);
+    assert!(cluster.await_agreement().await == expected);
     assert!(data.join("state.damaged").exists());
 }
 
 /// Starts a node that must fail to start, and returns its error message.
-async fn refusal(member: &mut Member, arguments: &[&str]) -> String {
+async fn start_error(member: &mut Member, arguments: &[&str]) -> String {
     member.arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
     member.start(false);
-    let (code, message) = member.ended().await;
+    let (code, message) = member.await_exit().await;
     assert!(matches!(code, Some(1 | 2)), "{message}");
     message
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_start_that_fails_for_another_reason_than_damage_names_that_reason_and_its_remedy() {
+async fn start_errors_other_than_corruption_name_their_cause_and_remedy() {
     let mut cluster = Cluster::start(1, "majority").await;
     let member = &mut cluster.members[0];
     member.stop();
@@ -250,14 +250,14 @@ async fn a_start_that_fails_for_another_reason_than_damage_names_that_reason_and
         (["--data-dir", &file], "name a directory"),
         (["--set", &format!("certificates.key={file}")], "under [certificates]"),
     ] {
-        let message = refusal(member, &arguments).await;
+        let message = start_error(member, &arguments).await;
         assert!(message.contains(remedy), "{message}");
     }
     // In this case RocksDB's error mentions its lock file, although no process holds the lock.
     let lock = member.data().join("journal/LOCK");
     std::fs::remove_file(&lock).expect("it was made");
     std::fs::create_dir(&lock).expect("it is writable");
-    let message = refusal(member, &[]).await;
+    let message = start_error(member, &[]).await;
     assert!(
         message.contains("Is a directory") && !message.contains("in use"),
         "{message}"

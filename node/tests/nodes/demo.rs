@@ -6,7 +6,7 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for everything in this test.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `synod demo`. Dropping it kills the process, and its nodes exit with it.
 struct Demo {
@@ -15,10 +15,10 @@ struct Demo {
 }
 
 impl Demo {
-    fn start(folder: &Path) -> Demo {
+    fn start(directory: &Path) -> Demo {
         let mut process = Command::new(env!("CARGO_BIN_EXE_synod"))
             .args(["demo", "--no-compare", "--samples", "2", "--dir"])
-            .arg(folder)
+            .arg(directory)
             .stdout(Stdio::piped())
             .spawn()
             .expect("the binary starts");
@@ -48,7 +48,7 @@ impl Demo {
             if let Some(status) = self.process.try_wait().expect("it is a child") {
                 return status.success();
             }
-            assert!(begin.elapsed() < PATIENCE, "the demo does not exit");
+            assert!(begin.elapsed() < TIMEOUT, "the demo does not exit");
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -101,7 +101,7 @@ fn etcdctl(endpoint: &str, arguments: &[&str]) -> String {
             return String::from_utf8(output.stdout).expect("it prints text");
         }
         assert!(
-            begin.elapsed() < PATIENCE,
+            begin.elapsed() < TIMEOUT,
             "etcdctl {arguments:?} at {endpoint}: {}",
             String::from_utf8_lossy(&output.stderr)
         );
@@ -167,16 +167,16 @@ fn until<T>(mut ask: impl FnMut() -> Result<T, String>) -> T {
     loop {
         match ask() {
             Ok(found) => return found,
-            Err(last) => assert!(begin.elapsed() < PATIENCE, "{last}"),
+            Err(last) => assert!(begin.elapsed() < TIMEOUT, "{last}"),
         }
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
 #[test]
-fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let mut demo = Demo::start(&folder.path().join("demo"));
+fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    let mut demo = Demo::start(&directory.path().join("demo"));
     let printed = demo.read_to("Settings, logs and data");
     let word_after = |line: &str, mark: &str| {
         let rest = line.split_once(mark)?.1;
@@ -187,8 +187,8 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
         .filter_map(|line| word_after(line, "etcdctl --endpoints "))
         .collect();
     assert_eq!(clients.len(), 3, "an endpoint for each region: {printed:#?}");
-    let invitation = printed.iter().find(|line| line.contains("synod status"));
-    let pages: Vec<&str> = invitation
+    let status_hint = printed.iter().find(|line| line.contains("synod status"));
+    let pages: Vec<&str> = status_hint
         .expect("the demo says how to ask for the status")
         .split("--endpoint ")
         .skip(1)
@@ -228,7 +228,7 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
     let before = status(pages[0])["revision"].as_i64();
     let begin = Instant::now();
     while status(pages[0])["revision"].as_i64() < before.map(|before| before + 100) {
-        assert!(begin.elapsed() < PATIENCE, "no load");
+        assert!(begin.elapsed() < TIMEOUT, "no load");
         std::thread::sleep(Duration::from_millis(20));
     }
     signal("-KILL", node_process(&demo, first));
@@ -242,7 +242,7 @@ fn a_demo_cluster_serves_another_programs_client_and_outlives_its_leader() {
     // The other nodes must first detect the leader's failure.
     let begin = Instant::now();
     while !overview(pages[4])[0].contains("no further node may be lost; down: us-east-1-") {
-        assert!(begin.elapsed() < PATIENCE, "{:#?}", overview(pages[4]));
+        assert!(begin.elapsed() < TIMEOUT, "{:#?}", overview(pages[4]));
         std::thread::sleep(Duration::from_millis(100));
     }
     // The clients of the killed node fail over to other nodes.

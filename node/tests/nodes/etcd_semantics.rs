@@ -54,10 +54,10 @@ use tokio::task::JoinSet;
 use tonic::Code;
 use tonic::transport::{Channel, Uri};
 
-use crate::support::operator::done;
-use crate::support::{Cluster, PATIENCE, put};
+use crate::support::operator::run_ok;
+use crate::support::{Cluster, TIMEOUT, put};
 
-const ANSWERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nodes/semantics/answers.txt");
+const RECORDED_RESPONSES_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nodes/semantics/answers.txt");
 
 /// The steps in which Synod intentionally differs from etcd, each with the reason.
 const DIFFERENCES: [(&str, &str); 6] = [
@@ -89,14 +89,14 @@ const CLUSTER_DIFFERENCES: [(&str, &str); 2] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn synod_answers_as_etcd_does() {
-    let node = alone::Node::start().await;
+    let node = alone::StandaloneNode::start().await;
     let answers = steps::run(&node.endpoint).await;
     node.stop().await;
     compare(
         "Synod",
         &DIFFERENCES,
         &answers,
-        &std::fs::read_to_string(ANSWERS).expect("the recorded answers are in the repository"),
+        &std::fs::read_to_string(RECORDED_RESPONSES_PATH).expect("the recorded answers are in the repository"),
     );
 }
 
@@ -111,7 +111,7 @@ async fn a_follower_of_a_cluster_answers_as_etcd_does() {
         "a follower",
         &differences,
         &answers,
-        &std::fs::read_to_string(ANSWERS).expect("the recorded answers are in the repository"),
+        &std::fs::read_to_string(RECORDED_RESPONSES_PATH).expect("the recorded answers are in the repository"),
     );
 }
 
@@ -126,7 +126,7 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
     }
     cluster.leader().await;
     for (name, home) in [("orders", "region-1"), ("busy", "region-2")] {
-        done(&cluster, &["keyspace", "create", name, "--home", home]).await;
+        run_ok(&cluster, &["keyspace", "create", name, "--home", home]).await;
     }
     let at = |name: &str| {
         let origin: Uri = format!("http://{name}.synod.example").parse().expect("a URL");
@@ -151,32 +151,32 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
     while let Err(status) = there.range(RangeRequest::default()).await
         && status.code() != Code::InvalidArgument
     {
-        assert!(begun.elapsed() < PATIENCE, "{status}\n{}", cluster.logs());
+        assert!(begun.elapsed() < TIMEOUT, "{status}\n{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let answers = steps::run_at(at("orders")).await;
     load.shutdown().await;
     let differences = [&DIFFERENCES[..], &CLUSTER_DIFFERENCES].concat();
-    let recorded = std::fs::read_to_string(ANSWERS).expect("the recorded answers are in the repository");
+    let recorded = std::fs::read_to_string(RECORDED_RESPONSES_PATH).expect("the recorded answers are in the repository");
     compare("a keyspace", &differences, &answers, &recorded);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_recorded_answers_are_etcds() {
-    let Some(etcd) = etcd::Etcd::start().await else {
+    let Some(etcd) = etcd::EtcdProcess::start().await else {
         eprintln!("etcd is not installed (Debian: etcd-server); the recorded answers are taken as they are");
         return;
     };
     let answers = steps::run(&etcd.endpoint).await;
     drop(etcd);
     if std::env::var_os("SYNOD_RECORD_ANSWERS").is_some() {
-        std::fs::write(Path::new(ANSWERS), &answers).expect("the record can be written");
+        std::fs::write(Path::new(RECORDED_RESPONSES_PATH), &answers).expect("the record can be written");
     }
     compare(
         "etcd",
         &[],
         &answers,
-        &std::fs::read_to_string(ANSWERS).expect("the recorded answers are in the repository"),
+        &std::fs::read_to_string(RECORDED_RESPONSES_PATH).expect("the recorded answers are in the repository"),
     );
 }
 

@@ -13,8 +13,8 @@ use proto::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::backup::{ETCDCTL, synod, told};
-use crate::etcd_semantics::etcd::Etcd;
+use crate::backup::{ETCDCTL, synod, output_text};
+use crate::etcd_semantics::etcd::EtcdProcess;
 use crate::support::{Cluster, put};
 
 /// The tool that restores backups since etcd 3.6.
@@ -22,31 +22,31 @@ const ETCDUTL: &str = "/usr/bin/etcdutl";
 
 const KEYS: u64 = 3000;
 /// The number of changes per transaction, and therefore per revision.
-const TOGETHER: usize = 20;
+const CHANGES_PER_TXN: usize = 20;
 /// A lease that stays alive.
-const KEPT: i64 = 7;
+const LIVE_LEASE: i64 = 7;
 /// A lease that is revoked, which deletes its keys.
-const REVOKED: i64 = 8;
+const REVOKED_LEASE: i64 = 8;
 
 /// Maps each key to its value, create revision, mod revision, version and lease.
 type Content = BTreeMap<Vec<u8>, (Vec<u8>, [i64; 4])>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
-    let Some(etcd) = Etcd::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
+    let directory = tempfile::tempdir().expect("a temporary folder");
+    let Some(etcd) = EtcdProcess::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
         return;
     };
     let old = channel(&etcd.endpoint).await;
     let mut revisions = fill(&old).await;
-    let file = folder.path().join("etcd.db");
+    let file = directory.path().join("etcd.db");
     etcdctl(&["--endpoints", &etcd.endpoint, "snapshot", "save", text(&file)]);
 
     let mut cluster = Cluster::prepare_as("moved", 1, "majority");
     let settings = text(cluster.members[0].settings()).to_owned();
     let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
-    assert!(restored.status.success(), "{}", told(&restored));
+    assert!(restored.status.success(), "{}", output_text(&restored));
     cluster.members[0].start(false);
     cluster.leader().await;
     let new = channel(&cluster.members[0].endpoint()).await;
@@ -60,13 +60,13 @@ async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
         "revisions continue after etcd's last one"
     );
     revisions.push(header.revision);
-    let file = folder.path().join("back.db");
+    let file = directory.path().join("back.db");
     let endpoint = cluster.members[0].endpoint();
     etcdctl(&["--endpoints", &endpoint, "snapshot", "save", text(&file)]);
-    let data = folder.path().join("back");
+    let data = directory.path().join("back");
     let tool = if Path::new(ETCDUTL).exists() { ETCDUTL } else { ETCDCTL };
     run(tool, &["snapshot", "restore", text(&file), "--data-dir", text(&data)]);
-    let etcd = Etcd::start_in(&data).await;
+    let etcd = EtcdProcess::start_in(&data).await;
     assert_same(&new, &channel(&etcd.endpoint).await, &revisions).await;
 }
 
@@ -74,14 +74,14 @@ async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
 /// the last one.
 async fn fill(etcd: &Channel) -> Vec<i64> {
     let (mut kv, mut leases) = (KvClient::new(etcd.clone()), LeaseClient::new(etcd.clone()));
-    for id in [KEPT, REVOKED] {
+    for id in [LIVE_LEASE, REVOKED_LEASE] {
         let granted = leases.lease_grant(LeaseGrantRequest { ttl: 3600 + id, id }).await;
         granted.expect("a lease");
     }
     let mut ends = Vec::new();
     for round in 1..=4 {
         let numbers: Vec<u64> = (0..KEYS).filter(|number| number.is_multiple_of(round)).collect();
-        for numbers in numbers.chunks(TOGETHER) {
+        for numbers in numbers.chunks(CHANGES_PER_TXN) {
             let changes = numbers.iter().map(|number| change(round, *number));
             let txn = TxnRequest {
                 success: changes.map(|request| RequestOp { request: Some(request) }).collect(),
@@ -92,7 +92,7 @@ async fn fill(etcd: &Channel) -> Vec<i64> {
         let end = kv.put(put("round", &round.to_string())).await.expect("done");
         ends.push(end.into_inner().header.expect("a header").revision);
     }
-    let revoked = leases.lease_revoke(LeaseRevokeRequest { id: REVOKED }).await;
+    let revoked = leases.lease_revoke(LeaseRevokeRequest { id: REVOKED_LEASE }).await;
     let revision = revoked
         .expect("revoked")
         .into_inner()
@@ -121,8 +121,8 @@ fn change(round: u64, number: u64) -> Request {
         key: key.into(),
         value: round.to_string().repeat(number as usize % 300).into(),
         lease: match number % 10 {
-            0 => KEPT,
-            5 => REVOKED,
+            0 => LIVE_LEASE,
+            5 => REVOKED_LEASE,
             _ => 0,
         },
         ..PutRequest::default()
@@ -148,7 +148,7 @@ async fn assert_same(one: &Channel, other: &Channel, revisions: &[i64]) {
         assert!(refused.message().contains("has been compacted"), "{refused}");
     }
     let expected = leases(one).await;
-    assert_eq!(expected, BTreeMap::from([(KEPT, 3600 + KEPT)]));
+    assert_eq!(expected, BTreeMap::from([(LIVE_LEASE, 3600 + LIVE_LEASE)]));
     assert_eq!(leases(other).await, expected);
 }
 
@@ -173,11 +173,11 @@ async fn leases(store: &Channel) -> BTreeMap<i64, i64> {
     let known = client.lease_leases(LeaseLeasesRequest {}).await.expect("a list");
     let mut leases = BTreeMap::new();
     for lease in known.into_inner().leases {
-        let question = LeaseTimeToLiveRequest {
+        let request = LeaseTimeToLiveRequest {
             id: lease.id,
             keys: false,
         };
-        let answer = client.lease_time_to_live(question).await.expect("an answer");
+        let answer = client.lease_time_to_live(request).await.expect("an answer");
         leases.insert(lease.id, answer.into_inner().granted_ttl);
     }
     leases
@@ -196,7 +196,7 @@ fn run(program: &str, arguments: &[&str]) {
     let mut command = Command::new(program);
     let done = command.env("ETCDCTL_API", "3").args(arguments).output();
     let done = done.expect("it runs");
-    assert!(done.status.success(), "{arguments:?}: {}", told(&done));
+    assert!(done.status.success(), "{arguments:?}: {}", output_text(&done));
 }
 
 fn text(path: &Path) -> &str {

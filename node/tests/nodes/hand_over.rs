@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 use crate::support::{Cluster, Member, progress, put};
 
 /// The error for a write whose outcome is unknown.
-const IN_DOUBT: &str = "possibly due to previous leader failure";
+const UNKNOWN_OUTCOME: &str = "possibly due to previous leader failure";
 
 /// One client per member, each writing keys sequentially.
 struct Clients {
@@ -64,7 +64,7 @@ impl Clients {
         let (mut longest, mut doubts) = (Duration::ZERO, 0);
         for task in self.tasks {
             let (slowest, failed) = task.await.expect("a client does not panic");
-            let refused: Vec<_> = failed.iter().filter(|why| !why.contains(IN_DOUBT)).collect();
+            let refused: Vec<_> = failed.iter().filter(|why| !why.contains(UNKNOWN_OUTCOME)).collect();
             assert!(refused.is_empty(), "writes failed: {refused:?}\n{}", cluster.logs());
             doubts += failed.len();
             longest = longest.max(slowest);
@@ -117,7 +117,7 @@ async fn election_counts(members: &[&Member]) -> [f64; 2] {
     counts
 }
 
-fn bare(endpoint: &str) -> &str {
+fn strip_scheme(endpoint: &str) -> &str {
     endpoint.trim_start_matches("http://")
 }
 
@@ -142,7 +142,7 @@ async fn no_write_is_refused_while_leadership_moves() {
         } else {
             number.to_string()
         };
-        let (done, said) = synod(&["move-leader", "--to", &node, "--endpoints", bare(&endpoint)]);
+        let (done, said) = synod(&["move-leader", "--to", &node, "--endpoints", strip_scheme(&endpoint)]);
         assert!(done, "round {round}: {said}\n{}", cluster.logs());
         assert_eq!(cluster.leader().await, to, "{said}");
         leader = to;
@@ -160,9 +160,9 @@ async fn no_write_is_refused_while_leadership_moves() {
     );
 
     let endpoint = cluster.members[leader].endpoint();
-    let (done, said) = synod(&["move-leader", "--to", "9", "--endpoints", bare(&endpoint)]);
+    let (done, said) = synod(&["move-leader", "--to", "9", "--endpoints", strip_scheme(&endpoint)]);
     assert!(!done && said.contains("bad leader transferee"), "{said}");
-    let (done, said) = synod(&["move-leader", "--to", "n9", "--endpoints", bare(&endpoint)]);
+    let (done, said) = synod(&["move-leader", "--to", "n9", "--endpoints", strip_scheme(&endpoint)]);
     assert!(
         !done && said.contains("n9 is no member; the members are n1 (1), n2 (2), n3 (3)"),
         "{said}"
@@ -170,7 +170,7 @@ async fn no_write_is_refused_while_leadership_moves() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_told_to_stop_hands_over_first() {
+async fn leader_transfers_leadership_on_sigterm() {
     let mut cluster = start_stable_cluster().await;
     let leader = cluster.leader().await;
     let others: Vec<&Member> = cluster
@@ -192,14 +192,14 @@ async fn a_leader_that_is_told_to_stop_hands_over_first() {
         "{}",
         cluster.logs()
     );
-    let (code, _) = cluster.members[leader].ended().await;
+    let (code, _) = cluster.members[leader].await_exit().await;
     assert_eq!(code, Some(0), "{}", cluster.logs());
 }
 
 /// Every write that reached the leader is acknowledged. Later ones fail at the connection, so they are certainly not
 /// applied.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_stops_leaves_none_of_its_clients_in_doubt() {
+async fn stopping_leader_leaves_no_write_with_unknown_outcome() {
     let mut cluster = start_stable_cluster().await;
     let leader = cluster.leader().await;
     let written = Arc::new(AtomicU64::new(0));
@@ -234,12 +234,12 @@ async fn a_leader_that_stops_leaves_none_of_its_clients_in_doubt() {
         .any(|known| said.contains(known));
         assert!(shut, "{said}\n{}", cluster.logs());
     }
-    let (code, _) = cluster.members[leader].ended().await;
+    let (code, _) = cluster.members[leader].await_exit().await;
     assert_eq!(code, Some(0), "{}", cluster.logs());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_frozen_leader_reads_nothing_stale_when_it_wakes() {
+async fn paused_leader_serves_no_stale_read_when_resumed() {
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "\n[reads]\nlease = \"900ms\"\n");
     for member in &mut cluster.members {
         member.start(true);

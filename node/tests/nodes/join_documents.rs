@@ -8,18 +8,18 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::support::operator::{certify, done, synod};
-use crate::support::{Cluster, PATIENCE};
+use crate::support::operator::{issue_certificate, run_ok, synod};
+use crate::support::{Cluster, TIMEOUT};
 
 /// Asserts that a command fails with `advice` and writes no join document.
-async fn refused(cluster: &Cluster, arguments: &[&str], advice: &str) {
+async fn assert_rejected(cluster: &Cluster, arguments: &[&str], advice: &str) {
     let output = synod(cluster, &[arguments, &["--out", "refused.toml"]].concat()).await;
     let reason = String::from_utf8_lossy(&output.stderr);
     assert!(
         !output.status.success() && reason.contains(advice),
         "{arguments:?}: {reason}"
     );
-    assert!(!cluster.folder.path().join("refused.toml").exists(), "{arguments:?}");
+    assert!(!cluster.directory.path().join("refused.toml").exists(), "{arguments:?}");
 }
 
 async fn incarnation(cluster: &Cluster) -> u64 {
@@ -37,17 +37,17 @@ async fn start(cluster: &mut Cluster) {
         .await
         .is_some_and(|status| status.is_current() && status.epoch > 1)
     {
-        assert!(begin.elapsed() < PATIENCE, "{}", cluster.logs());
+        assert!(begin.elapsed() < TIMEOUT, "{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     cluster.leader().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_about_a_member_are_safe_to_repeat_at_every_stage_of_its_life() {
+async fn member_commands_are_safe_to_repeat_in_every_member_state() {
     let mut cluster = Cluster::start(1, "majority").await;
-    certify(&cluster, 2).await;
-    let address = cluster.newcomer(2);
+    issue_certificate(&cluster, 2).await;
+    let address = cluster.add_joining_node(2);
 
     let channel = Channel::from_shared(cluster.members[0].endpoint()).expect("a URL");
     let mut etcd = ClusterClient::new(channel.connect_lazy());
@@ -63,28 +63,28 @@ async fn commands_about_a_member_are_safe_to_repeat_at_every_stage_of_its_life()
     let (replace, join) = (["member", "replace", "n2"], ["member", "join", "n2"]);
     let out = ["--out", "n2.join.toml"];
     for command in [&add[..], &add, &replace, &join] {
-        let said = done(&cluster, &[command, &out].concat()).await;
+        let said = run_ok(&cluster, &[command, &out].concat()).await;
         assert!(said.contains("on an empty disk"), "{said}");
         assert_eq!(incarnation(&cluster).await, 2, "{command:?}");
     }
 
     start(&mut cluster).await;
-    let said = done(&cluster, &add).await;
+    let said = run_ok(&cluster, &add).await;
     assert!(said.contains("needs no join document"), "{said}");
-    refused(&cluster, &join, "synod member replace n2").await;
-    refused(&cluster, &replace, "stop it first").await;
-    let said = done(&cluster, &[&join[..], &["--has-data", "--out", "kept.toml"]].concat()).await;
+    assert_rejected(&cluster, &join, "synod member replace n2").await;
+    assert_rejected(&cluster, &replace, "stop it first").await;
+    let said = run_ok(&cluster, &[&join[..], &["--has-data", "--out", "kept.toml"]].concat()).await;
     assert!(said.contains("never on an empty one"), "{said}");
 
     cluster.members[1].kill();
     std::fs::remove_dir_all(cluster.members[1].data()).expect("it had data");
     let renamed = ["member", "add", "other", "--region", "region-2", "--address", &address];
     for command in [&add[..], &renamed, &join] {
-        refused(&cluster, command, "synod member replace n2").await;
+        assert_rejected(&cluster, command, "synod member replace n2").await;
     }
-    refused(&cluster, &["member", "join", "n1"], "synod member replace n1").await;
+    assert_rejected(&cluster, &["member", "join", "n1"], "synod member replace n1").await;
     for command in [&replace, &replace, &join] {
-        done(&cluster, &[&command[..], &out].concat()).await;
+        run_ok(&cluster, &[&command[..], &out].concat()).await;
         assert_eq!(incarnation(&cluster).await, 3, "{command:?}");
     }
     start(&mut cluster).await;

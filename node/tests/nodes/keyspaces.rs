@@ -24,8 +24,8 @@ use status::{KeyspaceStatus, NodeStatus};
 use tonic::transport::{Channel, Uri};
 use tonic::{Code, Status};
 
-use crate::support::operator::{certify, done};
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::support::operator::{issue_certificate, run_ok};
+use crate::support::{Cluster, Member, TIMEOUT, put};
 use crate::watches::script::Watcher;
 
 /// Prepares three nodes, each with a port for the keyspace `orders` and a domain for all keyspaces.
@@ -33,40 +33,40 @@ fn prepare() -> (Cluster, Vec<u16>) {
     let mut cluster = Cluster::prepare(3, "majority");
     let ports: Vec<u16> = cluster.members.iter().map(|_| crate::support::free_port()).collect();
     for (member, port) in cluster.members.iter_mut().zip(&ports) {
-        name_keyspaces(member, *port);
+        add_keyspace_listeners(member, *port);
     }
     (cluster, ports)
 }
 
-fn name_keyspaces(member: &mut Member, port: u16) {
+fn add_keyspace_listeners(member: &mut Member, port: u16) {
     let keyspaces = format!("listen.keyspaces=orders=127.0.0.1:{port}");
     let settings = ["--set", &keyspaces, "--set", "listen.domain=synod.example"];
     member.arguments.extend(settings.map(str::to_owned));
 }
 
 /// The arguments that limit a node to the wire versions of the last release.
-const RELEASED: [&str; 2] = ["--wire-versions", "5-9"];
+const RELEASED_BUILD_ARGS: [&str; 2] = ["--wire-versions", "5-9"];
 
 /// Starts the nodes, the third with the wire versions of the last release, and creates `orders`.
 async fn start_mixed(cluster: &mut Cluster) {
-    cluster.members[2].arguments.extend(RELEASED.map(str::to_owned));
+    cluster.members[2].arguments.extend(RELEASED_BUILD_ARGS.map(str::to_owned));
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    done(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
 }
 
 /// Restarts the third node of [`start_mixed`] with the current wire versions.
 fn upgrade_third(cluster: &mut Cluster) {
     let third = &mut cluster.members[2];
     third.stop();
-    third.arguments.retain(|word| !RELEASED.contains(&word.as_str()));
+    third.arguments.retain(|word| !RELEASED_BUILD_ARGS.contains(&word.as_str()));
     third.start(false);
 }
 
-async fn shown(cluster: &Cluster, name: &str) -> KeyspaceStatus {
-    let text = done(cluster, &["keyspace", "list", "-o", "json"]).await;
+async fn keyspace_status(cluster: &Cluster, name: &str) -> KeyspaceStatus {
+    let text = run_ok(cluster, &["keyspace", "list", "-o", "json"]).await;
     let all: Vec<KeyspaceStatus> = serde_json::from_str(&text).expect("a list");
-    all.into_iter().find(|shown| shown.name == name).expect("it is there")
+    all.into_iter().find(|keyspace_status| keyspace_status.name == name).expect("it is there")
 }
 
 async fn client(port: u16) -> Result<KvClient<Channel>, Status> {
@@ -106,43 +106,43 @@ async fn value(port: u16, key: &str) -> Result<String, Status> {
 
 /// Retries the request until it succeeds, because the node may be starting, or the keyspace may have no leader or not
 /// exist there yet.
-async fn soon<T>(cluster: &Cluster, mut ask: impl AsyncFnMut() -> Result<T, Status>) -> T {
+async fn retry_until_ok<T>(cluster: &Cluster, mut ask: impl AsyncFnMut() -> Result<T, Status>) -> T {
     let begin = Instant::now();
     loop {
         match ask().await {
             Ok(answer) => return answer,
-            Err(status) => assert!(begin.elapsed() < PATIENCE, "{status}\n{}", cluster.logs()),
+            Err(status) => assert!(begin.elapsed() < TIMEOUT, "{status}\n{}", cluster.logs()),
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
 }
 
-pub(crate) async fn put_soon(cluster: &Cluster, port: u16, request: PutRequest) -> i64 {
-    soon(cluster, async || put_at(port, request.clone()).await).await
+pub(crate) async fn put_with_retry(cluster: &Cluster, port: u16, request: PutRequest) -> i64 {
+    retry_until_ok(cluster, async || put_at(port, request.clone()).await).await
 }
 
-async fn value_soon(cluster: &Cluster, port: u16, key: &str) -> String {
-    soon(cluster, async || value(port, key).await).await
+async fn get_with_retry(cluster: &Cluster, port: u16, key: &str) -> String {
+    retry_until_ok(cluster, async || value(port, key).await).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_keyspace_has_its_own_keys_home_and_end() {
+async fn a_keyspace_has_its_own_keys_home_and_life_cycle() {
     let (mut cluster, ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    let told = done(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
+    let told = run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
     assert!(told.contains("orders is led from region-2"), "{told}");
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-2"]).await;
 
     // Each keyspace counts its own revisions.
-    assert_eq!(put_soon(&cluster, ports[0], put("k", "order")).await, 2);
+    assert_eq!(put_with_retry(&cluster, ports[0], put("k", "order")).await, 2);
     assert_eq!(
-        put_soon(&cluster, cluster.members[0].clients, put("k", "default")).await,
+        put_with_retry(&cluster, cluster.members[0].clients, put("k", "default")).await,
         2
     );
     for (member, port) in cluster.members.iter().zip(&ports) {
-        assert_eq!(value_soon(&cluster, *port, "k").await, "order");
-        assert_eq!(value_soon(&cluster, member.clients, "k").await, "default");
+        assert_eq!(get_with_retry(&cluster, *port, "k").await, "order");
+        assert_eq!(get_with_retry(&cluster, member.clients, "k").await, "default");
     }
 
     let page = cluster.members[0].get("/metrics").await.expect("a page");
@@ -157,7 +157,7 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
     ] {
         assert!(others.contains(&series), "{series} is not in\n{page}");
     }
-    let told = done(&cluster, &["status"]).await;
+    let told = run_ok(&cluster, &["status"]).await;
     let line = told
         .lines()
         .find(|line| line.contains("orders"))
@@ -173,7 +173,7 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
         client.put(put("n", name)).await
     };
     assert!(named("orders").await.is_ok());
-    assert_eq!(value_soon(&cluster, ports[2], "n").await, "orders");
+    assert_eq!(get_with_retry(&cluster, ports[2], "n").await, "orders");
     let unknown = named("odrers")
         .await
         .expect_err("a misspelt name must not select another keyspace");
@@ -183,46 +183,46 @@ async fn a_keyspace_has_its_own_keys_home_and_end() {
         "{unknown}"
     );
 
-    let told = done(&cluster, &["keyspace", "move", "orders", "--home", "region-3"]).await;
+    let told = run_ok(&cluster, &["keyspace", "move", "orders", "--home", "region-3"]).await;
     assert!(told.contains("orders is led from region-3, by node 3"), "{told}");
 
     cluster.members[2].kill();
-    put_soon(&cluster, ports[0], put("k", "without its home")).await;
+    put_with_retry(&cluster, ports[0], put("k", "without its home")).await;
     cluster.members[2].start(false);
     for member in &mut cluster.members[..2] {
         member.stop();
         member.start(false);
     }
     cluster.leader().await;
-    put_soon(&cluster, ports[2], put("l", "after a restart")).await;
-    assert_eq!(value_soon(&cluster, ports[1], "k").await, "without its home");
-    assert_eq!(shown(&cluster, "orders").await.home, "region-3");
+    put_with_retry(&cluster, ports[2], put("l", "after a restart")).await;
+    assert_eq!(get_with_retry(&cluster, ports[1], "k").await, "without its home");
+    assert_eq!(keyspace_status(&cluster, "orders").await.home, "region-3");
 
-    done(&cluster, &["keyspace", "delete", "orders"]).await;
+    run_ok(&cluster, &["keyspace", "delete", "orders"]).await;
     // While the node is closing the keyspace, its error only reports that the server has stopped.
-    soon(&cluster, async || {
+    retry_until_ok(&cluster, async || {
         let gone = put_at(ports[0], put("k", "too late")).await.expect_err("it is deleted");
         gone.message().contains("keyspace").then_some(()).ok_or(gone)
     })
     .await;
-    assert!(shown(&cluster, "orders").await.deleted.is_some());
-    done(&cluster, &["keyspace", "undelete", "orders"]).await;
-    put_soon(&cluster, ports[0], put("m", "again")).await;
-    assert_eq!(value_soon(&cluster, ports[0], "l").await, "after a restart");
+    assert!(keyspace_status(&cluster, "orders").await.deleted.is_some());
+    run_ok(&cluster, &["keyspace", "undelete", "orders"]).await;
+    put_with_retry(&cluster, ports[0], put("m", "again")).await;
+    assert_eq!(get_with_retry(&cluster, ports[0], "l").await, "after a restart");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_name_a_keyspace_are_told_its_name_and_leave_with_a_drain() {
+async fn clients_of_a_named_keyspace_get_its_urls_and_are_drained() {
     let mut cluster = Cluster::prepare(3, "majority");
     let port = crate::support::free_port();
-    name_keyspaces(&mut cluster.members[0], port);
+    add_keyspace_listeners(&mut cluster.members[0], port);
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
     let [named, other] = [0, 1].map(|index| format!("127.0.0.1:{}", cluster.members[index].http));
     // That node has no domain, so the members get no client URL with the keyspace's name.
     let create = ["keyspace", "create", "orders", "--home", "region-2"];
-    done(&cluster, &[&create[..], &["--endpoint", &other]].concat()).await;
-    put_soon(&cluster, port, put("k", "v")).await;
+    run_ok(&cluster, &[&create[..], &["--endpoint", &other]].concat()).await;
+    put_with_retry(&cluster, port, put("k", "v")).await;
 
     let clients = cluster.members[0].clients;
     let origin: Uri = "http://orders.synod.example".parse().expect("a URL");
@@ -236,14 +236,14 @@ async fn clients_that_name_a_keyspace_are_told_its_name_and_leave_with_a_drain()
         assert_eq!(member.client_ur_ls, [url.as_str()], "an address would mean default");
     }
 
-    let by_name = Watcher::over(channel, false).await.expect("it is served");
+    let by_name = Watcher::open_on(channel, false).await.expect("it is served");
     let by_port = Watcher::open(&format!("http://127.0.0.1:{port}"), false).await;
     let mut watchers = [by_name, by_port];
     for watcher in &mut watchers {
         watcher.watch("k", "").await;
         assert!(watcher.next().await.expect("it begins").created);
     }
-    done(&cluster, &["drain", "--linger", "0s", "--endpoint", &named]).await;
+    run_ok(&cluster, &["drain", "--linger", "0s", "--endpoint", &named]).await;
     for watcher in &mut watchers {
         let told = watcher.next().await.expect_err("the node serves no more clients");
         assert_eq!(told.code(), Code::Unavailable, "{told}");
@@ -255,26 +255,26 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     let (mut cluster, mut ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
-    put_soon(&cluster, ports[0], put("k", "v")).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
 
-    let address = cluster.newcomer(4);
+    let address = cluster.add_joining_node(4);
     ports.push(crate::support::free_port());
-    name_keyspaces(&mut cluster.members[3], ports[3]);
-    certify(&cluster, 4).await;
+    add_keyspace_listeners(&mut cluster.members[3], ports[3]);
+    issue_certificate(&cluster, 4).await;
     let addition = ["member", "add", "n4", "--region", "region-4", "--address", &address];
-    done(&cluster, &[&addition[..], &["--out", "n4.join.toml"]].concat()).await;
+    run_ok(&cluster, &[&addition[..], &["--out", "n4.join.toml"]].concat()).await;
     cluster.members[3].join("n4.join.toml");
-    done(&cluster, &["member", "promote", "n4", "--patience", "60s"]).await;
-    assert_eq!(value_soon(&cluster, ports[3], "k").await, "v");
+    run_ok(&cluster, &["member", "promote", "n4", "--patience", "60s"]).await;
+    assert_eq!(get_with_retry(&cluster, ports[3], "k").await, "v");
 
     // Remove the keyspace's leader.
-    let told = done(&cluster, &["member", "remove", "n1", "--patience", "60s"]).await;
+    let told = run_ok(&cluster, &["member", "remove", "n1", "--patience", "60s"]).await;
     assert!(told.contains("node 1 (n1) may be switched off"), "{told}");
     cluster.members.remove(0).kill();
-    put_soon(&cluster, ports[3], put("k", "without the first")).await;
+    put_with_retry(&cluster, ports[3], put("k", "without the first")).await;
     // This node may learn of the change later than the node that the command contacted.
-    soon(&cluster, async || {
+    retry_until_ok(&cluster, async || {
         let page = cluster.members[0]
             .get("/keyspaces/orders/v1/status")
             .await
@@ -285,7 +285,7 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
             .iter()
             .map(|member| (member.node, member.voter))
             .collect();
-        let following = shown(&cluster, "orders").await.following;
+        let following = keyspace_status(&cluster, "orders").await.following;
         let is_done = members == [(2, true), (3, true), (4, true)] && following.is_none();
         is_done
             .then_some(())

@@ -10,10 +10,10 @@ use storage::machine::{StateRow, ApplyProgress, Revision, KeyVersion, progress_r
 use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
 use transport::frames::MAX_FRAME;
 
-use crate::backup::told;
-use crate::catch_up::alike;
+use crate::backup::output_text;
+use crate::catch_up::await_convergence;
 use crate::support::Cluster;
-use crate::support::operator::{done, synod};
+use crate::support::operator::{run_ok, synod};
 
 /// Writes a backup whose only key, `large`, has this value.
 fn write_backup(path: &Path, value: &[u8]) {
@@ -56,20 +56,20 @@ fn write_backup(path: &Path, value: &[u8]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_value_reaches_every_member_or_is_refused_by_name() {
+async fn large_value_reaches_every_member_or_the_error_names_its_key() {
     let mut cluster = Cluster::prepare(3, "majority");
     let value: Vec<u8> = (0..MAX_FRAME + 1).map(|at| (at % 251) as u8).collect();
-    write_backup(&cluster.folder.path().join("large.snap"), &value);
+    write_backup(&cluster.directory.path().join("large.snap"), &value);
     for settings in ["n1.toml", "n2.toml", "n3.toml"] {
-        done(&cluster, &["snapshot", "restore", "large.snap", "--settings", settings]).await;
+        run_ok(&cluster, &["snapshot", "restore", "large.snap", "--settings", settings]).await;
     }
     cluster.members.iter_mut().for_each(|member| member.start(false));
     let victim = (cluster.leader().await + 1) % 3;
-    alike(&cluster).await;
+    await_convergence(&cluster).await;
     cluster.members[victim].kill();
     std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the folder");
     cluster.members[victim].start(false);
-    alike(&cluster).await;
+    await_convergence(&cluster).await;
     let client = cluster.members[victim].client().await.expect("it listens");
     let request = RangeRequest {
         key: "large".into(),
@@ -79,10 +79,10 @@ async fn a_large_value_reaches_every_member_or_is_refused_by_name() {
     assert!(answer.expect("a read").into_inner().kvs[0].value == value);
 
     let refused = synod(&cluster, &["snapshot", "restore", "large.snap", "--keyspace", "orders"]).await;
-    let reason = told(&refused);
+    let reason = output_text(&refused);
     assert!(
         !refused.status.success() && reason.contains("the key \"large\" in revision 2 is too large"),
         "{reason}"
     );
-    assert!(!done(&cluster, &["keyspace", "list"]).await.contains("orders"));
+    assert!(!run_ok(&cluster, &["keyspace", "list"]).await.contains("orders"));
 }

@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::holder::Holder;
-use crate::support::writer::{Writers, assert_all_there};
-use crate::support::{Cluster, PATIENCE, read_prefix};
+use crate::support::holder::LeaseHolder;
+use crate::support::writer::{Writers, assert_all_present};
+use crate::support::{Cluster, TIMEOUT, read_prefix};
 
 /// How many times the leader is killed.
 const KILLS: usize = 20;
@@ -42,7 +42,7 @@ async fn writes_survive_the_death_of_twenty_leaders() {
     let found: Vec<_> = read
         .map(|kv| (kv.key.to_vec(), kv.value.to_vec(), kv.mod_revision))
         .collect();
-    assert_all_there(&acknowledged, &found, &cluster.logs());
+    assert_all_present(&acknowledged, &found, &cluster.logs());
     gaps.sort();
     let contested = ballot_rounds
         .windows(2)
@@ -73,22 +73,22 @@ async fn a_lease_that_is_kept_alive_through_a_follower_outlives_leaders_and_ends
         // The node that was killed last may still be starting.
         let begun = Instant::now();
         let mut holder = loop {
-            match Holder::start(&cluster.members[follower], 3, "held").await {
+            match LeaseHolder::start(&cluster.members[follower], 3, "held").await {
                 Ok(holder) => break holder,
-                Err(status) => assert!(begun.elapsed() < PATIENCE, "no lease: {status}\n{}", cluster.logs()),
+                Err(status) => assert!(begun.elapsed() < TIMEOUT, "no lease: {status}\n{}", cluster.logs()),
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
-        assert!(holder.keep().await.expect("there is a leader"));
+        assert!(holder.keep_alive().await.expect("there is a leader"));
         cluster.members[leader].kill();
         let killed = Instant::now();
         // Keep the lease alive for longer than its TTL.
-        while killed.elapsed() < holder.lasts * 2 {
+        while killed.elapsed() < holder.ttl * 2 {
             // A keep-alive fails while there is no leader, so the client retries.
-            if holder.keep().await.is_ok_and(|exists| !exists) {
+            if holder.keep_alive().await.is_ok_and(|exists| !exists) {
                 let passed = holder.kept.elapsed();
                 assert!(
-                    passed >= holder.lasts,
+                    passed >= holder.ttl,
                     "K1: the lease expired after {passed:?}\n{}",
                     cluster.logs()
                 );
@@ -102,13 +102,13 @@ async fn a_lease_that_is_kept_alive_through_a_follower_outlives_leaders_and_ends
             let passed = holder.kept.elapsed();
             if !there {
                 assert!(
-                    passed >= holder.lasts,
+                    passed >= holder.ttl,
                     "K1: the lease's key was deleted after {passed:?}\n{}",
                     cluster.logs()
                 );
                 break;
             }
-            assert!(passed < PATIENCE, "the lease never expires\n{}", cluster.logs());
+            assert!(passed < TIMEOUT, "the lease never expires\n{}", cluster.logs());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         cluster.members[leader].start(false);

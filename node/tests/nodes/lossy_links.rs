@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorum::NodeId;
 
-use crate::support::writer::assert_all_there;
+use crate::support::writer::assert_all_present;
 use crate::support::{Cluster, put};
 
 const ROUND_TRIP: Duration = Duration::from_millis(70);
@@ -13,13 +13,13 @@ const LOSS: f64 = 0.01;
 const WRITERS: usize = 150;
 /// The number of sequential writes per writer.
 const WRITES: usize = 6;
-const VALUE: usize = 1000;
+const VALUE_BYTES: usize = 1000;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_write_is_answered_and_kept_although_links_lose_packets() {
     // Use the test's own timeout for requests, because each must get a response even on a slow machine.
     let mut cluster = Cluster::prepare_with(3, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
-    let relay = cluster.spread(&[], |_, _| ROUND_TRIP);
+    let relay = cluster.add_latency(&[], |_, _| ROUND_TRIP);
     let pairs = || (1..=3).flat_map(|from| (1..=3).map(move |to| (NodeId(from), NodeId(to))));
     for (from, to) in pairs() {
         relay.set_loss(from, to, LOSS);
@@ -36,7 +36,7 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
         writers.push(tokio::spawn(async move {
             let mut acknowledged = BTreeMap::new();
             for count in 0..WRITES {
-                let (key, value) = (format!("w/{number}/{count}"), format!("{count:0width$}", width = VALUE));
+                let (key, value) = (format!("w/{number}/{count}"), format!("{count:0width$}", width = VALUE_BYTES));
                 if let Err(status) = client.put(put(&key, &value)).await {
                     return Err(format!("{key}: {status}"));
                 }
@@ -53,17 +53,17 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
         }
     }
     assert_eq!(acknowledged.len(), WRITERS * WRITES);
-    assert_all_there(&acknowledged, &cluster.agreement().await, &cluster.logs());
+    assert_all_present(&acknowledged, &cluster.await_agreement().await, &cluster.logs());
     let lost: u64 = pairs().map(|(from, to)| relay.traffic(from, to).lost).sum();
     assert!(lost > 0, "no packet was lost, so this has shown nothing");
     println!("{} writes over links that lost {lost} packets", acknowledged.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn packets_that_overtake_each_other_do_not_count_as_lost() {
+async fn reordered_packets_do_not_count_as_lost() {
     let mut cluster = Cluster::prepare_with(2, "majority", &[], "[timing]\nrequest_timeout = \"60s\"");
     // Use a long round trip, so that a busy machine adds relatively little to it.
-    let relay = cluster.spread(&[], |_, _| 2 * ROUND_TRIP);
+    let relay = cluster.add_latency(&[], |_, _| 2 * ROUND_TRIP);
     relay.set_jitter(NodeId(1), NodeId(2), ROUND_TRIP / 5);
     relay.set_jitter(NodeId(2), NodeId(1), ROUND_TRIP / 5);
     cluster.members.iter_mut().for_each(|member| member.start(true));
@@ -77,7 +77,7 @@ async fn packets_that_overtake_each_other_do_not_count_as_lost() {
         };
         for _ in 0..3 * WRITES {
             let mut request = put(&number.to_string(), "");
-            request.value = (0..16 * VALUE).map(|_| noise()).collect();
+            request.value = (0..16 * VALUE_BYTES).map(|_| noise()).collect();
             // A very busy machine may refuse some.
             if let Err(status) = client.clone().put(request).await {
                 assert_eq!(status.code(), tonic::Code::ResourceExhausted, "{status}");

@@ -8,7 +8,7 @@ use quorum::NodeId;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 use transport::Identity;
 
-use crate::support::{Cluster, Member, PATIENCE};
+use crate::support::{Cluster, Member, TIMEOUT};
 
 const TLS: &str = "cert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
 
@@ -46,7 +46,7 @@ async fn until_metric(cluster: &Cluster, name: &str, fits: impl Fn(f64) -> bool)
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let found = tokio::time::timeout(PATIENCE, look).await;
+    let found = tokio::time::timeout(TIMEOUT, look).await;
     assert!(
         found.is_ok(),
         "{name} is not as it should be; logs:\n{}",
@@ -67,7 +67,7 @@ async fn a_node_may_open_as_many_files_as_its_system_allows() {
 }
 
 #[tokio::test]
-async fn a_node_that_speaks_tls_is_drained_on_its_machine_by_a_command_that_was_told_nothing() {
+async fn local_drain_of_a_tls_node_needs_no_tls_options() {
     let settings = format!("[http_tls]\n{TLS}trusted_ca_file = \"certs/ca.pem\"\nclient_cert_auth = false\n");
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
     cluster.members[0].start(true);
@@ -77,7 +77,7 @@ async fn a_node_that_speaks_tls_is_drained_on_its_machine_by_a_command_that_was_
     let drained = "no other node could take over";
     let begin = SystemTime::now();
     let mut said = synod(&drain);
-    while !said.contains(drained) && begin.elapsed().unwrap_or_default() < PATIENCE {
+    while !said.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
         said = synod(&drain);
     }
     assert!(said.contains(drained), "{said}\n{}", cluster.logs());
@@ -97,21 +97,21 @@ async fn a_node_that_speaks_tls_is_drained_on_its_machine_by_a_command_that_was_
     let drain = ["drain", "--linger", "0s", "--settings", &file];
     let begin = SystemTime::now();
     let mut said = synod(&drain);
-    while !said.contains(drained) && begin.elapsed().unwrap_or_default() < PATIENCE {
+    while !said.contains(drained) && begin.elapsed().unwrap_or_default() < TIMEOUT {
         said = synod(&drain);
     }
     assert!(said.contains(drained), "{said}\n{}", cluster.logs());
 }
 
 #[tokio::test]
-async fn an_expired_authority_blocks_no_renewal_and_the_metrics_say_when_each_certificate_ends() {
+async fn expired_ca_does_not_block_renewal_and_metrics_report_expiry_times() {
     let settings = "[client_tls]\ncert_file = \"certs/node-7.pem\"\nkey_file = \"certs/node-7.key\"\n";
     let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
-    let certs = cluster.folder.path().join("certs");
-    let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
+    let certs = cluster.directory.path().join("certs");
+    let ca = CertificateAuthority::load(&certs, "test").expect("it was written");
     let issue = |node, days| {
         let identity = Identity::new("test", NodeId(node), "region-1").expect("a name");
-        let issued = authority.issue(&identity, &[], days).expect("issued");
+        let issued = ca.issue(&identity, &[], days).expect("issued");
         issued.write(&certs, &identity, true).expect("written");
     };
     issue(7, 60);
@@ -128,9 +128,9 @@ async fn an_expired_authority_blocks_no_renewal_and_the_metrics_say_when_each_ce
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let in_days = |days: u64| move |at: f64| (at - now.as_secs_f64() - (days * 86_400) as f64).abs() < 3600.0;
-    let ends = |certificate: &str| format!("synod_tls_certificate_expiry_timestamp_seconds{{cert=\"{certificate}\"}}");
+    let expiry_series = |certificate: &str| format!("synod_tls_certificate_expiry_timestamp_seconds{{cert=\"{certificate}\"}}");
     for (certificate, days) in [("node", 30), ("ca", 30), ("client_tls", 60)] {
-        until_metric(&cluster, &ends(certificate), in_days(days)).await;
+        until_metric(&cluster, &expiry_series(certificate), in_days(days)).await;
     }
     issue(1, 20);
     issue(7, 50);
@@ -138,8 +138,8 @@ async fn an_expired_authority_blocks_no_renewal_and_the_metrics_say_when_each_ce
         count == 1.0
     })
     .await;
-    until_metric(&cluster, &ends("node"), in_days(20)).await;
-    until_metric(&cluster, &ends("client_tls"), in_days(50)).await;
+    until_metric(&cluster, &expiry_series("node"), in_days(20)).await;
+    until_metric(&cluster, &expiry_series("client_tls"), in_days(50)).await;
     std::fs::write(certs.join("node-7.key"), "no key").expect("written");
     until_metric(&cluster, "synod_tls_certificate_stale", |stale| stale == 1.0).await;
     issue(7, 40);

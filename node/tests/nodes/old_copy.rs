@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::support::operator::done;
-use crate::support::writer::{Writers, assert_all_there};
-use crate::support::{Cluster, PATIENCE};
+use crate::support::operator::run_ok;
+use crate::support::writer::{Writers, assert_all_present};
+use crate::support::{Cluster, TIMEOUT};
 use storage::Inspection;
 
 const NODES: usize = 3;
@@ -18,23 +18,23 @@ fn copy(from: &Path, to: &Path) {
     assert!(copied.expect("cp is there").success());
 }
 
-fn look(folder: &Path) -> Inspection {
-    Inspection::of(folder, &mut |_| {}).expect("a stopped node's data folder")
+fn inspect(directory: &Path) -> Inspection {
+    Inspection::of(directory, &mut |_| {}).expect("a stopped node's data folder")
 }
 
 /// Copies a node's data directory and restarts the node. Returns the copy's path and the last chosen slot in its
 /// journal.
-fn keep(cluster: &mut Cluster, index: usize) -> (PathBuf, u64) {
+fn copy_data(cluster: &mut Cluster, index: usize) -> (PathBuf, u64) {
     cluster.members[index].stop();
     let data = cluster.members[index].data();
     let kept = data.with_extension("old");
     copy(&data, &kept);
     cluster.members[index].start(false);
-    let chosen = look(&kept).journal.chosen.0;
+    let chosen = inspect(&kept).journal.chosen.0;
     (kept, chosen)
 }
 
-fn put_back(cluster: &Cluster, index: usize, kept: &Path) {
+fn restore_data(cluster: &Cluster, index: usize, kept: &Path) {
     let data = cluster.members[index].data();
     std::fs::remove_dir_all(&data).expect("it was there");
     copy(kept, &data);
@@ -42,7 +42,7 @@ fn put_back(cluster: &Cluster, index: usize, kept: &Path) {
 
 /// Lets clients write until a leader knows that the node's disk has advanced beyond slot `chosen`, and has passed that
 /// on to the other nodes.
-async fn outgrow(cluster: &Cluster, writers: &Writers, index: usize, chosen: u64) {
+async fn advance_beyond(cluster: &Cluster, writers: &Writers, index: usize, chosen: u64) {
     let (node, begin) = (cluster.members[index].node, Instant::now());
     let mut heard: Option<Instant> = None;
     while heard.is_none_or(|heard| heard.elapsed() < Duration::from_secs(2)) {
@@ -58,7 +58,7 @@ async fn outgrow(cluster: &Cluster, writers: &Writers, index: usize, chosen: u64
             }
         }
         assert!(
-            begin.elapsed() < PATIENCE,
+            begin.elapsed() < TIMEOUT,
             "node {node} writes nothing\n{}",
             cluster.logs()
         );
@@ -67,10 +67,10 @@ async fn outgrow(cluster: &Cluster, writers: &Writers, index: usize, chosen: u64
 
 /// Asserts that the node exits with the cause and the remedy, and refuses to restart. Then replaces it with a new
 /// incarnation.
-async fn is_told_and_comes_back(cluster: &mut Cluster, index: usize) {
+async fn assert_detected_and_replace(cluster: &mut Cluster, index: usize) {
     let node = cluster.members[index].node;
-    let (code, _) = cluster.members[index].ended().await;
-    let logged = cluster.members[index].logged();
+    let (code, _) = cluster.members[index].await_exit().await;
+    let logged = cluster.members[index].read_log();
     assert_eq!(code, Some(1), "{logged}");
     let command = format!("synod member replace {node}");
     for part in [
@@ -82,51 +82,51 @@ async fn is_told_and_comes_back(cluster: &mut Cluster, index: usize) {
         assert!(logged.contains(part), "{part}: {logged}");
     }
     cluster.members[index].start(false);
-    let (code, line) = cluster.members[index].ended().await;
+    let (code, line) = cluster.members[index].await_exit().await;
     assert!(code == Some(1) && line.contains("was marked as unusable"), "{line}");
 
     std::fs::remove_dir_all(cluster.members[index].data()).expect("it is there");
     let name = format!("n{node}");
-    done(cluster, &["member", "replace", &name, "--out", "back.join.toml"]).await;
+    run_ok(cluster, &["member", "replace", &name, "--out", "back.join.toml"]).await;
     cluster.members[index].join("back.join.toml");
 }
 
-async fn all_is_there(cluster: &Cluster, writers: Writers) {
+async fn assert_no_write_lost(cluster: &Cluster, writers: Writers) {
     writers.wait_for(cluster, 30).await;
     let acknowledged = writers.stop().await;
-    let content = cluster.agreement().await;
-    assert_all_there(&acknowledged, &content, &cluster.logs());
+    let content = cluster.await_agreement().await;
+    assert_all_present(&acknowledged, &content, &cluster.logs());
     println!("{} puts acknowledged; lost: 0", acknowledged.len());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_on_an_old_copy_of_its_disk_is_told_so_by_its_peers() {
+async fn peers_detect_an_outdated_disk() {
     let mut cluster = Cluster::start(NODES as u64, "majority").await;
     let writers = Writers::start(&cluster, 2, 20);
     writers.wait_for(&cluster, 50).await;
     let victim = (cluster.leader().await + 1) % NODES;
-    let (kept, chosen) = keep(&mut cluster, victim);
-    outgrow(&cluster, &writers, victim, chosen).await;
+    let (kept, chosen) = copy_data(&mut cluster, victim);
+    advance_beyond(&cluster, &writers, victim, chosen).await;
     cluster.members[victim].kill();
-    put_back(&cluster, victim, &kept);
+    restore_data(&cluster, victim, &kept);
     cluster.members[victim].start(false);
-    is_told_and_comes_back(&mut cluster, victim).await;
-    all_is_there(&cluster, writers).await;
+    assert_detected_and_replace(&mut cluster, victim).await;
+    assert_no_write_lost(&cluster, writers).await;
 }
 
 /// All nodes restart, so what they know about each other must come from their disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_old_copy_is_noticed_although_the_whole_cluster_was_stopped() {
+async fn outdated_disk_is_detected_after_a_full_cluster_restart() {
     let mut cluster = Cluster::start(NODES as u64, "majority").await;
     let writers = Writers::start(&cluster, 2, 20);
     writers.wait_for(&cluster, 50).await;
-    let (kept, chosen) = keep(&mut cluster, 2);
+    let (kept, chosen) = copy_data(&mut cluster, 2);
     loop {
-        outgrow(&cluster, &writers, 2, chosen).await;
+        advance_beyond(&cluster, &writers, 2, chosen).await;
         cluster.members.iter_mut().for_each(crate::support::Member::kill);
         let others = cluster.members[..2]
             .iter()
-            .map(|member| look(&member.data()).journal.heard);
+            .map(|member| inspect(&member.data()).journal.heard);
         let mut of_victim = others.map(|heard| heard.into_iter().find(|(of, _)| of.node.0 == 3));
         if of_victim.all(|heard| heard.is_some_and(|(_, extent)| extent.chosen.0 > chosen)) {
             break;
@@ -134,22 +134,22 @@ async fn an_old_copy_is_noticed_although_the_whole_cluster_was_stopped() {
         // One of the other nodes has not persisted the victim's extent yet. Try again.
         cluster.members.iter_mut().for_each(|member| member.start(false));
     }
-    put_back(&cluster, 2, &kept);
+    restore_data(&cluster, 2, &kept);
     cluster.members.iter_mut().for_each(|member| member.start(false));
-    is_told_and_comes_back(&mut cluster, 2).await;
-    all_is_there(&cluster, writers).await;
+    assert_detected_and_replace(&mut cluster, 2).await;
+    assert_no_write_lost(&cluster, writers).await;
 }
 
 /// The documentation forbids bootstrapping a node twice, but the mistake must still be detected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_that_lost_its_disk_and_is_started_as_a_founder_again_is_told_so() {
+async fn second_bootstrap_after_disk_loss_is_detected() {
     let mut cluster = Cluster::start(NODES as u64, "majority").await;
     let writers = Writers::start(&cluster, 2, 20);
     let victim = (cluster.leader().await + 1) % NODES;
-    outgrow(&cluster, &writers, victim, 0).await;
+    advance_beyond(&cluster, &writers, victim, 0).await;
     cluster.members[victim].kill();
     std::fs::remove_dir_all(cluster.members[victim].data()).expect("it was there");
     cluster.members[victim].start(true);
-    is_told_and_comes_back(&mut cluster, victim).await;
-    all_is_there(&cluster, writers).await;
+    assert_detected_and_replace(&mut cluster, victim).await;
+    assert_no_write_lost(&cluster, writers).await;
 }

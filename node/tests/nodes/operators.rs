@@ -12,18 +12,18 @@ fn synod(arguments: &[&str]) -> Output {
         .expect("the binary runs")
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
 #[tokio::test]
-async fn a_node_with_a_token_is_changed_only_with_it_and_answers_reads_without_it() {
+async fn changes_need_the_admin_token_and_reads_do_not() {
     let settings = "[operators]\ntoken_file = \"token\"\n";
     let mut cluster = Cluster::prepare_with(1, "majority", &[], settings);
-    let token = cluster.folder.path().join("token");
+    let token = cluster.directory.path().join("token");
     std::fs::write(&token, "short").expect("written");
     cluster.members[0].start(true);
-    let (code, reason) = cluster.members[0].ended().await;
+    let (code, reason) = cluster.members[0].await_exit().await;
     assert_eq!(code, Some(2), "{reason}");
     assert!(cluster.logs().contains("operators.token_file"), "{}", cluster.logs());
     std::fs::write(&token, "the word of the day, renewed now and then".replace(' ', "-")).expect("written");
@@ -31,13 +31,13 @@ async fn a_node_with_a_token_is_changed_only_with_it_and_answers_reads_without_i
     cluster.leader().await;
 
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
-    let wrong = cluster.folder.path().join("wrong");
+    let wrong = cluster.directory.path().join("wrong");
     std::fs::write(&wrong, "not-the-word-of-the-day").expect("written");
     let file = |path: &std::path::Path| path.to_str().expect("a plain path").to_owned();
     let (token, wrong) = (file(&token), file(&wrong));
     // Reads need no token.
     let shown = synod(&["quorum", "show", "--endpoint", &endpoint]);
-    assert!(shown.status.success(), "{}", said(&shown));
+    assert!(shown.status.success(), "{}", output_text(&shown));
     let drain = ["drain", "--endpoint", &endpoint, "--linger", "0s"];
     let demote = [
         "quorum",
@@ -52,29 +52,29 @@ async fn a_node_with_a_token_is_changed_only_with_it_and_answers_reads_without_i
     for change in [&drain[..], &demote[..]] {
         for more in [&[][..], &["--token-file", &wrong]] {
             let refused = synod(&[change, more].concat());
-            assert_eq!(refused.status.code(), Some(1), "{}", said(&refused));
+            assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
             assert!(
-                said(&refused).contains("only with its operators' token"),
+                output_text(&refused).contains("only with its operators' token"),
                 "{}",
-                said(&refused)
+                output_text(&refused)
             );
         }
     }
     let unread = synod(&[&drain[..], &["--token-file", "/nowhere/token"]].concat());
     assert!(
-        said(&unread).contains("/nowhere/token cannot be read"),
+        output_text(&unread).contains("/nowhere/token cannot be read"),
         "{}",
-        said(&unread)
+        output_text(&unread)
     );
     let changed = synod(&[&demote[..], &["--token-file", &token]].concat());
-    assert!(changed.status.success(), "{}", said(&changed));
+    assert!(changed.status.success(), "{}", output_text(&changed));
     // The only node remains the leader, so the command reports that no other node could take over. The node is drained
     // nevertheless.
     let drained = synod(&[&drain[..], &["--token-file", &token]].concat());
     assert!(
-        said(&drained).contains("no other node could take over"),
+        output_text(&drained).contains("no other node could take over"),
         "{}",
-        said(&drained)
+        output_text(&drained)
     );
     let status = cluster.members[0].status().await.expect("it answers");
     assert!(status.draining);

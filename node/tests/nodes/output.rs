@@ -4,13 +4,13 @@ use std::fs::File;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::support::{Cluster, PATIENCE, put};
+use crate::support::{Cluster, TIMEOUT, put};
 
-fn full() -> Stdio {
+fn full_device() -> Stdio {
     File::create("/dev/full").expect("Linux has it").into()
 }
 
-fn closed() -> Stdio {
+fn closed_pipe() -> Stdio {
     std::io::pipe().expect("a pipe").1.into()
 }
 
@@ -19,22 +19,22 @@ fn synod() -> Command {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_serves_without_its_log_and_a_command_fails_without_its_result() {
+async fn unwritable_output_fails_a_command_but_not_a_node() {
     let cluster = Cluster::prepare(1, "majority");
     let member = &cluster.members[0];
     let command = |line: &str| {
         let mut command = synod();
-        command.args(line.split(' ')).current_dir(cluster.folder.path());
+        command.args(line.split(' ')).current_dir(cluster.directory.path());
         command.env("SYNOD_ENDPOINTS", format!("127.0.0.1:{}", member.http));
         command
     };
-    for (log, more) in [(full(), " --bootstrap"), (closed(), "")] {
+    for (log, more) in [(full_device(), " --bootstrap"), (closed_pipe(), "")] {
         let mut node = command(&format!("start --settings n1.toml --exit-with-stdin{more}"));
         let mut node = node.stdin(Stdio::piped()).stderr(log).spawn().expect("it starts");
         let begin = Instant::now();
         while !member.status().await.is_some_and(|status| status.has_healthy_leader()) {
             let ended = node.try_wait().expect("a child");
-            assert!(ended.is_none() && begin.elapsed() < PATIENCE, "{ended:?}");
+            assert!(ended.is_none() && begin.elapsed() < TIMEOUT, "{ended:?}");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         let mut client = member.client().await.expect("it listens");
@@ -46,7 +46,7 @@ async fn a_node_serves_without_its_log_and_a_command_fails_without_its_result() 
             "quorum show",
             "--help",
         ] {
-            let output = command(line).stdout(full()).output().expect("it runs");
+            let output = command(line).stdout(full_device()).output().expect("it runs");
             let said = String::from_utf8_lossy(&output.stderr);
             assert_eq!(output.status.code(), Some(1), "{line}: {said}");
             assert!(said.contains("its result could not be written"), "{line}: {said}");
@@ -59,7 +59,7 @@ async fn a_node_serves_without_its_log_and_a_command_fails_without_its_result() 
         ("snapshot status nowhere", 1),
         ("nothing", 2),
     ] {
-        for place in [full, closed] {
+        for place in [full_device, closed_pipe] {
             let ended = command(line).stdout(place()).stderr(place()).status();
             assert_eq!(ended.expect("it runs").code(), Some(code), "{line}");
         }

@@ -7,7 +7,7 @@ use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, DeleteRangeRequest};
 use tonic::transport::Channel;
 
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::support::{Cluster, Member, TIMEOUT, put};
 
 const QUOTA: u64 = 16 << 20;
 
@@ -28,7 +28,7 @@ fn noise(seed: u64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_beyond_its_quota_takes_puts_again_once_it_was_emptied_and_the_alarm_lowered() {
+async fn store_over_quota_accepts_puts_after_cleanup_and_alarm_disarm() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &format!("[storage]\nquota_bytes = {QUOTA}\n"));
     cluster.members[0].start(true);
     cluster.leader().await;
@@ -71,15 +71,15 @@ async fn a_store_beyond_its_quota_takes_puts_again_once_it_was_emptied_and_the_a
         .expect("defragmented");
     let begin = Instant::now();
     while member.status().await.expect("it answers").store_bytes >= QUOTA / 2 {
-        assert!(begin.elapsed() < PATIENCE, "the store does not get smaller");
+        assert!(begin.elapsed() < TIMEOUT, "the store does not get smaller");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     kv.put(put("small", "")).await.expect_err("the alarm is still active");
-    let lower = AlarmRequest {
+    let disarm = AlarmRequest {
         action: AlarmAction::Deactivate.into(),
         member_id: member.node,
         alarm: AlarmType::Nospace.into(),
     };
-    maintenance.alarm(lower).await.expect("the alarm is disarmed");
+    maintenance.alarm(disarm).await.expect("the alarm is disarmed");
     kv.put(put("small", "")).await.expect("the store is below its quota");
 }

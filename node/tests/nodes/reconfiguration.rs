@@ -18,50 +18,50 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::history::Witnesses;
-use crate::support::operator::{certify, done, move_leader, synod};
-use crate::support::writer::{Writers, assert_all_there};
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::history::RecordingClients;
+use crate::support::operator::{issue_certificate, run_ok, move_leader, synod};
+use crate::support::writer::{Writers, assert_all_present};
+use crate::support::{Cluster, Member, TIMEOUT, put};
 use crate::watches::script::Watcher;
 
 /// Records the phases of a test, to report the write latency in each.
 struct Stopwatch<'a> {
-    witnesses: &'a Witnesses,
-    parts: Vec<(String, Instant, Instant)>,
+    witnesses: &'a RecordingClients,
+    phases: Vec<(String, Instant, Instant)>,
     begun: Instant,
 }
 
 impl Stopwatch<'_> {
-    fn new(witnesses: &Witnesses) -> Stopwatch<'_> {
+    fn new(witnesses: &RecordingClients) -> Stopwatch<'_> {
         Stopwatch {
             witnesses,
-            parts: Vec::new(),
+            phases: Vec::new(),
             begun: Instant::now(),
         }
     }
 
     /// Ends the current phase, which began at the end of the previous one, and names it.
-    fn part(&mut self, name: impl Into<String>) {
+    fn end_phase(&mut self, name: impl Into<String>) {
         let now = Instant::now();
-        self.parts.push((name.into(), self.begun, now));
+        self.phases.push((name.into(), self.begun, now));
         self.begun = now;
     }
 
     /// Prints the latency of each phase relative to the first. Nothing is asserted, because the figures depend on the
     /// machine's load.
-    fn tell(&self) {
+    fn print(&self) {
         let millis = |span: Duration| span.as_secs_f64() * 1e3;
-        let (name, from, to) = &self.parts[0];
+        let (name, from, to) = &self.phases[0];
         let steady = self.witnesses.writes_between(*from, *to).p99;
         println!(
             "{:>8} {:>8} {:>9} {:>9} {:>7}  during",
             "writes", "retried", "p50, ms", "p99, ms", "p99 by"
         );
-        for (part, from, to) in &self.parts {
+        for (end_phase, from, to) in &self.phases {
             let writes = self.witnesses.writes_between(*from, *to);
             let ratio = writes.p99.as_secs_f64() / steady.as_secs_f64().max(1e-9);
             println!(
-                "{:>8} {:>8} {:>9.1} {:>9.1} {ratio:>7.1}  {part}",
+                "{:>8} {:>8} {:>9.1} {:>9.1} {ratio:>7.1}  {end_phase}",
                 writes.count,
                 writes.failed,
                 millis(writes.p50),
@@ -92,49 +92,49 @@ fn index(cluster: &Cluster, node: u64) -> usize {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::prepare(5, "majority");
-    let address = cluster.newcomer(6);
+    let address = cluster.add_joining_node(6);
     let newcomer = cluster.members.pop().expect("it was just added");
-    let _distance = cluster.spread(&[&newcomer], round_trip);
+    let _distance = cluster.add_latency(&[&newcomer], round_trip);
     for member in &mut cluster.members {
         member.start(true);
     }
     cluster.leader().await;
     let writers = Writers::start(&cluster, 5, 20);
-    let witnesses = Witnesses::start(&cluster, 10);
+    let witnesses = RecordingClients::start(&cluster, 10);
     writers.wait_for(&cluster, 100).await;
     let mut watch = Stopwatch::new(&witnesses);
     witnesses.wait_for(&cluster, 300).await;
-    watch.part("steady state, before anything is changed");
+    watch.end_phase("steady state, before anything is changed");
 
     for system in ["counts 4/2", "majority"] {
-        let told = done(&cluster, &["quorum", "apply", "--system", system, "--patience", "60s"]).await;
+        let told = run_ok(&cluster, &["quorum", "apply", "--system", system, "--patience", "60s"]).await;
         for step in ["is chosen in slot", "is in force since slot", "is retired"] {
             assert!(told.contains(step), "{system}: {step} is missing in\n{told}");
         }
         writers.wait_for(&cluster, 100).await;
-        watch.part(format!("to {system}"));
+        watch.end_phase(format!("to {system}"));
     }
 
     // A sixth node becomes a learner, catches up, and becomes a voter.
-    certify(&cluster, 6).await;
+    issue_certificate(&cluster, 6).await;
     cluster.members.push(newcomer);
-    done(&cluster, &addition(&address)).await;
+    run_ok(&cluster, &add_command(&address)).await;
     let six = index(&cluster, 6);
     cluster.members[six].join("n6.join.toml");
-    let promoted = done(&cluster, &["member", "promote", "n6", "--patience", "60s"]).await;
+    let promoted = run_ok(&cluster, &["member", "promote", "n6", "--patience", "60s"]).await;
     assert!(promoted.contains("n6 (node 6) becomes a voter"), "{promoted}");
-    watch.part("a sixth node added and promoted");
+    watch.end_phase("a sixth node added and promoted");
     // The node needs its join document only once: afterwards, its disk identifies the cluster.
-    std::fs::remove_file(cluster.folder.path().join("n6.join.toml")).expect("it was written");
+    std::fs::remove_file(cluster.directory.path().join("n6.join.toml")).expect("it was written");
     cluster.members[six].stop();
     cluster.members[six].arguments.clear();
     cluster.members[six].start(false);
     writers.wait_for(&cluster, 100).await;
-    watch.part("the sixth restarted without its document");
+    watch.end_phase("the sixth restarted without its document");
     for system in ["grid 2x3 columns/rows", "majority"] {
-        done(&cluster, &["quorum", "apply", "--system", system, "--patience", "60s"]).await;
+        run_ok(&cluster, &["quorum", "apply", "--system", system, "--patience", "60s"]).await;
         writers.wait_for(&cluster, 100).await;
-        watch.part(format!("to {system}"));
+        watch.end_phase(format!("to {system}"));
     }
 
     // The second node loses its disk. It cannot start with its old settings, and names the remedy.
@@ -142,12 +142,12 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     cluster.members[two].kill();
     std::fs::remove_dir_all(cluster.members[two].data()).expect("it had data");
     cluster.members[two].start(false);
-    let (code, reason) = cluster.members[two].ended().await;
+    let (code, reason) = cluster.members[two].await_exit().await;
     assert!(
         code == Some(1) && reason.contains("synod start --settings FILE --join join.toml"),
         "{code:?} {reason}"
     );
-    let replaced = done(
+    let replaced = run_ok(
         &cluster,
         &["member", "replace", "n2", "--out", "n2.join.toml", "--patience", "60s"],
     )
@@ -158,31 +158,31 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     );
     cluster.members[two].join("n2.join.toml");
     writers.wait_for(&cluster, 100).await;
-    watch.part("a node killed, wiped and replaced");
+    watch.end_phase("a node killed, wiped and replaced");
 
     // The fourth node is removed while it leads.
     move_leader(&cluster, 4).await;
-    watch.part("leadership transferred");
+    watch.end_phase("leadership transferred");
     let four = index(&cluster, 4);
     let streams = Streams::open(&cluster.members[four]).await;
-    let removed = done(&cluster, &["member", "remove", "n4", "--patience", "60s"]).await;
+    let removed = run_ok(&cluster, &["member", "remove", "n4", "--patience", "60s"]).await;
     assert!(removed.contains("node 4 (n4) may be switched off"), "{removed}");
     let mut gone = cluster.members.remove(four);
-    turns_clients_away(&gone).await;
-    streams.end().await;
+    assert_rejects_clients(&gone).await;
+    streams.assert_closed().await;
     gone.kill();
     writers.wait_for(&cluster, 100).await;
-    watch.part("the leader removed");
-    watch.tell();
-    println!("{}", witnesses.judge().await);
+    watch.end_phase("the leader removed");
+    watch.print();
+    println!("{}", witnesses.stop_and_check().await);
 
     let acknowledged = writers.stop().await;
-    let content = cluster.agreement().await;
-    assert_all_there(&acknowledged, &content, &cluster.logs());
-    let list = done(&cluster, &["member", "list", "-o", "json"]).await;
+    let content = cluster.await_agreement().await;
+    assert_all_present(&acknowledged, &content, &cluster.logs());
+    let list = run_ok(&cluster, &["member", "list", "-o", "json"]).await;
     let list: serde_json::Value = serde_json::from_str(&list).expect("JSON");
     let members = list["members"].as_array().expect("a list");
-    let lives: Vec<_> = members
+    let incarnations: Vec<_> = members
         .iter()
         .map(|member| {
             (
@@ -192,7 +192,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
         })
         .collect();
     let expected = [(1, false), (2, true), (3, false), (5, false), (6, true)];
-    assert_eq!(lives, expected.map(|(node, later)| (Some(node), Some(later))));
+    assert_eq!(incarnations, expected.map(|(node, later)| (Some(node), Some(later))));
     println!(
         "{} puts acknowledged, {} keys on every node; lost: 0",
         acknowledged.len(),
@@ -228,7 +228,7 @@ impl Streams {
     }
 
     /// Asserts that the removed node closes both streams, so that the client fails over.
-    async fn end(mut self) {
+    async fn assert_closed(mut self) {
         let watched = self.watcher.next().await.expect_err("it is no member");
         // The stream may have ended.
         let _ = self.leases.send(NO_LEASE).await;
@@ -238,13 +238,13 @@ impl Streams {
 }
 
 /// Asserts that a removed member fails its readiness probe and rejects clients, because its state becomes stale.
-async fn turns_clients_away(member: &Member) {
+async fn assert_rejects_clients(member: &Member) {
     let begin = Instant::now();
     while member.status().await.is_none_or(|status| status.may_stop.is_none()) {
         assert!(
-            begin.elapsed() < PATIENCE,
+            begin.elapsed() < TIMEOUT,
             "the node is not told that it was removed\n{}",
-            member.logged()
+            member.read_log()
         );
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -267,7 +267,7 @@ async fn turns_clients_away(member: &Member) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_puts_writes_at_risk_or_comes_too_late_is_refused_in_words_and_changes_nothing() {
+async fn risky_or_outdated_change_is_rejected_with_a_reason() {
     let cluster = Cluster::start(3, "majority").await;
     let risky = synod(&cluster, &["quorum", "apply", "--system", "counts 3/1"]).await;
     let complaint = String::from_utf8_lossy(&risky.stderr).into_owned();
@@ -278,11 +278,11 @@ async fn what_puts_writes_at_risk_or_comes_too_late_is_refused_in_words_and_chan
     let status = cluster.members[0].status().await.expect("it answers");
     assert_eq!((status.epoch, status.is_changing()), (1, false));
     // The leader rejects the change too, whichever client sends it.
-    let mut wish = status.newest().expect("it has one").configuration.clone();
-    wish.epoch.0 += 1;
-    wish.system = "counts 3/1".parse().expect("good");
+    let mut proposal = status.newest().expect("it has one").configuration.clone();
+    proposal.epoch.0 += 1;
+    proposal.system = "counts 3/1".parse().expect("good");
     let member = &cluster.members[0];
-    let body = serde_json::json!({ "configuration": wish }).to_string();
+    let body = serde_json::json!({ "configuration": proposal }).to_string();
     let answer = member.post("/v1/reconfigure", &body).await.expect("it answers");
     assert!(
         answer.contains("\"outcome\":\"refused\"") && answer.contains("its disk is lost"),
@@ -290,8 +290,8 @@ async fn what_puts_writes_at_risk_or_comes_too_late_is_refused_in_words_and_chan
     );
     // The change succeeds once the risk is accepted, and repeating the command is a no-op.
     let accepted = ["quorum", "apply", "--system", "counts 3/1", "--accept-risk", "one-disk"];
-    done(&cluster, &accepted).await;
-    let again = done(&cluster, &accepted).await;
+    run_ok(&cluster, &accepted).await;
+    let again = run_ok(&cluster, &accepted).await;
     assert!(again.contains("is that configuration already"), "{again}");
     // A request based on an older configuration is rejected.
     let late = member.post("/v1/reconfigure", &body).await.expect("it answers");
@@ -303,7 +303,7 @@ async fn what_puts_writes_at_risk_or_comes_too_late_is_refused_in_words_and_chan
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
     let mut cluster = Cluster::start(3, "majority").await;
-    let address = cluster.newcomer(4);
+    let address = cluster.add_joining_node(4);
     let mut newcomer = cluster.members.pop().expect("it was just added");
     let mut nodes = Vec::new();
     for member in &cluster.members {
@@ -332,10 +332,10 @@ async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
             )
         );
     }
-    let mut wish = newest(&cluster).await;
-    wish.epoch.0 += 1;
-    wish.members[3].role = Role::Voter;
-    let body = serde_json::json!({ "configuration": wish }).to_string();
+    let mut proposal = newest(&cluster).await;
+    proposal.epoch.0 += 1;
+    proposal.members[3].role = Role::Voter;
+    let body = serde_json::json!({ "configuration": proposal }).to_string();
     for member in &cluster.members {
         let answer = member.post("/v1/reconfigure", &body).await.expect("it answers");
         assert!(
@@ -344,13 +344,13 @@ async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
         );
     }
 
-    certify(&cluster, 4).await;
-    done(&cluster, &["member", "join", "n4", "--out", "n4.join.toml"]).await;
+    issue_certificate(&cluster, 4).await;
+    run_ok(&cluster, &["member", "join", "n4", "--out", "n4.join.toml"]).await;
     newcomer.join("n4.join.toml");
     cluster.members.push(newcomer);
     let begin = Instant::now();
     while let Err(refused) = nodes[1].member_promote(promote()).await {
-        assert!(begin.elapsed() < PATIENCE, "{refused}\n{}", cluster.logs());
+        assert!(begin.elapsed() < TIMEOUT, "{refused}\n{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert_eq!(newest(&cluster).await.members[3].role, Role::Voter);
@@ -361,13 +361,13 @@ async fn a_learner_gets_no_vote_before_it_has_run_and_caught_up() {
 async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it() {
     let mut cluster = Cluster::start(5, "majority").await;
     let writers = Writers::start(&cluster, 3, 20);
-    let witnesses = Witnesses::start(&cluster, 3);
+    let witnesses = RecordingClients::start(&cluster, 3);
     for (round, system) in ["counts 4/2", "majority", "counts 2/4", "majority"]
         .into_iter()
         .enumerate()
     {
         writers.wait_for(&cluster, 50).await;
-        strike(&mut cluster, &["quorum", "apply", "--system", system], round).await;
+        change_and_kill_leader(&mut cluster, &["quorum", "apply", "--system", system], round).await;
         let newest = newest(&cluster).await;
         assert_eq!(newest.system.to_string(), system);
     }
@@ -378,18 +378,18 @@ async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it
         let member = newest.members.iter().find(|member| member.node.0 == node);
         member.map(|member| member.role)
     };
-    certify(&cluster, 6).await;
-    let address = cluster.newcomer(6);
-    strike(&mut cluster, &addition(&address), 4).await;
+    issue_certificate(&cluster, 6).await;
+    let address = cluster.add_joining_node(6);
+    change_and_kill_leader(&mut cluster, &add_command(&address), 4).await;
     let six = index(&cluster, 6);
     cluster.members[six].join("n6.join.toml");
-    strike(&mut cluster, &["member", "promote", "n6"], 0).await;
+    change_and_kill_leader(&mut cluster, &["member", "promote", "n6"], 0).await;
     assert_eq!(role(&newest(&cluster).await, 6), Some(Role::Voter));
     writers.wait_for(&cluster, 50).await;
 
     cluster.members[six].kill();
     std::fs::remove_dir_all(cluster.members[six].data()).expect("it had data");
-    strike(
+    change_and_kill_leader(
         &mut cluster,
         &["member", "replace", "n6", "--out", "again.join.toml"],
         2,
@@ -399,20 +399,20 @@ async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it
     cluster.members[six].join("again.join.toml");
     writers.wait_for(&cluster, 50).await;
 
-    strike(&mut cluster, &["member", "role", "n6", "acceptor"], 3).await;
+    change_and_kill_leader(&mut cluster, &["member", "role", "n6", "acceptor"], 3).await;
     assert_eq!(role(&newest(&cluster).await, 6), Some(Role::Acceptor));
-    strike(&mut cluster, &["member", "remove", "n6"], 1).await;
+    change_and_kill_leader(&mut cluster, &["member", "remove", "n6"], 1).await;
     assert_eq!(role(&newest(&cluster).await, 6), None);
     cluster.members.remove(six).kill();
 
     writers.wait_for(&cluster, 50).await;
-    println!("{}", witnesses.judge().await);
+    println!("{}", witnesses.stop_and_check().await);
     writers.stop_and_compare(&cluster).await;
 }
 
 /// Runs a change and kills the leader: in round 0 before the request, in later rounds while the window is being filled
 /// or shortly afterwards.
-async fn strike(cluster: &mut Cluster, change: &[&str], round: usize) {
+async fn change_and_kill_leader(cluster: &mut Cluster, change: &[&str], round: usize) {
     let leader = cluster.leader().await;
     let next = newest(cluster).await.epoch.0 + 1;
     let change: Vec<&str> = change.iter().copied().chain(["--patience", "60s"]).collect();
@@ -449,7 +449,7 @@ async fn newest(cluster: &Cluster) -> Proposal {
             return status.newest().expect("it has one").configuration.clone();
         }
         assert!(
-            begin.elapsed() < crate::support::PATIENCE,
+            begin.elapsed() < crate::support::TIMEOUT,
             "no node leads\n{}",
             cluster.logs()
         );
@@ -457,7 +457,7 @@ async fn newest(cluster: &Cluster) -> Proposal {
 }
 
 /// Returns the command that adds the sixth node with the given peer address.
-fn addition(address: &str) -> [&str; 9] {
+fn add_command(address: &str) -> [&str; 9] {
     [
         "member",
         "add",
@@ -483,7 +483,7 @@ async fn wait_for_change(cluster: &Cluster, epoch: u64) {
             }
         }
         assert!(
-            begin.elapsed() < crate::support::PATIENCE,
+            begin.elapsed() < crate::support::TIMEOUT,
             "epoch {epoch} does not come"
         );
     }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::backup::{synod, told};
+use crate::backup::{synod, output_text};
 use crate::support::{Cluster, Member, put};
 
 fn text(path: &Path) -> &str {
@@ -42,12 +42,12 @@ fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 
 /// Starts a new cluster from a backup file. Returns it with its keys, after checking that all its nodes have the same
 /// ones.
-async fn restored(file: &Path) -> (Cluster, BTreeMap<String, String>) {
+async fn restore_cluster(file: &Path) -> (Cluster, BTreeMap<String, String>) {
     let mut other = Cluster::prepare_as("other", 3, "majority");
     for member in &mut other.members {
         let settings = member.settings().to_owned();
         let done = synod(&["snapshot", "restore", text(file), "--settings", text(&settings)]);
-        assert!(done.status.success(), "{}", told(&done));
+        assert!(done.status.success(), "{}", output_text(&done));
         member.start(false);
     }
     other.leader().await;
@@ -60,7 +60,7 @@ async fn restored(file: &Path) -> (Cluster, BTreeMap<String, String>) {
 
 /// The only survivor of three nodes is behind, and has accepted values that may or may not be chosen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written_down() {
+async fn recovery_from_one_disk_of_three_reports_possible_losses() {
     let mut cluster = Cluster::start(3, "majority").await;
     let leader = cluster.leader().await;
     let survivor = (leader + 1) % 3;
@@ -71,7 +71,7 @@ async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written
             .await
             .expect("a leader");
     }
-    cluster.agreement().await;
+    cluster.await_agreement().await;
     // These writes are acknowledged without the survivor, so they are lost with the other disks.
     cluster.members[survivor].kill();
     for number in 0..20 {
@@ -91,7 +91,7 @@ async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written
         cluster.members[survivor].data(),
     );
     let before = content(&data);
-    let file = cluster.folder.path().join("rescued.snap");
+    let file = cluster.directory.path().join("rescued.snap");
     let from = [
         "--settings",
         text(&settings),
@@ -103,24 +103,24 @@ async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written
     let refused = synod(&[&["recover"], &from[..]].concat());
     assert_eq!(refused.status.code(), Some(2));
     assert!(
-        told(&refused).contains("--unsafe") && !file.exists(),
+        output_text(&refused).contains("--unsafe") && !file.exists(),
         "{}",
-        told(&refused)
+        output_text(&refused)
     );
 
     let done = synod(&[&["recover", "--unsafe"], &from[..]].concat());
-    println!("{}", told(&done));
-    assert!(done.status.success(), "{}", told(&done));
+    println!("{}", output_text(&done));
+    assert!(done.status.success(), "{}", output_text(&done));
     assert_eq!(content(&data), before, "no disk is changed");
-    let report = std::fs::read_to_string(cluster.folder.path().join("rescued.snap.report")).expect("a report");
+    let report = std::fs::read_to_string(cluster.directory.path().join("rescued.snap.report")).expect("a report");
     for part in ["UNSAFE", "They hold no phase-1 quorum", "may be lost", "certain"] {
         assert!(report.contains(part), "{part}: {report}");
     }
-    assert!(told(&done).contains("UNSAFE") && told(&done).contains(&report));
+    assert!(output_text(&done).contains("UNSAFE") && output_text(&done).contains(&report));
     let again = synod(&[&["recover", "--unsafe"], &from[..]].concat());
-    assert!(told(&again).contains("exists already"), "{}", told(&again));
+    assert!(output_text(&again).contains("exists already"), "{}", output_text(&again));
 
-    let (other, found) = restored(&file).await;
+    let (other, found) = restore_cluster(&file).await;
     let early = (0..300).map(|number| (format!("early/{number}"), "1".to_owned()));
     let early: BTreeMap<_, _> = early.collect();
     assert_eq!(found, early, "what the survivor knew, and nothing else");
@@ -129,7 +129,7 @@ async fn one_disk_of_three_becomes_a_new_cluster_and_what_may_be_lost_is_written
 }
 
 /// Writes 200 keys and kills every node. Returns the acknowledged keys.
-async fn write_and_die(cluster: &mut Cluster) -> BTreeMap<String, String> {
+async fn write_and_kill_all(cluster: &mut Cluster) -> BTreeMap<String, String> {
     let leader = cluster.leader().await;
     let mut client = cluster.members[leader].client().await.expect("it listens");
     let mut expected = BTreeMap::new();
@@ -146,59 +146,59 @@ async fn write_and_die(cluster: &mut Cluster) -> BTreeMap<String, String> {
 
 /// With a phase-1 quorum of disks no acknowledged write is lost, even if some of them are old.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_phase_1_quorum_of_disks_loses_nothing_and_a_cluster_that_can_go_on_is_sent_away() {
+async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected() {
     // Phase 1 needs two of four nodes, and phase 2 three.
     let mut cluster = Cluster::start(4, "counts 2/3").await;
-    let expected = write_and_die(&mut cluster).await;
-    let folders: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
+    let expected = write_and_kill_all(&mut cluster).await;
+    let directories: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
     let settings = cluster.members[0].settings().to_owned();
     let recover = |from: &[usize], to: &Path| {
         let mut arguments = vec!["recover", "--unsafe", "--settings", text(&settings), "--to", text(to)];
         for member in from {
-            arguments.extend(["--from", text(&folders[*member])]);
+            arguments.extend(["--from", text(&directories[*member])]);
         }
         synod(&arguments)
     };
-    let file = cluster.folder.path().join("rescued.snap");
+    let file = cluster.directory.path().join("rescued.snap");
     let refused = recover(&[0, 1, 2], &file);
     assert!(
-        told(&refused).contains("Start their nodes") && !file.exists(),
+        output_text(&refused).contains("Start their nodes") && !file.exists(),
         "{}",
-        told(&refused)
+        output_text(&refused)
     );
     let refused = recover(&[0, 0], &file);
-    assert!(told(&refused).contains("a second disk of node 1"), "{}", told(&refused));
+    assert!(output_text(&refused).contains("a second disk of node 1"), "{}", output_text(&refused));
     for pair in [[0, 1], [2, 3]] {
-        let file = cluster.folder.path().join(format!("rescued-{}.snap", pair[0]));
+        let file = cluster.directory.path().join(format!("rescued-{}.snap", pair[0]));
         let done = recover(&pair, &file);
-        assert!(done.status.success(), "{}", told(&done));
-        assert!(told(&done).contains("They hold a phase-1 quorum"), "{}", told(&done));
-        assert!(!told(&done).contains("LOST"), "{}", told(&done));
-        let (_other, found) = restored(&file).await;
-        assert_eq!(found, expected, "{}", told(&done));
+        assert!(done.status.success(), "{}", output_text(&done));
+        assert!(output_text(&done).contains("They hold a phase-1 quorum"), "{}", output_text(&done));
+        assert!(!output_text(&done).contains("LOST"), "{}", output_text(&done));
+        let (_other, found) = restore_cluster(&file).await;
+        assert_eq!(found, expected, "{}", output_text(&done));
     }
 }
 
 /// The settings hold only the initial configuration, so the current quorums must be read from the disks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn after_a_change_of_quorums_the_disks_are_judged_by_the_new_ones() {
+async fn recovery_uses_the_quorums_recorded_on_disk() {
     let mut cluster = Cluster::start(3, "majority").await;
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     // Phase 1 needs one of three nodes, and phase 2 all three.
     let changed = Command::new(env!("CARGO_BIN_EXE_synod"))
         .args(["quorum", "apply", "--system", "counts 1/3", "--patience", "60s"])
         .args(["--accept-risk", "one-node-stops"])
-        .current_dir(cluster.folder.path())
+        .current_dir(cluster.directory.path())
         .env("SYNOD_ENDPOINTS", endpoint)
         .output()
         .expect("the binary runs");
-    assert!(changed.status.success(), "{}\n{}", told(&changed), cluster.logs());
-    let expected = write_and_die(&mut cluster).await;
-    let folders: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
+    assert!(changed.status.success(), "{}\n{}", output_text(&changed), cluster.logs());
+    let expected = write_and_kill_all(&mut cluster).await;
+    let directories: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
     let settings = cluster.members[0].settings().to_owned();
     // The settings would call for a majority, but the current configuration decides.
     for from in [&[1][..], &[0, 2]] {
-        let file = cluster.folder.path().join(format!("rescued-{}.snap", from[0]));
+        let file = cluster.directory.path().join(format!("rescued-{}.snap", from[0]));
         let mut arguments = vec![
             "recover",
             "--unsafe",
@@ -208,19 +208,19 @@ async fn after_a_change_of_quorums_the_disks_are_judged_by_the_new_ones() {
             text(&file),
         ];
         for member in from {
-            arguments.extend(["--from", text(&folders[*member])]);
+            arguments.extend(["--from", text(&directories[*member])]);
         }
         let done = synod(&arguments);
-        assert!(done.status.success(), "{}", told(&done));
+        assert!(done.status.success(), "{}", output_text(&done));
         for part in [
             "Configurations, as the disks have them",
             "epoch 2",
             "They hold a phase-1 quorum",
         ] {
-            assert!(told(&done).contains(part), "{part}: {}", told(&done));
+            assert!(output_text(&done).contains(part), "{part}: {}", output_text(&done));
         }
-        assert!(!told(&done).contains("LOST"), "{}", told(&done));
-        let (_other, found) = restored(&file).await;
-        assert_eq!(found, expected, "{}", told(&done));
+        assert!(!output_text(&done).contains("LOST"), "{}", output_text(&done));
+        let (_other, found) = restore_cluster(&file).await;
+        assert_eq!(found, expected, "{}", output_text(&done));
     }
 }

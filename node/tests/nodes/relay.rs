@@ -28,7 +28,7 @@ fn pair() -> (Relay, UdpSocket, UdpSocket) {
 }
 
 #[test]
-fn datagrams_take_their_time_both_ways_and_keep_their_order() {
+fn datagrams_are_delayed_in_both_directions_and_stay_in_order() {
     let (relay, a, b) = pair();
     let start = Instant::now();
     for number in 0..100u32 {
@@ -85,7 +85,7 @@ fn a_dropped_relay_closes_its_sockets() {
     let begin = Instant::now();
     while let Err(error) = UdpSocket::bind(address) {
         assert!(
-            begin.elapsed() < crate::support::PATIENCE,
+            begin.elapsed() < crate::support::TIMEOUT,
             "the address stays in use: {error}"
         );
         std::thread::sleep(Duration::from_millis(5));

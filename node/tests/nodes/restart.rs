@@ -18,10 +18,10 @@ use tonic::transport::Channel;
 use crate::support::{Cluster, Member, put};
 
 /// The number of keys per transaction.
-const TOGETHER: u64 = 100;
+const KEYS_PER_TXN: u64 = 100;
 const CLIENTS: u64 = 16;
 
-fn told(variable: &str, default: u64) -> u64 {
+fn env_number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
@@ -59,11 +59,11 @@ async fn fill(member: &Member, keys: u64) {
         let (mut client, next) = (member.client().await.expect("it answers"), next.clone());
         writers.push(tokio::spawn(async move {
             loop {
-                let from = next.fetch_add(TOGETHER, Ordering::Relaxed);
+                let from = next.fetch_add(KEYS_PER_TXN, Ordering::Relaxed);
                 if from >= keys {
                     return;
                 }
-                put_many(&mut client, from, TOGETHER.min(keys - from)).await;
+                put_many(&mut client, from, KEYS_PER_TXN.min(keys - from)).await;
             }
         }));
     }
@@ -90,7 +90,7 @@ async fn first_read(member: &Member, number: u64, serializable: bool, begin: Ins
             return took;
         }
         assert!(
-            begin.elapsed() < crate::support::PATIENCE,
+            begin.elapsed() < crate::support::TIMEOUT,
             "node {} does not answer",
             member.node
         );
@@ -99,7 +99,7 @@ async fn first_read(member: &Member, number: u64, serializable: bool, begin: Ins
 }
 
 /// Returns the CPU time that a node's process has used, with a resolution of 10 ms.
-fn processor_time(member: &Member) -> Duration {
+fn cpu_time(member: &Member) -> Duration {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", member.pid())).unwrap_or_default();
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
     let ticks: u64 = fields
@@ -130,7 +130,7 @@ async fn restart(cluster: &mut Cluster, what: &str, victims: &[usize], number: u
             *slowest = read.await.max(*slowest);
         }
     }
-    let used = victims.iter().map(|victim| processor_time(&cluster.members[*victim]));
+    let used = victims.iter().map(|victim| cpu_time(&cluster.members[*victim]));
     println!(
         "{what}: serializable after {:?}, linearizable after {:?}; CPU time {:?}",
         slowest[0],
@@ -143,8 +143,8 @@ async fn restart(cluster: &mut Cluster, what: &str, victims: &[usize], number: u
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures time, for some minutes: ./dev restart"]
 async fn a_node_with_many_keys_reads_again_soon_after_kill_9() {
-    let keys = told("RESTART_KEYS", 1_000_000);
-    let allowed = Duration::from_secs(told("RESTART_SECONDS", 2));
+    let keys = env_number("RESTART_KEYS", 1_000_000);
+    let allowed = Duration::from_secs(env_number("RESTART_SECONDS", 2));
     let mut cluster = Cluster::prepare(3, "majority");
     for member in &mut cluster.members {
         member.start(true);
@@ -155,7 +155,7 @@ async fn a_node_with_many_keys_reads_again_soon_after_kill_9() {
     println!("{keys} keys written in {:?}", begin.elapsed());
 
     let [serializable, linearizable] = restart(&mut cluster, "a follower", &[(leader + 1) % 3], keys / 3).await;
-    let mut judged = vec![serializable, linearizable];
+    let mut checked = vec![serializable, linearizable];
     let all = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
@@ -168,10 +168,10 @@ async fn a_node_with_many_keys_reads_again_soon_after_kill_9() {
 
     let leader = cluster.leader().await;
     let [serializable, _] = restart(&mut cluster, "the leader", &[leader], keys / 2).await;
-    judged.push(serializable);
+    checked.push(serializable);
     cluster.leader().await;
     let [serializable, _] = restart(&mut cluster, "all three", &[0, 1, 2], keys - 1).await;
-    judged.push(serializable);
-    let worst = judged.into_iter().max().unwrap_or_default();
+    checked.push(serializable);
+    let worst = checked.into_iter().max().unwrap_or_default();
     assert!(worst <= allowed, "{worst:?}, and {allowed:?} were allowed");
 }

@@ -14,9 +14,9 @@ use proto::etcdserverpb::{
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::etcd_semantics::switched_on::switch_on;
-use crate::support::operator::{done, move_leader};
-use crate::support::{Cluster, PATIENCE, free_port, put};
+use crate::etcd_semantics::switched_on::enable_auth;
+use crate::support::operator::{run_ok, move_leader};
+use crate::support::{Cluster, TIMEOUT, free_port, put};
 use crate::watches::script::Watcher;
 
 const NO_LEADER: &str = "etcdserver: no leader";
@@ -32,7 +32,7 @@ async fn start(count: u64) -> (Cluster, [u16; 2]) {
     if cluster.leader().await != 0 {
         move_leader(&cluster, 1).await;
     }
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
     (cluster, ports)
 }
 
@@ -42,12 +42,12 @@ fn channel(port: u16) -> Channel {
 }
 
 /// Retries like an etcd client, and returns the first final result: a response or one of etcd's errors.
-async fn first<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
+async fn first_final_result<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, Status> {
     let begin = Instant::now();
     loop {
         match ask().await {
             Err(status) if !status.message().starts_with("etcdserver") => {
-                assert!(begin.elapsed() < PATIENCE, "{status}");
+                assert!(begin.elapsed() < TIMEOUT, "{status}");
             }
             last => return last,
         }
@@ -55,7 +55,7 @@ async fn first<T>(mut ask: impl AsyncFnMut() -> Result<T, Status>) -> Result<T, 
     }
 }
 
-fn led<M>(message: M) -> Request<M> {
+fn require_leader<M>(message: M) -> Request<M> {
     let mut request = Request::new(message);
     let yes = "true".parse().expect("ASCII");
     request.metadata_mut().insert("hasleader", yes);
@@ -72,17 +72,17 @@ fn stale_read() -> RangeRequest {
 
 /// Writes until the key has this value; returns the revision.
 async fn write(port: u16, value: &str) -> i64 {
-    let written = first(async || KvClient::new(channel(port)).put(put("k", value)).await).await;
+    let written = first_final_result(async || KvClient::new(channel(port)).put(put("k", value)).await).await;
     let header = written.expect("there is a quorum").into_inner().header;
     header.expect("a header").revision
 }
 
 /// Asserts that the first responses of a starting node have this value and revision.
-async fn comes_back_with(port: u16, value: &str, revision: i64) {
-    let read = first(async || KvClient::new(channel(port)).range(stale_read()).await);
-    let status = first(async || MaintenanceClient::new(channel(port)).status(StatusRequest {}).await);
-    let watch = first(async || {
-        let watcher = Watcher::over(channel(port), false).await;
+async fn assert_restarts_with(port: u16, value: &str, revision: i64) {
+    let read = first_final_result(async || KvClient::new(channel(port)).range(stale_read()).await);
+    let status = first_final_result(async || MaintenanceClient::new(channel(port)).status(StatusRequest {}).await);
+    let watch = first_final_result(async || {
+        let watcher = Watcher::open_on(channel(port), false).await;
         let mut watcher = watcher.ok_or_else(|| Status::unavailable("not yet"))?;
         watcher.watch("k", "").await;
         watcher.next().await
@@ -95,25 +95,25 @@ async fn comes_back_with(port: u16, value: &str, revision: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_sends_away_clients_that_need_one_and_forgets_nothing_when_it_is_killed() {
+async fn isolated_leader_rejects_require_leader_requests_and_loses_nothing_when_killed() {
     let (mut cluster, ports) = start(3).await;
     let mut open = Vec::new();
     for port in ports {
         write(port, "first").await;
-        let watcher = Watcher::over(channel(port), true).await.expect("there is a leader");
+        let watcher = Watcher::open_on(channel(port), true).await.expect("there is a leader");
         let silent = futures_util::stream::pending::<LeaseKeepAliveRequest>();
-        let alive = LeaseClient::new(channel(port)).lease_keep_alive(led(silent)).await;
+        let alive = LeaseClient::new(channel(port)).lease_keep_alive(require_leader(silent)).await;
         open.push((watcher, alive.expect("there is a leader").into_inner()));
     }
     let revisions = [write(ports[0], "last").await, write(ports[1], "last").await];
     cluster.members[1..].iter_mut().for_each(|other| other.kill());
     for (port, (mut watcher, mut alive)) in ports.into_iter().zip(open) {
         assert_eq!(watcher.next().await.expect_err("it ends").message(), NO_LEADER);
-        let ended = tokio::time::timeout(PATIENCE, alive.message()).await;
+        let ended = tokio::time::timeout(TIMEOUT, alive.message()).await;
         assert_eq!(ended.expect("it ends").expect_err("with a reason").message(), NO_LEADER);
-        assert!(Watcher::over(channel(port), true).await.is_none());
+        assert!(Watcher::open_on(channel(port), true).await.is_none());
         let mut kv = KvClient::new(channel(port));
-        let refused = kv.range(led(stale_read())).await.expect_err("it needs a leader");
+        let refused = kv.range(require_leader(stale_read())).await.expect_err("it needs a leader");
         assert_eq!(refused.message(), NO_LEADER);
         kv.range(stale_read()).await.expect("it needs none");
     }
@@ -123,14 +123,14 @@ async fn a_leader_that_is_cut_off_sends_away_clients_that_need_one_and_forgets_n
         cluster.members[0].kill();
         cluster.members[0].start(false);
         tokio::join!(
-            comes_back_with(ports[0], "last", revisions[0]),
-            comes_back_with(ports[1], "last", revisions[1]),
+            assert_restarts_with(ports[0], "last", revisions[0]),
+            assert_restarts_with(ports[1], "last", revisions[1]),
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
+async fn reads_and_logins_wait_for_recovery_after_a_power_failure() {
     let (mut cluster, ports) = start(1).await;
     let revisions = [write(ports[0], "last").await, write(ports[1], "last").await];
     let node = &mut cluster.members[0];
@@ -141,8 +141,8 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
     }
     node.start(false);
     tokio::join!(
-        comes_back_with(ports[0], "last", revisions[0]),
-        comes_back_with(ports[1], "last", revisions[1]),
+        assert_restarts_with(ports[0], "last", revisions[0]),
+        assert_restarts_with(ports[1], "last", revisions[1]),
     );
 
     let cheap = bcrypt::hash("secret", 4).expect("a hash");
@@ -153,7 +153,7 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
             ..AuthUserAddRequest::default()
         };
         AuthClient::new(channel(port)).user_add(ann).await.expect("a user");
-        switch_on(channel(port)).await;
+        enable_auth(channel(port)).await;
     }
     node.kill();
     node.start(false);
@@ -163,15 +163,15 @@ async fn after_a_power_failure_a_node_lets_reads_and_logins_wait() {
     };
     let comes_back = async |port| {
         // Send more logins than the login queue can hold.
-        let crowd = first(async || {
+        let logins = first_final_result(async || {
             let auth = AuthClient::new(channel(port));
-            try_join_all((0..100).map(async |_| auth.clone().authenticate(led(login())).await)).await
+            try_join_all((0..100).map(async |_| auth.clone().authenticate(require_leader(login())).await)).await
         });
-        let stranger = first(async || KvClient::new(channel(port)).range(stale_read()).await);
-        let (crowd, stranger) = tokio::join!(crowd, stranger);
-        crowd.expect("they wait for the leader");
+        let anonymous = first_final_result(async || KvClient::new(channel(port)).range(stale_read()).await);
+        let (logins, anonymous) = tokio::join!(logins, anonymous);
+        logins.expect("they wait for the leader");
         assert_eq!(
-            stranger.expect_err("authentication is enabled").code(),
+            anonymous.expect_err("authentication is enabled").code(),
             Code::InvalidArgument
         );
     };

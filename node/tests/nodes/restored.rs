@@ -11,8 +11,8 @@ use ring::hmac;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::backup::{facts, keys, synod, told};
-use crate::etcd_semantics::switched_on::switch_on;
+use crate::backup::{json_output, keys, synod, output_text};
+use crate::etcd_semantics::switched_on::enable_auth;
 use crate::support::{Cluster, Member, put};
 use crate::watches::script::Watcher;
 
@@ -26,7 +26,7 @@ async fn write(member: &Member, value: &str) -> i64 {
 fn save(member: &Member, file: &Path) {
     let endpoint = format!("127.0.0.1:{}", member.clients);
     let saved = synod(&["snapshot", "save", text(file), "--endpoints", &endpoint]);
-    assert!(saved.status.success(), "{}", told(&saved));
+    assert!(saved.status.success(), "{}", output_text(&saved));
 }
 
 fn text(path: &Path) -> &str {
@@ -34,10 +34,10 @@ fn text(path: &Path) -> &str {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_that_saw_later_revisions_is_told_to_read_anew() {
+async fn revision_bump_cancels_watches_from_lost_revisions() {
     let mut old = Cluster::start(1, "majority").await;
     let saved = write(&old.members[0], "1").await;
-    let file = old.folder.path().join("backup.snap");
+    let file = old.directory.path().join("backup.snap");
     save(&old.members[0], &file);
     let mut seen = saved;
     for value in 2..20 {
@@ -69,7 +69,7 @@ async fn a_client_that_saw_later_revisions_is_told_to_read_anew() {
         );
     }
     let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
-    let restored = facts(&restored);
+    let restored = json_output(&restored);
     let bumped = saved + 1000;
     assert_eq!(
         (&restored["revision"], &restored["compacted"]),
@@ -78,12 +78,12 @@ async fn a_client_that_saw_later_revisions_is_told_to_read_anew() {
     new.members[0].start(false);
     new.leader().await;
     let mut watcher = Watcher::open(&new.members[0].endpoint(), false).await;
-    watcher.begin("a", "", seen + 1).await;
+    watcher.watch_from("a", "", seen + 1).await;
     assert!(watcher.next().await.expect("it begins").created);
     let ended = watcher.next().await.expect("the stream goes on");
     assert!(ended.canceled && ended.compact_revision > seen, "{ended:?}");
     assert_eq!(keys(&new.members[0], 0).await[&b"a"[..]].0, b"1");
-    watcher.begin("a", "", bumped + 1).await;
+    watcher.watch_from("a", "", bumped + 1).await;
     assert!(watcher.next().await.expect("it begins").created);
     assert_eq!(write(&new.members[0], "new").await, bumped + 1);
     let event = watcher.next().await.expect("the change");
@@ -94,7 +94,7 @@ async fn a_client_that_saw_later_revisions_is_told_to_read_anew() {
 async fn nodes_that_were_restored_differently_never_serve_together() {
     let old = Cluster::start(1, "majority").await;
     write(&old.members[0], "1").await;
-    let file = old.folder.path().join("backup.snap");
+    let file = old.directory.path().join("backup.snap");
     save(&old.members[0], &file);
     let mut new = Cluster::prepare_as("other", 3, "majority");
     for member in &mut new.members {
@@ -108,7 +108,7 @@ async fn nodes_that_were_restored_differently_never_serve_together() {
         let flags = ["--bump-revision", "1000", "--mark-compacted"];
         let flags = if member.node < 3 { &flags[..] } else { &[] };
         let restored = synod(&[&restore[..], flags].concat());
-        assert!(restored.status.success(), "{}", told(&restored));
+        assert!(restored.status.success(), "{}", output_text(&restored));
         member.start(false);
     }
     new.leader_among(&[0, 1]).await;
@@ -124,9 +124,9 @@ async fn nodes_that_were_restored_differently_never_serve_together() {
     let settings = text(new.members[2].settings()).to_owned();
     let restore = ["snapshot", "restore", text(&file), "--settings", &settings];
     let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
-    assert!(restored.status.success(), "{}", told(&restored));
+    assert!(restored.status.success(), "{}", output_text(&restored));
     new.members[2].start(false);
-    assert_eq!(new.agreement().await[0].1, b"2");
+    assert_eq!(new.await_agreement().await[0].1, b"2");
 }
 
 async fn channel(member: &Member) -> Channel {
@@ -154,7 +154,7 @@ async fn put_as(member: &Member, token: &str) -> Result<(), Code> {
 }
 
 /// Returns the backup's row of authentication settings, whose suffix could be a signing secret.
-fn secret_in(file: &Path) -> Vec<u8> {
+fn auth_row(file: &Path) -> Vec<u8> {
     let mut found = Vec::new();
     let bytes = std::fs::read(file).expect("it was saved");
     let mut row = |key: &[u8], value: &[u8]| {
@@ -179,9 +179,9 @@ fn forged(token: &str, secret: &[u8]) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let old = Cluster::start(1, "majority").await;
-    let token = switch_on(channel(&old.members[0]).await).await;
+    let token = enable_auth(channel(&old.members[0]).await).await;
     assert_eq!(put_as(&old.members[0], &token).await, Ok(()));
-    let file = old.folder.path().join("backup.snap");
+    let file = old.directory.path().join("backup.snap");
     // While authentication is enabled, only root may save a backup.
     let mut client = MaintenanceClient::new(channel(&old.members[0]).await);
     let mut request = Request::new(SnapshotRequest {});
@@ -194,7 +194,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
         bytes.extend_from_slice(&part.blob);
     }
     std::fs::write(&file, bytes).expect("written");
-    let row = secret_in(&file);
+    let row = auth_row(&file);
     assert!(row.len() > 32, "users are in it");
     let forgeries: Vec<String> = (0..row.len()).map(|from| forged(&token, &row[from..])).collect();
     assert!(!forgeries.contains(&token));
@@ -202,7 +202,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let mut new = Cluster::prepare_as("other", 1, "majority");
     let settings = text(new.members[0].settings()).to_owned();
     let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
-    assert!(restored.status.success(), "{}", told(&restored));
+    assert!(restored.status.success(), "{}", output_text(&restored));
     let mode = std::fs::metadata(new.members[0].data()).expect("it was made").mode();
     assert_eq!(mode & 0o777, 0o700, "a data folder is accessible only to its owner");
     new.members[0].start(false);

@@ -5,11 +5,11 @@ mod identities;
 
 use status::NodeStatus;
 
-use crate::support::operator::{certify, done, until};
+use crate::support::operator::{issue_certificate, run_ok, run_until};
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member};
 
-const SELF_JOIN: &str = "[self_join]\nrole = \"voter\"";
+const SELF_JOIN_SETTINGS: &str = "[self_join]\nrole = \"voter\"";
 
 /// Waits until `holds` is true.
 async fn eventually(cluster: &Cluster, what: &str, mut holds: impl AsyncFnMut() -> bool) {
@@ -23,11 +23,11 @@ async fn status_in(member: &Member, prefix: &str) -> NodeStatus {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
-    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN);
+async fn an_empty_disk_gets_a_new_identity_a_limited_number_of_times() {
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    until(
+    run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1"],
         "is led from",
@@ -36,19 +36,19 @@ async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
     let writers = Writers::start(&cluster, 1, 0);
 
     // The second time, the node is allowed to bootstrap, but must not do so.
-    for (life, may_found) in [(2, false), (3, true), (4, false)] {
-        lose_disk(&mut cluster, may_found);
-        votes_everywhere(&cluster, 3, life).await;
+    for (incarnation, may_bootstrap) in [(2, false), (3, true), (4, false)] {
+        lose_disk(&mut cluster, may_bootstrap);
+        await_voter(&cluster, 3, incarnation).await;
     }
     cluster.members[2].stop();
     cluster.members[2].start(false);
-    votes_everywhere(&cluster, 3, 4).await;
+    await_voter(&cluster, 3, 4).await;
 
     a_newcomer_becomes_a_voter_once(&mut cluster).await;
     writers.stop_and_compare(&cluster).await;
 
     lose_disk(&mut cluster, false);
-    let (code, said) = cluster.members[2].ended().await;
+    let (code, said) = cluster.members[2].await_exit().await;
     assert!(
         code == Some(1) && said.contains("3 new identities within a day"),
         "{said}"
@@ -59,19 +59,19 @@ async fn an_empty_disk_gets_a_new_identity_but_not_again_and_again() {
     );
 }
 
-fn lose_disk(cluster: &mut Cluster, may_found: bool) {
+fn lose_disk(cluster: &mut Cluster, may_bootstrap: bool) {
     let member = &mut cluster.members[2];
     member.stop();
     std::fs::remove_dir_all(member.data()).expect("it has run");
-    member.start(may_found);
+    member.start(may_bootstrap);
 }
 
 /// Waits until a node has caught up in both logs as a voter, with at least this incarnation.
-async fn votes_everywhere(cluster: &Cluster, node: u64, life: u64) {
+async fn await_voter(cluster: &Cluster, node: u64, incarnation: u64) {
     for prefix in ["", "/keyspaces/orders"] {
         eventually(cluster, &format!("node {node} votes in {prefix}/"), async || {
             let status = status_in(&cluster.members[node as usize - 1], prefix).await;
-            let is_voter = status.member(node).is_some_and(|me| me.voter && me.incarnation >= life);
+            let is_voter = status.member(node).is_some_and(|me| me.voter && me.incarnation >= incarnation);
             is_voter && status.votes(node) && status.can_commit() && !status.is_changing()
         })
         .await;
@@ -79,19 +79,19 @@ async fn votes_everywhere(cluster: &Cluster, node: u64, life: u64) {
 }
 
 async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
-    certify(cluster, 4).await;
-    let address = cluster.newcomer(4);
+    issue_certificate(cluster, 4).await;
+    let address = cluster.add_joining_node(4);
     let founders = std::fs::read_to_string(cluster.members[0].settings()).expect("they were written");
     let newcomer = &mut cluster.members[3];
     newcomer.configure(&founders[founders.find("[self_join]").expect("it is set")..]);
     newcomer.arguments = ["--node=n4", "--set=cluster=test"].map(str::to_owned).into();
     newcomer.start(false);
-    let (code, said) = newcomer.ended().await;
+    let (code, said) = newcomer.await_exit().await;
     assert!(code == Some(1) && said.contains("set self_join.address"), "{said}");
 
     newcomer.arguments.push(format!("--set=self_join.address={address}"));
     newcomer.start(false);
-    votes_everywhere(cluster, 4, 5).await;
+    await_voter(cluster, 4, 5).await;
     let marker = cluster.members[3].data().join("promotion");
     eventually(
         cluster,
@@ -99,5 +99,5 @@ async fn a_newcomer_becomes_a_voter_once(cluster: &mut Cluster) {
         async || !marker.exists(),
     )
     .await;
-    done(cluster, &["member", "list"]).await;
+    run_ok(cluster, &["member", "list"]).await;
 }

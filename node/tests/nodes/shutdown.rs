@@ -7,7 +7,7 @@ use std::process::Command;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::support::Cluster;
-use crate::support::operator::{done, until};
+use crate::support::operator::{run_ok, run_until};
 
 /// Drains a node while systemd has a job of type `job` for its unit. Resolves to whether the command timed out waiting
 /// for a maintenance permit.
@@ -15,7 +15,7 @@ fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHan
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     command.args(["drain", "--linger=0s", "--cluster-stop-after=1s", "--leave", leave]);
     command.arg("--settings").arg(cluster.members[index].settings());
-    command.env("PATH", cluster.folder.path());
+    command.env("PATH", cluster.directory.path());
     command.envs([("SERVICE_RESULT", "success"), ("JOB", job)]);
     spawn_blocking(move || {
         let output = command.output().expect("the binary runs");
@@ -26,17 +26,17 @@ fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHan
 /// Starts three nodes and stops the first, so that neither of the others gets a maintenance permit.
 async fn cluster_without_a_spare_node() -> Cluster {
     let mut cluster = Cluster::prepare(3, "majority");
-    let systemctl = cluster.folder.path().join("systemctl");
+    let systemctl = cluster.directory.path().join("systemctl");
     std::fs::write(&systemctl, "#!/bin/sh\necho 7 synod.service $JOB running\n").expect("written");
     std::fs::set_permissions(&systemctl, PermissionsExt::from_mode(0o755)).expect("executable");
     cluster.members.iter_mut().for_each(|member| member.start(true));
-    until(&cluster, &["absence", "ask", "n1"], "may be away").await;
+    run_until(&cluster, &["absence", "ask", "n1"], "may be away").await;
     cluster.members[0].stop();
     cluster
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_are_all_stopped_do_not_wait_for_leave() {
+async fn full_cluster_stop_does_not_wait_for_permits() {
     let cluster = cluster_without_a_spare_node().await;
     for drain in [1, 2].map(|index| exec_stop(&cluster, index, "stop", "60s")) {
         assert!(!drain.await.expect("no panic"), "{}", cluster.logs());
@@ -54,6 +54,6 @@ async fn a_node_waits_while_another_only_restarts_unless_it_is_forced() {
     // There is no quorum now, so no permit can be recorded.
     let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[2].http);
     let force = ["drain", "--force", "--linger=0s", &endpoint];
-    done(&cluster, &force).await;
+    run_ok(&cluster, &force).await;
     assert!(!restart.await.expect("no panic"));
 }

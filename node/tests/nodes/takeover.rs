@@ -14,12 +14,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::catch_up::{SETTINGS, alike, fill};
-use crate::support::{Cluster, Member, PATIENCE, put, read_prefix};
+use crate::catch_up::{SETTINGS, await_convergence, fill};
+use crate::support::{Cluster, Member, TIMEOUT, put, read_prefix};
 use crate::watches::script::Watcher;
 
 /// Returns a channel that cannot reconnect, so that a test notices if the node closes the connection.
-async fn only_connection(member: &Member) -> Channel {
+async fn single_connection(member: &Member) -> Channel {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
     let address = listener.local_addr().expect("it is bound");
     let clients = member.clients;
@@ -35,15 +35,15 @@ async fn only_connection(member: &Member) -> Channel {
 
 /// Writes until `stop` is set, and asserts that the client port stays open. Returns the numbers of successful and
 /// failed writes.
-async fn ask(channel: Channel, clients: u16, stop: Arc<AtomicBool>) -> (usize, usize) {
+async fn write_until_stopped(channel: Channel, clients: u16, stop: Arc<AtomicBool>) -> (usize, usize) {
     let mut client = KvClient::new(channel);
     let (mut done, mut refused) = (0, 0);
     for number in 0.. {
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let knock = TcpStream::connect(("127.0.0.1", clients)).await;
-        knock.expect("the port is never closed");
+        let probe = TcpStream::connect(("127.0.0.1", clients)).await;
+        probe.expect("the port is never closed");
         let mut request = Request::new(put(&format!("w/asked/{number:06}"), "x"));
         request.set_timeout(Duration::from_millis(500));
         match client.put(request).await {
@@ -62,7 +62,7 @@ async fn ask(channel: Channel, clients: u16, stop: Arc<AtomicBool>) -> (usize, u
 }
 
 /// Returns the key, value and revision of every event up to revision `last`.
-async fn told(watcher: &mut Watcher, last: i64) -> Vec<(Vec<u8>, Vec<u8>, i64)> {
+async fn collect_events(watcher: &mut Watcher, last: i64) -> Vec<(Vec<u8>, Vec<u8>, i64)> {
     let mut events: Vec<(Vec<u8>, Vec<u8>, i64)> = Vec::new();
     while events.last().is_none_or(|(.., revision)| *revision < last) {
         let response = watcher.next().await.expect("the watch goes on");
@@ -82,12 +82,12 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     let leader = cluster.leader().await;
     let (late, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let (clients, pid) = (cluster.members[late].clients, cluster.members[late].pid());
-    let channel = only_connection(&cluster.members[late]).await;
+    let channel = single_connection(&cluster.members[late]).await;
     let mut client = KvClient::new(channel.clone());
     let started = Instant::now();
     // One watcher reads its events immediately, the other at the end.
-    let mut eager = Watcher::over(channel.clone(), false).await.expect("it may watch");
-    let mut lazy = Watcher::over(channel.clone(), false).await.expect("it may watch");
+    let mut eager = Watcher::open_on(channel.clone(), false).await.expect("it may watch");
+    let mut lazy = Watcher::open_on(channel.clone(), false).await.expect("it may watch");
     for watcher in [&mut eager, &mut lazy] {
         watcher.watch("w/", "w0").await;
         assert!(watcher.next().await.expect("it begins").created);
@@ -110,7 +110,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
             break status.chosen;
         }
         assert!(
-            begin.elapsed() < PATIENCE,
+            begin.elapsed() < TIMEOUT,
             "the others do not detect the failure\n{}",
             cluster.logs()
         );
@@ -130,7 +130,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
             .map_or(0, |status| status.trimmed)
             <= seen
         {
-            assert!(begin.elapsed() < PATIENCE, "nothing is trimmed\n{}", cluster.logs());
+            assert!(begin.elapsed() < TIMEOUT, "nothing is trimmed\n{}", cluster.logs());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -138,7 +138,7 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
     cluster.members[late].signal(Signal::CONT);
 
     let stop = Arc::new(AtomicBool::new(false));
-    let asking = tokio::spawn(ask(channel, clients, stop.clone()));
+    let writer = tokio::spawn(write_until_stopped(channel, clients, stop.clone()));
     // No journal has the slots after `seen` any more, so the node can only catch up with a snapshot.
     let end = cluster.members[leader].status().await.expect("it answers").applied;
     let is_installed = |status: &NodeStatus| status.catching_up.is_none() && status.applied >= end;
@@ -157,16 +157,16 @@ async fn clients_keep_their_connection_and_their_watches_while_a_peers_state_is_
         .expect("the original connection still works");
     assert_eq!(read_prefix(&mut client, "w/after").await.kvs.len(), 1);
     stop.store(true, Ordering::Relaxed);
-    let (done, refused) = asking.await.expect("no panic");
+    let (done, refused) = writer.await.expect("no panic");
     println!("{done} writes done meanwhile, {refused} refused or in doubt");
 
-    alike(&cluster).await;
-    let content = cluster.agreement().await;
+    await_convergence(&cluster).await;
+    let content = cluster.await_agreement().await;
     let mut happened: Vec<_> = content.into_iter().filter(|(key, ..)| key.starts_with(b"w/")).collect();
     happened.sort_by_key(|(.., revision)| *revision);
     let last = happened.last().expect("there is something").2;
     for watcher in [&mut eager, &mut lazy] {
-        let events = told(watcher, last).await;
+        let events = collect_events(watcher, last).await;
         assert!(events == happened, "{} of {} events", events.len(), happened.len());
     }
     assert!(cluster.members[late].is_alive() && cluster.members[late].pid() == pid);

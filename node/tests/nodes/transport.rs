@@ -16,16 +16,16 @@ use transport::{Class, Credentials, Identity, InboundFrames, PeerAddress, QueueL
 const CLUSTER: &str = "orders";
 const CLUSTER_ID: u64 = 0x5eed;
 /// Far longer than any step takes, so reaching this timeout means that the test hangs.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A CA in a temporary directory, which issues certificates for the tests.
-struct Office {
+struct TestCa {
     dir: TempDir,
     authority: CertificateAuthority,
 }
 
-impl Office {
-    fn open(cluster: &str) -> Self {
+impl TestCa {
+    fn create(cluster: &str) -> Self {
         let dir = tempfile::tempdir().expect("a temporary folder");
         let authority = CertificateAuthority::create(cluster, 1).expect("a CA");
         authority.write(dir.path(), false).expect("written");
@@ -52,13 +52,13 @@ fn identity(node: u64) -> Identity {
 }
 
 /// A node's transport, with its received frames and its metrics.
-struct Node {
+struct TestNode {
     transport: Transport,
     inbound: mpsc::Receiver<InboundFrames>,
     registry: Registry,
 }
 
-impl Node {
+impl TestNode {
     async fn start(settings: TransportSettings) -> Self {
         let (sender, inbound) = mpsc::channel(64);
         let registry = Registry::new();
@@ -74,7 +74,7 @@ impl Node {
         self.transport.local_address().port()
     }
 
-    fn meet(&self, peers: &[(u64, u16)]) {
+    fn set_peers(&self, peers: &[(u64, u16)]) {
         let peers: Vec<PeerAddress> = peers.iter().map(|(node, port)| peer(*node, *port)).collect();
         self.transport.set_peers(&peers);
     }
@@ -109,14 +109,14 @@ impl Node {
         family.map_or(0, |family| family.get_metric().len())
     }
 
-    async fn connected(&self, peer: u64) {
+    async fn wait_for_connection(&self, peer: u64) {
         until(&format!("a connection to node {peer}"), || {
             self.transport.is_connected(NodeId(peer))
         })
         .await;
     }
 
-    async fn counts(&self, name: &str, reason: &str) {
+    async fn wait_for_count(&self, name: &str, reason: &str) {
         until(&format!("{name} to count {reason}"), || {
             self.metric(name, &[("reason", reason)]) >= 1.0
         })
@@ -144,9 +144,9 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, wait)
+    tokio::time::timeout(TEST_TIMEOUT, wait)
         .await
-        .unwrap_or_else(|_| panic!("waited {PATIENCE:?} for {what}"));
+        .unwrap_or_else(|_| panic!("waited {TEST_TIMEOUT:?} for {what}"));
 }
 
 fn frame(from: u64, to: u64, class: Class, number: u32) -> Bytes {
@@ -164,18 +164,18 @@ fn frame(from: u64, to: u64, class: Class, number: u32) -> Bytes {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_exchange_frames_of_all_classes_in_order() {
     const FRAMES: u32 = 500;
-    let ca = Office::open(CLUSTER);
+    let ca = TestCa::create(CLUSTER);
     let mut nodes = Vec::new();
     for node in 1..=3 {
-        nodes.push(Node::start(settings(node, ca.credentials(&identity(node)))).await);
+        nodes.push(TestNode::start(settings(node, ca.credentials(&identity(node)))).await);
     }
-    let ports: Vec<(u64, u16)> = (1..).zip(nodes.iter().map(Node::port)).collect();
+    let ports: Vec<(u64, u16)> = (1..).zip(nodes.iter().map(TestNode::port)).collect();
     for node in &nodes {
-        node.meet(&ports);
+        node.set_peers(&ports);
     }
     for (me, node) in (1..).zip(&nodes) {
         for other in (1..=3).filter(|other| *other != me) {
-            node.connected(other).await;
+            node.wait_for_connection(other).await;
             assert!(node.transport.round_trip(NodeId(other)).is_some());
             until("the gauge to show the connection", || {
                 node.metric("synod_peer_up", &[("peer", &other.to_string())]) == 1.0
@@ -204,7 +204,7 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
             if next.values().sum::<u32>() == FRAMES * 6 {
                 break;
             }
-            let inbound = tokio::time::timeout(PATIENCE, node.inbound.recv())
+            let inbound = tokio::time::timeout(TEST_TIMEOUT, node.inbound.recv())
                 .await
                 .expect("in time")
                 .expect("open");
@@ -228,16 +228,16 @@ async fn three_nodes_exchange_frames_of_all_classes_in_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_starts_or_stops_refuses_no_peer() {
-    let ca = Office::open(CLUSTER);
-    let one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
-    two.meet(&[(1, one.port())]);
+    let ca = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = TestNode::start(settings(2, ca.credentials(&identity(2)))).await;
+    two.set_peers(&[(1, one.port())]);
     // This is long enough for a dial to arrive. If the dial arrives later, the test still passes.
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!two.transport.is_connected(NodeId(1)), "node 1 knows no peer yet");
-    one.meet(&[(2, two.port())]);
-    one.connected(2).await;
-    two.connected(1).await;
+    one.set_peers(&[(2, two.port())]);
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
     one.transport.shutdown().await;
     until("node 2 notices", || !two.transport.is_connected(NodeId(1))).await;
     for node in [&one, &two] {
@@ -247,20 +247,20 @@ async fn a_node_that_starts_or_stops_refuses_no_peer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unknown_node_is_dialled_back_at_its_source_address() {
-    let ca = Office::open(CLUSTER);
-    let mut one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
-    let mut two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
-    one.meet(&[]);
-    two.meet(&[(1, one.port())]);
-    one.connected(2).await;
-    two.connected(1).await;
+    let ca = TestCa::create(CLUSTER);
+    let mut one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let mut two = TestNode::start(settings(2, ca.credentials(&identity(2)))).await;
+    one.set_peers(&[]);
+    two.set_peers(&[(1, one.port())]);
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
     for (from, to, node, other) in [
         (2, 1, &two.transport, &mut one.inbound),
         (1, 2, &one.transport, &mut two.inbound),
     ] {
         let sent = frame(from, to, Class::Control, 1);
         assert!(node.send(NodeId(to), Class::Control, sent.clone()));
-        let inbound = tokio::time::timeout(PATIENCE, other.recv())
+        let inbound = tokio::time::timeout(TEST_TIMEOUT, other.recv())
             .await
             .expect("in time")
             .expect("open");
@@ -268,8 +268,8 @@ async fn an_unknown_node_is_dialled_back_at_its_source_address() {
     }
 
     // A former peer that stays connected is a guest, too.
-    one.meet(&[(2, two.port())]);
-    one.meet(&[]);
+    one.set_peers(&[(2, two.port())]);
+    one.set_peers(&[]);
     assert!(one.transport.is_connected(NodeId(2)));
 
     // After a guest has disconnected, none of its gauges may remain, because they could trigger an alert.
@@ -283,25 +283,25 @@ async fn an_unknown_node_is_dialled_back_at_its_source_address() {
 }
 
 /// Restarts node 2 on its previous port.
-async fn restart(ca: &Office, port: u16) -> Node {
+async fn restart(ca: &TestCa, port: u16) -> TestNode {
     let mut again = settings(2, ca.credentials(&identity(2)));
     again.listen.set_port(port);
     again.incarnation = 2;
     // The socket closes shortly after the connections, once quinn's driver task notices that it is unused.
     let free = || std::net::UdpSocket::bind(again.listen).is_ok();
     until("the port to be free", free).await;
-    Node::start(again).await
+    TestNode::start(again).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_whose_address_no_longer_resolves_is_dialled_at_its_last_address() {
-    let ca = Office::open(CLUSTER);
-    let one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
+    let ca = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = TestNode::start(settings(2, ca.credentials(&identity(2)))).await;
     let port = two.port();
-    two.meet(&[]);
-    one.meet(&[(2, port)]);
-    one.connected(2).await;
+    two.set_peers(&[]);
+    one.set_peers(&[(2, port)]);
+    one.wait_for_connection(2).await;
     // An address without a port fails to resolve without any DNS query.
     one.transport.set_peers(&[PeerAddress {
         node: NodeId(2),
@@ -312,22 +312,22 @@ async fn a_peer_whose_address_no_longer_resolves_is_dialled_at_its_last_address(
 
     // The restarted node has no peers, so it cannot be the one that dials.
     let two = restart(&ca, port).await;
-    two.meet(&[]);
-    one.connected(2).await;
+    two.set_peers(&[]);
+    one.wait_for_connection(2).await;
     one.transport.shutdown().await;
     two.transport.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_peer_is_dialled_again() {
-    let ca = Office::open(CLUSTER);
-    let mut one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
+    let ca = TestCa::create(CLUSTER);
+    let mut one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let two = TestNode::start(settings(2, ca.credentials(&identity(2)))).await;
     let port = two.port();
-    one.meet(&[(2, port)]);
-    two.meet(&[(1, one.port())]);
-    one.connected(2).await;
-    two.connected(1).await;
+    one.set_peers(&[(2, port)]);
+    two.set_peers(&[(1, one.port())]);
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
     two.transport.shutdown().await;
     until("the loss to be noticed", || !one.transport.is_connected(NodeId(2))).await;
     assert!(
@@ -340,9 +340,9 @@ async fn a_restarted_peer_is_dialled_again() {
     );
 
     let two = restart(&ca, port).await;
-    two.meet(&[(1, one.port())]);
-    one.connected(2).await;
-    two.connected(1).await;
+    two.set_peers(&[(1, one.port())]);
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
     until("the reconnection to be counted", || {
         one.metric("synod_peer_reconnects_total", &[("peer", "2")]) >= 1.0
     })
@@ -351,7 +351,7 @@ async fn a_restarted_peer_is_dialled_again() {
         two.transport
             .send(NodeId(1), Class::Control, Bytes::from_static(b"back"))
     );
-    let inbound = tokio::time::timeout(PATIENCE, one.inbound.recv())
+    let inbound = tokio::time::timeout(TEST_TIMEOUT, one.inbound.recv())
         .await
         .expect("in time")
         .expect("open");
@@ -365,13 +365,13 @@ async fn a_restarted_peer_is_dialled_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() {
-    let ca = Office::open(CLUSTER);
+    let ca = TestCa::create(CLUSTER);
     let mut tight = settings(1, ca.credentials(&identity(1)));
     tight.bulk = QueueLimits {
         frames: 100,
         bytes: 4 << 20,
     };
-    let one = Node::start(tight).await;
+    let one = TestNode::start(tight).await;
     // Node 2's driver reads nothing, so its readers stop and the streams' windows close.
     let (sender, mut inbound) = mpsc::channel::<InboundFrames>(1);
     let registry = Registry::new();
@@ -379,8 +379,8 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
         .await
         .expect("binds");
     two.set_peers(&[peer(1, one.port())]);
-    one.meet(&[(2, two.local_address().port())]);
-    one.connected(2).await;
+    one.set_peers(&[(2, two.local_address().port())]);
+    one.wait_for_connection(2).await;
 
     let large = Bytes::from(vec![7; 1 << 20]);
     let mut accepted = 0u32;
@@ -417,7 +417,7 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
     // Once the driver reads again, all accepted frames arrive.
     let (mut bulk, mut urgent) = (0, 0);
     while bulk < accepted || urgent < 1 {
-        let batch = tokio::time::timeout(PATIENCE, inbound.recv())
+        let batch = tokio::time::timeout(TEST_TIMEOUT, inbound.recv())
             .await
             .expect("in time")
             .expect("open");
@@ -433,32 +433,32 @@ async fn a_full_queue_drops_and_counts_and_classes_do_not_wait_for_each_other() 
 
 /// Starts a relay and two nodes that can reach each other only through it.
 async fn across_a_relay(
-    ca: &Office,
+    ca: &TestCa,
     round_trip: Duration,
     adjust: impl Fn(&mut TransportSettings),
-) -> (Relay, Node, Node) {
+) -> (Relay, TestNode, TestNode) {
     let start = async |node| {
         let mut settings = settings(node, ca.credentials(&identity(node)));
         adjust(&mut settings);
-        Node::start(settings).await
+        TestNode::start(settings).await
     };
     let (one, two, relay) = (start(1).await, start(2).await, Relay::start().expect("starts"));
-    let link = |from, to, target: &Node| {
+    let link = |from, to, target: &TestNode| {
         relay
             .link(NodeId(from), NodeId(to), target.transport.local_address(), round_trip)
             .expect("links")
             .port()
     };
-    one.meet(&[(2, link(1, 2, &two))]);
-    two.meet(&[(1, link(2, 1, &one))]);
-    one.connected(2).await;
-    two.connected(1).await;
+    one.set_peers(&[(2, link(1, 2, &two))]);
+    two.set_peers(&[(1, link(2, 1, &one))]);
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
     (relay, one, two)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_lossy_link_still_delivers_everything_in_order() {
-    let ca = Office::open(CLUSTER);
+    let ca = TestCa::create(CLUSTER);
     let round_trip = Duration::from_millis(40);
     let (relay, one, mut two) = across_a_relay(&ca, round_trip, |_| {}).await;
     let measured = one.transport.round_trip(NodeId(2)).expect("connected");
@@ -478,7 +478,7 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
             );
         }
         while next < end {
-            let inbound = tokio::time::timeout(PATIENCE, two.inbound.recv())
+            let inbound = tokio::time::timeout(TEST_TIMEOUT, two.inbound.recv())
                 .await
                 .expect("in time")
                 .expect("open");
@@ -497,7 +497,7 @@ async fn a_long_lossy_link_still_delivers_everything_in_order() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_one_way_partition_is_detected_and_heals() {
-    let ca = Office::open(CLUSTER);
+    let ca = TestCa::create(CLUSTER);
     let (relay, one, mut two) = across_a_relay(&ca, Duration::from_millis(2), |settings| {
         // Longer than the pauses of a busy machine, which would otherwise close the healed connection.
         settings.idle_timeout = Duration::from_secs(3);
@@ -509,13 +509,13 @@ async fn a_one_way_partition_is_detected_and_heals() {
     until("node 1 to notice", || !one.transport.is_connected(NodeId(2))).await;
     until("node 2 to notice", || !two.transport.is_connected(NodeId(1))).await;
     relay.heal(NodeId(1), NodeId(2));
-    one.connected(2).await;
-    two.connected(1).await;
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
     assert!(
         one.transport
             .send(NodeId(2), Class::Control, Bytes::from_static(b"healed"))
     );
-    let inbound = tokio::time::timeout(PATIENCE, two.inbound.recv())
+    let inbound = tokio::time::timeout(TEST_TIMEOUT, two.inbound.recv())
         .await
         .expect("in time")
         .expect("open");
@@ -528,13 +528,13 @@ async fn a_one_way_partition_is_detected_and_heals() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn throughput() {
-    let ca = Office::open(CLUSTER);
-    let one = Node::start(settings(1, ca.credentials(&identity(1)))).await;
-    let mut two = Node::start(settings(2, ca.credentials(&identity(2)))).await;
-    one.meet(&[(2, two.port())]);
-    two.meet(&[(1, one.port())]);
-    one.connected(2).await;
-    two.connected(1).await;
+    let ca = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, ca.credentials(&identity(1)))).await;
+    let mut two = TestNode::start(settings(2, ca.credentials(&identity(2)))).await;
+    one.set_peers(&[(2, two.port())]);
+    two.set_peers(&[(1, one.port())]);
+    one.wait_for_connection(2).await;
+    two.wait_for_connection(1).await;
 
     for (size, total) in [(300usize, 3_000_000u64), (64 << 10, 40_000)] {
         let transport = one.transport.clone();

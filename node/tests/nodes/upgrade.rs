@@ -7,20 +7,20 @@ use std::time::{Duration, Instant};
 
 use transport::wire::VERSIONS;
 
-use crate::support::holder::Holder;
-use crate::support::operator::{done, synod};
+use crate::support::holder::LeaseHolder;
+use crate::support::operator::{run_ok, synod};
 use crate::support::writer::Writers;
-use crate::support::{Cluster, Member, PATIENCE};
+use crate::support::{Cluster, Member, TIMEOUT};
 
 const NODES: usize = 3;
 
 /// Returns the arguments that set a node's wire versions.
-fn speaking(oldest: u16, newest: u16) -> Vec<String> {
+fn version_arguments(oldest: u16, newest: u16) -> Vec<String> {
     vec!["--wire-versions".to_owned(), format!("{oldest}-{newest}")]
 }
 
 /// Waits until a node has caught up, and uses the wire version that `versions` expects with each of the others.
-async fn settled(cluster: &Cluster, index: usize, versions: &dyn Fn(usize) -> u16) {
+async fn await_versions(cluster: &Cluster, index: usize, versions: &dyn Fn(usize) -> u16) {
     let begin = Instant::now();
     loop {
         let status = cluster.members[index].status().await;
@@ -42,7 +42,7 @@ async fn settled(cluster: &Cluster, index: usize, versions: &dyn Fn(usize) -> u1
             return;
         }
         assert!(
-            begin.elapsed() < PATIENCE,
+            begin.elapsed() < TIMEOUT,
             "node {} talks in versions {talked:?} and not {expected:?}, or is behind: {status:?}\n{}",
             cluster.members[index].node,
             cluster.logs()
@@ -52,7 +52,7 @@ async fn settled(cluster: &Cluster, index: usize, versions: &dyn Fn(usize) -> u1
 }
 
 /// Returns how often the node has rejected a peer without a common wire version.
-async fn refusals(member: &Member) -> f64 {
+async fn version_rejections(member: &Member) -> f64 {
     let metrics = member.get("/metrics").await.unwrap_or_default();
     let line = metrics
         .lines()
@@ -70,7 +70,7 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
     for member in &mut cluster.members {
         match &older_binary {
             Some(binary) => member.binary = binary.into(),
-            None => member.arguments = speaking(VERSIONS.oldest, old),
+            None => member.arguments = version_arguments(VERSIONS.oldest, old),
         }
         member.start(true);
     }
@@ -83,33 +83,33 @@ async fn nodes_of_two_builds_work_together_while_a_cluster_is_upgraded_under_loa
         cluster.members[index].stop();
         writers.wait_for(&cluster, 30).await;
         cluster.members[index].binary = env!("CARGO_BIN_EXE_synod").into();
-        cluster.members[index].arguments = speaking(VERSIONS.oldest, new);
+        cluster.members[index].arguments = version_arguments(VERSIONS.oldest, new);
         cluster.members[index].start(false);
-        settled(&cluster, index, &|other| if other < index { new } else { old }).await;
+        await_versions(&cluster, index, &|other| if other < index { new } else { old }).await;
         writers.wait_for(&cluster, 30).await;
     }
     // Upgrade each node again, to a build without the older version.
     for index in 0..NODES {
         cluster.members[index].stop();
-        cluster.members[index].arguments = speaking(new, new);
+        cluster.members[index].arguments = version_arguments(new, new);
         cluster.members[index].start(false);
-        settled(&cluster, index, &|_| new).await;
+        await_versions(&cluster, index, &|_| new).await;
         writers.wait_for(&cluster, 30).await;
     }
     // A node that is downgraded by two versions is rejected and logs why. The other nodes continue.
     cluster.members[2].stop();
-    cluster.members[2].arguments = speaking(VERSIONS.oldest, old);
+    cluster.members[2].arguments = version_arguments(VERSIONS.oldest, old);
     cluster.members[2].start(false);
     let begin = Instant::now();
-    while refusals(&cluster.members[0]).await + refusals(&cluster.members[1]).await == 0.0 {
-        assert!(begin.elapsed() < PATIENCE, "no node refuses it\n{}", cluster.logs());
+    while version_rejections(&cluster.members[0]).await + version_rejections(&cluster.members[1]).await == 0.0 {
+        assert!(begin.elapsed() < TIMEOUT, "no node refuses it\n{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     writers.wait_for(&cluster, 30).await;
     let advice = format!("the peer speaks wire version {new} and this node speaks");
     cluster.await_message(2, &advice).await;
     cluster.members[2].stop();
-    cluster.members[2].arguments = speaking(new, new);
+    cluster.members[2].arguments = version_arguments(new, new);
     cluster.members[2].start(false);
 
     writers.stop_and_compare(&cluster).await;
@@ -120,12 +120,12 @@ async fn with_an_older_node(newest: u16) -> Cluster {
     let versions = |index| if index == 1 { newest } else { VERSIONS.newest };
     let mut cluster = Cluster::prepare(NODES as u64, "majority");
     for (index, member) in cluster.members.iter_mut().enumerate() {
-        member.arguments = speaking(VERSIONS.oldest, versions(index));
+        member.arguments = version_arguments(VERSIONS.oldest, versions(index));
         member.start(true);
     }
     cluster.leader().await;
     for index in [0, 2] {
-        settled(&cluster, index, &versions).await;
+        await_versions(&cluster, index, &versions).await;
     }
     cluster
 }
@@ -136,22 +136,22 @@ const WITHOUT_LEASES: u16 = 5;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leases_are_granted_once_every_node_knows_them() {
     let mut cluster = with_an_older_node(WITHOUT_LEASES).await;
-    let refused = |answer: Result<Holder, tonic::Status>| answer.err().map(|status| status.message().to_owned());
-    let reason = refused(Holder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
+    let refused = |answer: Result<LeaseHolder, tonic::Status>| answer.err().map(|status| status.message().to_owned());
+    let reason = refused(LeaseHolder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
     assert!(reason.contains("upgrade node 2"), "{reason}\n{}", cluster.logs());
     // The lease is rejected even while the older member is down.
     cluster.members[1].stop();
     cluster.leader().await;
-    let reason = refused(Holder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
+    let reason = refused(LeaseHolder::start(&cluster.members[0], 60, "k").await).unwrap_or_default();
     assert!(reason.contains("upgrade node 2"), "{reason}\n{}", cluster.logs());
 
-    cluster.members[1].arguments = speaking(VERSIONS.oldest, VERSIONS.newest);
+    cluster.members[1].arguments = version_arguments(VERSIONS.oldest, VERSIONS.newest);
     cluster.members[1].start(false);
-    settled(&cluster, 0, &|_| VERSIONS.newest).await;
-    let mut holder = Holder::start(&cluster.members[0], 60, "k")
+    await_versions(&cluster, 0, &|_| VERSIONS.newest).await;
+    let mut holder = LeaseHolder::start(&cluster.members[0], 60, "k")
         .await
         .expect("all know leases");
-    assert!(holder.keep().await.expect("there is a leader"));
+    assert!(holder.keep_alive().await.expect("there is a leader"));
 }
 
 /// The last wire version without support for keyspaces.
@@ -167,9 +167,9 @@ async fn keyspaces_are_created_once_every_node_knows_them() {
     assert!(reason.contains("n2 speaks wire version 8"), "{reason}");
 
     cluster.members[1].stop();
-    cluster.members[1].arguments = speaking(VERSIONS.oldest, VERSIONS.newest);
+    cluster.members[1].arguments = version_arguments(VERSIONS.oldest, VERSIONS.newest);
     cluster.members[1].start(false);
-    settled(&cluster, 0, &|_| VERSIONS.newest).await;
-    settled(&cluster, 2, &|_| VERSIONS.newest).await;
-    done(&cluster, &create).await;
+    await_versions(&cluster, 0, &|_| VERSIONS.newest).await;
+    await_versions(&cluster, 2, &|_| VERSIONS.newest).await;
+    run_ok(&cluster, &create).await;
 }

@@ -8,7 +8,7 @@ use quorum::NodeId;
 use status::Role;
 use transport::Identity;
 
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::support::{Cluster, Member, TIMEOUT, put};
 
 fn drain(member: &Member) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_synod"))
@@ -24,8 +24,8 @@ async fn until(what: &str, cluster: &Cluster, mut good: impl AsyncFnMut() -> boo
     let begin = Instant::now();
     while !good().await {
         assert!(
-            begin.elapsed() < PATIENCE,
-            "{what}: not within {PATIENCE:?}\n{}",
+            begin.elapsed() < TIMEOUT,
+            "{what}: not within {TIMEOUT:?}\n{}",
             cluster.logs()
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -40,7 +40,7 @@ async fn metric(member: &Member, series: &str) -> Option<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drained_leader_leads_no_more_serves_no_client_and_still_votes() {
+async fn drained_leader_steps_down_and_rejects_clients_but_still_votes() {
     let mut cluster = Cluster::start(3, "majority").await;
     let first = cluster.leader().await;
     let mut client = cluster.members[first].client().await.expect("the leader answers");
@@ -73,12 +73,12 @@ async fn a_drained_leader_leads_no_more_serves_no_client_and_still_votes() {
     let pid = cluster.members[first].pid().to_string();
     let sent = Command::new("kill").args(["-s", "TERM", &pid]).status();
     assert!(sent.expect("kill runs").success());
-    assert_eq!(cluster.members[first].ended().await.0, Some(0), "{}", cluster.logs());
+    assert_eq!(cluster.members[first].await_exit().await.0, Some(0), "{}", cluster.logs());
     cluster.members[first].start(false);
     let begin = Instant::now();
     while cluster.members[first].client().await.is_none() {
         assert!(
-            begin.elapsed() < PATIENCE,
+            begin.elapsed() < TIMEOUT,
             "a restart ends the drain\n{}",
             cluster.logs()
         );
@@ -87,14 +87,14 @@ async fn a_drained_leader_leads_no_more_serves_no_client_and_still_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_drain_says_that_no_other_node_can_lead() {
+async fn drain_reports_that_no_other_node_can_lead() {
     let cluster = Cluster::start(1, "majority").await;
     let (done, said) = drain(&cluster.members[0]);
     assert!(!done && said.contains("no other node could take over"), "{said}");
 }
 
 /// Waits until every node is connected to every other.
-async fn all_meet(cluster: &Cluster) {
+async fn await_full_mesh(cluster: &Cluster) {
     for member in &cluster.members {
         until("all nodes reach each other", cluster, async || {
             let status = member.status().await;
@@ -105,7 +105,7 @@ async fn all_meet(cluster: &Cluster) {
 }
 
 /// Waits until every node's count of successful renewals exceeds its count in `before`.
-async fn all_renew(cluster: &Cluster, before: &[f64]) {
+async fn await_renewal(cluster: &Cluster, before: &[f64]) {
     for (member, before) in cluster.members.iter().zip(before) {
         until("the new files are loaded", cluster, async || {
             renewals(member, "ok").await > *before
@@ -127,7 +127,7 @@ async fn all_renewals(cluster: &Cluster) -> Vec<f64> {
     counts
 }
 
-fn write_all(path: &std::path::Path, text: &str) {
+fn replace_file(path: &std::path::Path, text: &str) {
     // Replace the file atomically, as certificate renewal tools do.
     let fresh = path.with_extension("fresh");
     std::fs::write(&fresh, text).expect("written");
@@ -135,38 +135,38 @@ fn write_all(path: &std::path::Path, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_nothing() {
+async fn ca_is_replaced_without_a_restart_and_invalid_files_are_ignored() {
     let mut cluster = Cluster::start(3, "majority").await;
-    all_meet(&cluster).await;
-    let certs = cluster.folder.path().join("certs");
+    await_full_mesh(&cluster).await;
+    let certs = cluster.directory.path().join("certs");
     let bundle = certs.join("ca.pem");
     let old = std::fs::read_to_string(&bundle).expect("the CA certificate");
-    let authority = CertificateAuthority::create("test", 30).expect("another CA");
-    let files = authority
-        .write(&cluster.folder.path().join("new"), false)
+    let ca = CertificateAuthority::create("test", 30).expect("another CA");
+    let files = ca
+        .write(&cluster.directory.path().join("new"), false)
         .expect("written");
     let new = std::fs::read_to_string(&files.certificate).expect("the CA certificate");
 
     // First trust both CAs, then replace all node certificates, then trust only the new CA.
     let before = all_renewals(&cluster).await;
     assert_eq!(before, [0.0; 3], "nothing has changed yet");
-    write_all(&bundle, &format!("{old}{new}"));
-    all_renew(&cluster, &before).await;
+    replace_file(&bundle, &format!("{old}{new}"));
+    await_renewal(&cluster, &before).await;
     let before = all_renewals(&cluster).await;
     for node in 1..=3 {
         let identity = Identity::new("test", NodeId(node), &format!("region-{node}")).expect("a name");
-        let issued = authority.issue(&identity, &[], 20).expect("issued");
+        let issued = ca.issue(&identity, &[], 20).expect("issued");
         issued.write(&certs, &identity, true).expect("written");
     }
-    all_renew(&cluster, &before).await;
+    await_renewal(&cluster, &before).await;
     let before = all_renewals(&cluster).await;
-    write_all(&bundle, &new);
-    all_renew(&cluster, &before).await;
+    replace_file(&bundle, &new);
+    await_renewal(&cluster, &before).await;
 
     // A node that starts now trusts only the new CA, so its peers must be using their new certificates.
     cluster.members[1].kill();
     cluster.members[1].start(false);
-    all_meet(&cluster).await;
+    await_full_mesh(&cluster).await;
     cluster.leader().await;
 
     let certificate = certs.join("node-1.pem");
@@ -174,7 +174,7 @@ async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_no
     let another = std::fs::read_to_string(certs.join("node-3.pem")).expect("a certificate");
     for broken in ["no certificate at all", &another, &good[..good.len() / 2]] {
         let before = renewals(&cluster.members[0], "fail").await;
-        write_all(&certificate, broken);
+        replace_file(&certificate, broken);
         until("the broken file is noticed", &cluster, async || {
             renewals(&cluster.members[0], "fail").await > before
         })
@@ -183,7 +183,7 @@ async fn an_authority_is_replaced_without_a_restart_and_a_broken_file_changes_no
     cluster.await_message(0, "the old certificate stays in use").await;
     cluster.members[1].kill();
     cluster.members[1].start(false);
-    all_meet(&cluster).await;
+    await_full_mesh(&cluster).await;
     let leader = cluster.leader().await;
     let mut client = cluster.members[leader].client().await.expect("the leader answers");
     client.put(put("k", "v")).await.expect("it is done");

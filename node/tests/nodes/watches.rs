@@ -13,8 +13,8 @@ use tonic::Request;
 use tonic::transport::Channel;
 
 use crate::support::writer::Writers;
-use crate::support::{Cluster, PATIENCE};
-use follower::Follower;
+use crate::support::{Cluster, TIMEOUT};
+use follower::ResumingWatcher;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_may_begin_at_a_compacted_deletion() {
@@ -27,16 +27,16 @@ async fn a_watch_may_begin_at_a_compacted_deletion() {
 async fn a_client_whose_node_dies_resumes_on_another_node_and_misses_no_event() {
     let mut cluster = Cluster::start(3, "majority").await;
     let writers = Writers::start(&cluster, 2, 0);
-    let follower = Follower::start(&cluster, "w/");
+    let follower = ResumingWatcher::start(&cluster, "w/");
     for round in 0..6 {
         writers.wait_for(&cluster, 60).await;
         follower.wait_for(30).await;
         // Kill whichever node the client watches, which may be the leader.
-        let victim = follower.at();
+        let victim = follower.node_index();
         cluster.members[victim].kill();
         if round % 2 == 0 {
             // Compact the history while the client is switching to another node.
-            let revision = follower.next() - 1;
+            let revision = follower.next_revision() - 1;
             let other = &cluster.members[(victim + 1) % 3];
             if let Some(mut client) = other.client().await {
                 let compaction = CompactionRequest {
@@ -50,9 +50,9 @@ async fn a_client_whose_node_dies_resumes_on_another_node_and_misses_no_event() 
         cluster.members[victim].start(false);
     }
     let acknowledged = writers.stop().await;
-    let content = cluster.agreement().await;
+    let content = cluster.await_agreement().await;
     let last = content.iter().map(|(.., revision)| *revision).max().unwrap_or_default();
-    let received = tokio::time::timeout(PATIENCE, follower.finish(last)).await;
+    let received = tokio::time::timeout(TIMEOUT, follower.finish(last)).await;
     let received = received.unwrap_or_else(|_| panic!("the client did not receive all events\n{}", cluster.logs()));
     assert!(acknowledged.len() >= 360);
     // Each key is put only once, so the final keys correspond to all events.
@@ -89,7 +89,7 @@ async fn streams_that_require_a_leader_are_closed_when_there_is_none() {
     cluster.members[leader].kill();
     cluster.members[other].kill();
     let watched = needs.next().await.expect_err("there is no leader");
-    let kept = tokio::time::timeout(PATIENCE, kept.message()).await;
+    let kept = tokio::time::timeout(TIMEOUT, kept.message()).await;
     let kept = kept.expect("it ends").expect_err("nobody renews leases");
     for ended in [watched, kept] {
         assert_eq!(

@@ -6,8 +6,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::expect;
-use crate::support::{Cluster, PATIENCE};
+use super::assert_etcdctl_succeeds;
+use crate::support::{Cluster, TIMEOUT};
 
 /// Builds an HTTP/2 frame by hand, because the client libraries would not send an invalid authority.
 fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
@@ -77,7 +77,7 @@ async fn any_authority_and_long_headers_are_accepted() {
         "/run/etcd.sock",
         "a b\u{7f}\0",
     ] {
-        let served = timeout(PATIENCE, is_served(port, authority)).await;
+        let served = timeout(TIMEOUT, is_served(port, authority)).await;
         assert!(served.expect("an answer"), "{authority:?}");
     }
     for endpoint in [
@@ -86,14 +86,14 @@ async fn any_authority_and_long_headers_are_accepted() {
         format!("127.0.0.1:{port}"),
     ] {
         let endpoint = endpoint.as_str();
-        expect(&["--endpoints", endpoint, "endpoint", "status"], "3.5.");
-        expect(&["--endpoints", endpoint, "endpoint", "health"], "is healthy");
-        expect(
+        assert_etcdctl_succeeds(&["--endpoints", endpoint, "endpoint", "status"], "3.5.");
+        assert_etcdctl_succeeds(&["--endpoints", endpoint, "endpoint", "health"], "is healthy");
+        assert_etcdctl_succeeds(
             &["--endpoints", endpoint, "member", "list"],
             &format!("http://127.0.0.1:{port}"),
         );
-        expect(&["--endpoints", endpoint, "put", "a", "1"], "OK");
-        expect(&["--endpoints", endpoint, "get", "a"], "1");
+        assert_etcdctl_succeeds(&["--endpoints", endpoint, "put", "a", "1"], "OK");
+        assert_etcdctl_succeeds(&["--endpoints", endpoint, "get", "a"], "1");
     }
     long_headers(port).await;
 }
@@ -119,13 +119,13 @@ async fn long_headers(port: u16) {
     let (longer, _) = open(150_000);
     second.send_data(Bytes::from_static(&[0; 5]), true).expect("sent");
     let status = |headers: &HeaderMap| headers.get("grpc-status").is_none_or(|status| status == "0");
-    let long = timeout(PATIENCE, long).await.expect("an answer").expect("served");
+    let long = timeout(TIMEOUT, long).await.expect("an answer").expect("served");
     assert!(long.status() == 200 && status(long.headers()), "{long:?}");
-    let longer = timeout(PATIENCE, longer).await.expect("an answer");
+    let longer = timeout(TIMEOUT, longer).await.expect("an answer");
     assert!(longer.is_err() || longer.is_ok_and(|refused| refused.status() == 431));
     first
         .send_data(Bytes::from_static(&[0; 5]), true)
         .expect("the connection is still open");
-    let beside = timeout(PATIENCE, beside).await.expect("an answer").expect("served");
+    let beside = timeout(TIMEOUT, beside).await.expect("an answer").expect("served");
     assert!(beside.status() == 200 && status(beside.headers()), "{beside:?}");
 }

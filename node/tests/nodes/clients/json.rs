@@ -15,7 +15,7 @@ async fn exchange(member: &Member, request: &str) -> String {
 }
 
 /// Sends a raw request and returns the status code and the body.
-async fn ask(member: &Member, request: &str) -> (u16, String) {
+async fn send_request(member: &Member, request: &str) -> (u16, String) {
     let answer = exchange(member, request).await;
     let code = answer.split(' ').nth(1).and_then(|code| code.parse().ok());
     let (_, body) = answer.split_once("\r\n\r\n").expect("HTTP");
@@ -23,7 +23,7 @@ async fn ask(member: &Member, request: &str) -> (u16, String) {
 }
 
 pub(super) async fn get(member: &Member, path: &str) -> (u16, String) {
-    ask(
+    send_request(
         member,
         &format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"),
     )
@@ -32,7 +32,7 @@ pub(super) async fn get(member: &Member, path: &str) -> (u16, String) {
 
 pub(super) async fn post(member: &Member, path: &str, json: &str) -> (u16, String) {
     let length = json.len();
-    ask(
+    send_request(
         member,
         &format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{json}"),
     )
@@ -130,7 +130,7 @@ async fn a_cross_origin_page_cannot_write() {
             "POST /v3/kv/put HTTP/1.1\r\nHost: {host}\r\n{origin}Content-Type: text/plain\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{json}",
             json.len()
         );
-        ask(node, &request).await
+        send_request(node, &request).await
     };
     for (host, origin) in [
         (own.as_str(), "Origin: https://example.org\r\n"),

@@ -2,26 +2,26 @@
 
 use serde_json::Value;
 
-use crate::keyspaces::put_soon;
-use crate::support::operator::{done, move_leader, refused, synod};
-use crate::support::{Cluster, Member, PATIENCE, put};
+use crate::keyspaces::put_with_retry;
+use crate::support::operator::{run_ok, move_leader, run_failing, synod};
+use crate::support::{Cluster, Member, TIMEOUT, put};
 
 const JSON_LOG: &str = "[log]\nformat = \"json\"\n";
 
 fn events(member: &Member) -> Vec<Value> {
-    let log = member.logged();
+    let log = member.read_log();
     log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
 /// Writes through a node until it has logged an event that matches `wanted`, and returns that event.
-async fn provoke(cluster: &Cluster, member: &Member, wanted: impl Fn(&Value) -> bool) -> Value {
+async fn write_until_logged(cluster: &Cluster, member: &Member, wanted: impl Fn(&Value) -> bool) -> Value {
     let begun = std::time::Instant::now();
     loop {
-        put_soon(cluster, member.clients, put("secret-key", "value")).await;
+        put_with_retry(cluster, member.clients, put("secret-key", "value")).await;
         if let Some(event) = events(member).into_iter().find(&wanted) {
             return event;
         }
-        assert!(begun.elapsed() < PATIENCE, "{}", member.logged());
+        assert!(begun.elapsed() < TIMEOUT, "{}", member.read_log());
     }
 }
 
@@ -35,19 +35,19 @@ async fn a_slow_request_is_logged_with_the_node_and_the_disk_that_it_waited_for(
     let is_delayed = |event: &Value, field: &str| event[field].as_u64() >= Some(250);
 
     let waited = |event: &Value| event["waited_for"] == "n2" && is_delayed(event, "quorum_ms");
-    let at_leader = provoke(&cluster, &cluster.members[0], waited).await;
+    let at_leader = write_until_logged(&cluster, &cluster.members[0], waited).await;
     assert_eq!(
         (&at_leader["keyspace"], &at_leader["method"]),
         (&"default".into(), &"Put".into())
     );
     assert!(at_leader["request_bytes"].as_u64() >= Some(15), "{at_leader}");
     let forwarded = |event: &Value| event["forwarded_to"] == "n1" && is_delayed(event, "fsync_ms");
-    provoke(&cluster, &cluster.members[1], forwarded).await;
+    write_until_logged(&cluster, &cluster.members[1], forwarded).await;
     assert!(
         cluster
             .members
             .iter()
-            .all(|member| !member.logged().contains("secret-key"))
+            .all(|member| !member.read_log().contains("secret-key"))
     );
 }
 
@@ -56,19 +56,19 @@ async fn an_administrator_changes_the_log_level_of_a_running_node() {
     let settings =
         format!("{JSON_LOG}level = \"error\"\nslow_request = \"1ms\"\n\n[operators]\ntoken_file = \"token\"\n");
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
-    std::fs::write(cluster.folder.path().join("token"), "the-administrators-token").expect("written");
+    std::fs::write(cluster.directory.path().join("token"), "the-administrators-token").expect("written");
     cluster.members[0].arguments = ["--set", "sync_delay=2ms"].map(str::to_owned).into();
     cluster.members[0].start(true);
     cluster.leader().await;
     let member = &cluster.members[0];
 
-    refused(&cluster, &["log-level", "debug"]).await;
+    run_failing(&cluster, &["log-level", "debug"]).await;
     assert_eq!(synod(&cluster, &["log-level", "degub"]).await.status.code(), Some(2));
     assert_eq!(events(member), Vec::<Value>::new());
-    let changed = done(&cluster, &["log-level", "warn", "--token-file", "token"]).await;
+    let changed = run_ok(&cluster, &["log-level", "warn", "--token-file", "token"]).await;
     assert!(changed.contains("warn (configured: error)"), "{changed}");
-    provoke(&cluster, member, |event| event["level"] == "WARN").await;
-    done(&cluster, &["log-level", "--reset", "--token-file", "token"]).await;
-    let shown = done(&cluster, &["log-level", "--token-file", "token"]).await;
+    write_until_logged(&cluster, member, |event| event["level"] == "WARN").await;
+    run_ok(&cluster, &["log-level", "--reset", "--token-file", "token"]).await;
+    let shown = run_ok(&cluster, &["log-level", "--token-file", "token"]).await;
     assert!(shown.contains("error (configured: error)"), "{shown}");
 }

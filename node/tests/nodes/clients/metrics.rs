@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use super::json::get;
-use crate::support::{Cluster, PATIENCE, put};
+use crate::support::{Cluster, TIMEOUT, put};
 use crate::watches::script::Watcher;
 
 const WATCH: &str = r#"{grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}"#;
 
 /// Returns the value of a series, or `None` if the page does not have it.
-fn count(page: &str, series: &str) -> Option<f64> {
+fn series_value(page: &str, series: &str) -> Option<f64> {
     let line = page
         .lines()
         .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '));
@@ -32,14 +32,14 @@ async fn etcds_dashboard_finds_streams_traffic_round_trips_and_writes_to_the_sto
     let begun = Instant::now();
     let page = loop {
         let (_, page) = get(node, "/metrics").await;
-        let there = |(series, least): &(&str, f64)| count(&page, series).is_some_and(|found| found >= *least);
+        let there = |(series, least): &(&str, f64)| series_value(&page, series).is_some_and(|found| found >= *least);
         if wanted.iter().all(there) {
             break page;
         }
-        assert!(begun.elapsed() < PATIENCE, "{wanted:?} are not all in\n{page}");
+        assert!(begun.elapsed() < TIMEOUT, "{wanted:?} are not all in\n{page}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    assert_eq!(count(&page, &format!("grpc_server_started_total{WATCH}")), Some(1.0));
+    assert_eq!(series_value(&page, &format!("grpc_server_started_total{WATCH}")), Some(1.0));
     let ended = WATCH.replace('{', r#"{grpc_code="OK","#);
-    assert_eq!(count(&page, &format!("grpc_server_handled_total{ended}")), Some(0.0));
+    assert_eq!(series_value(&page, &format!("grpc_server_handled_total{ended}")), Some(0.0));
 }

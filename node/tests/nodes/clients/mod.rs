@@ -27,7 +27,7 @@ fn synod(arguments: &[&str], files: &[&str]) -> Output {
     command.output().expect("the binary runs")
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
@@ -46,17 +46,17 @@ fn etcdctl(arguments: &[&str]) -> Option<Output> {
 }
 
 /// Asserts that an `etcdctl` command fails and prints `part`. Does nothing if `etcdctl` is not installed.
-fn refused(arguments: &[&str], part: &str) {
+fn assert_etcdctl_fails(arguments: &[&str], part: &str) {
     if let Some(output) = etcdctl(arguments) {
-        let text = said(&output);
+        let text = output_text(&output);
         assert!(!output.status.success() && text.contains(part), "{arguments:?}: {text}");
     }
 }
 
 /// Asserts that an `etcdctl` command succeeds and prints `part`. Does nothing if `etcdctl` is not installed.
-fn expect(arguments: &[&str], part: &str) {
+fn assert_etcdctl_succeeds(arguments: &[&str], part: &str) {
     if let Some(output) = etcdctl(arguments) {
-        let text = said(&output);
+        let text = output_text(&output);
         assert!(output.status.success() && text.contains(part), "{arguments:?}: {text}");
     }
 }

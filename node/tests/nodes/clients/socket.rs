@@ -4,14 +4,14 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::json::{get, post};
-use crate::support::{Cluster, Member, PATIENCE};
+use crate::support::{Cluster, Member, TIMEOUT};
 
 /// A minimal WebSocket client that builds its frames by hand.
-struct Socket(TcpStream);
+struct WebSocketClient(TcpStream);
 
-impl Socket {
+impl WebSocketClient {
     /// Sends an upgrade request, and returns the response headers and the connection.
-    async fn open(member: &Member, headers: &str) -> (String, Socket) {
+    async fn open(member: &Member, headers: &str) -> (String, WebSocketClient) {
         let mut stream = TcpStream::connect(("127.0.0.1", member.clients))
             .await
             .expect("it listens");
@@ -24,7 +24,7 @@ impl Socket {
         while !head.ends_with(b"\r\n\r\n") {
             head.push(stream.read_u8().await.expect("an answer"));
         }
-        (String::from_utf8(head).expect("text"), Socket(stream))
+        (String::from_utf8(head).expect("text"), WebSocketClient(stream))
     }
 
     /// Sends a text frame with an all-zero mask.
@@ -57,7 +57,7 @@ impl Socket {
 async fn a_websocket_serves_several_watches_and_reports_errors() {
     let mut cluster = Cluster::start(1, "majority").await;
     let node = &cluster.members[0];
-    let (head, mut socket) = Socket::open(node, "Sec-WebSocket-Protocol: Bearer, nobody\r\n").await;
+    let (head, mut socket) = WebSocketClient::open(node, "Sec-WebSocket-Protocol: Bearer, nobody\r\n").await;
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     // RFC 6455 gives this accept value for the sample key.
     assert!(head.contains("s3pPLMBiTxaQ9kYGzzhZRbK+xOo="), "{head}");
@@ -82,17 +82,17 @@ async fn a_websocket_serves_several_watches_and_reports_errors() {
     );
     assert_eq!(socket.next().await, None);
 
-    let (foreign, _) = Socket::open(node, "Origin: https://example.org\r\n").await;
+    let (foreign, _) = WebSocketClient::open(node, "Origin: https://example.org\r\n").await;
     assert!(foreign.starts_with("HTTP/1.1 403 "), "{foreign}");
     assert_eq!(get(node, "/v3/watch").await.0, 405);
 
     // An open WebSocket must not delay shutdown.
-    let (_, mut last) = Socket::open(node, "").await;
+    let (_, mut last) = WebSocketClient::open(node, "").await;
     last.send(r#"{"create_request":{"key":"Zm9v"}}"#).await;
     last.next().await.expect("an answer");
     let stopped = tokio::task::spawn_blocking(move || cluster.members[0].stop());
     let last_message = last.next().await.expect("a reason");
     assert!(last_message.contains("etcdserver: server stopped"), "{last_message}");
-    let stopped = tokio::time::timeout(PATIENCE, stopped).await;
+    let stopped = tokio::time::timeout(TIMEOUT, stopped).await;
     stopped.expect("in time").expect("a clean shutdown");
 }

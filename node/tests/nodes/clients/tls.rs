@@ -15,24 +15,24 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use transport::Identity;
 
-use super::{etcdctl, expect, refused, said, synod};
-use crate::keyspaces::caller::{Caller, Http, trusting};
+use super::{etcdctl, assert_etcdctl_succeeds, assert_etcdctl_fails, output_text, synod};
+use crate::keyspaces::caller::{RawClient, HttpVersion, tls_client_config};
 use crate::support::observe::sum_of_series;
-use crate::support::{Cluster, PATIENCE};
+use crate::support::{Cluster, TIMEOUT};
 
 const SETTINGS: &str = "\
 [client_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\ntrusted_ca_file = \"certs/ca.pem\"\n\n\
 [http_tls]\ncert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
 
-fn path(folder: &Path, name: &str) -> String {
-    folder.join("certs").join(name).display().to_string()
+fn path(directory: &Path, name: &str) -> String {
+    directory.join("certs").join(name).display().to_string()
 }
 
 /// Fetches a page from the admin port over TLS.
 async fn page(cluster: &Cluster, path: &str) -> Option<String> {
-    let caller = Caller::new(cluster.members[0].http, "127.0.0.1");
-    let caller = caller.over(&trusting(cluster.folder.path(), None), "127.0.0.1");
-    let (status, body) = caller.fetch(Http::One, path, "").await.ok()?;
+    let caller = RawClient::new(cluster.members[0].http, "127.0.0.1");
+    let caller = caller.with_server_name(&tls_client_config(cluster.directory.path(), None), "127.0.0.1");
+    let (status, body) = caller.fetch(HttpVersion::One, path, "").await.ok()?;
     (status == 200).then_some(body)
 }
 
@@ -45,8 +45,8 @@ async fn expiry(cluster: &Cluster) -> Option<f64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mutual_tls_works_and_certificate_errors_are_explained() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], SETTINGS);
-    let folder = cluster.folder.path().to_owned();
-    let certs = folder.join("certs");
+    let directory = cluster.directory.path().to_owned();
+    let certs = directory.join("certs");
     let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
     let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
     let hosts = ["127.0.0.1".to_owned()];
@@ -73,8 +73,8 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
 
     let (clients, http) = (cluster.members[0].clients, cluster.members[0].http);
     let endpoint = format!("https://127.0.0.1:{clients}");
-    let ca = path(&folder, "ca.pem");
-    let (cert, key) = (path(&folder, "client-billing.pem"), path(&folder, "client-billing.key"));
+    let ca = path(&directory, "ca.pem");
+    let (cert, key) = (path(&directory, "client-billing.pem"), path(&directory, "client-billing.key"));
     let known = [
         "--endpoints",
         &endpoint,
@@ -85,46 +85,46 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         "--key",
         &key,
     ];
-    expect(&[&known[..], &["put", "a", "1"]].concat(), "OK");
-    expect(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
+    assert_etcdctl_succeeds(&[&known[..], &["put", "a", "1"]].concat(), "OK");
+    assert_etcdctl_succeeds(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
 
     // A certificate's common name selects the user.
     let root = [&known[..], &["--user", "root:secret"]].concat();
-    expect(&[&known[..], &["user", "add", "root:secret"]].concat(), "root");
-    expect(&[&known[..], &["user", "grant-role", "root", "root"]].concat(), "root");
-    expect(&[&known[..], &["auth", "enable"]].concat(), "Enabled");
-    refused(&[&known[..], &["get", "a"]].concat(), "permission denied");
-    expect(&[&root[..], &["role", "add", "clerk"]].concat(), "clerk");
-    expect(
+    assert_etcdctl_succeeds(&[&known[..], &["user", "add", "root:secret"]].concat(), "root");
+    assert_etcdctl_succeeds(&[&known[..], &["user", "grant-role", "root", "root"]].concat(), "root");
+    assert_etcdctl_succeeds(&[&known[..], &["auth", "enable"]].concat(), "Enabled");
+    assert_etcdctl_fails(&[&known[..], &["get", "a"]].concat(), "permission denied");
+    assert_etcdctl_succeeds(&[&root[..], &["role", "add", "clerk"]].concat(), "clerk");
+    assert_etcdctl_succeeds(
         &[&root[..], &["role", "grant-permission", "clerk", "read", "a"]].concat(),
         "clerk",
     );
-    expect(
+    assert_etcdctl_succeeds(
         &[&root[..], &["user", "add", "billing", "--no-password"]].concat(),
         "billing",
     );
-    expect(
+    assert_etcdctl_succeeds(
         &[&root[..], &["user", "grant-role", "billing", "clerk"]].concat(),
         "billing",
     );
-    expect(&[&known[..], &["get", "a"]].concat(), "a\n1");
-    refused(&[&known[..], &["put", "a", "2"]].concat(), "permission denied");
-    expect(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
-    expect(&[&root[..], &["auth", "disable"]].concat(), "Disabled");
+    assert_etcdctl_succeeds(&[&known[..], &["get", "a"]].concat(), "a\n1");
+    assert_etcdctl_fails(&[&known[..], &["put", "a", "2"]].concat(), "permission denied");
+    assert_etcdctl_succeeds(&[&known[..], &["endpoint", "status"]].concat(), "3.5.");
+    assert_etcdctl_succeeds(&[&root[..], &["auth", "disable"]].concat(), "Disabled");
 
     // Synod's commands accept etcdctl's environment variables.
     let admin = format!("https://127.0.0.1:{http}/");
     let status = synod(&["status", "--endpoint", &admin], &[&ca]);
-    assert!(status.status.success(), "{}", said(&status));
-    let file = folder.join("x.snap").display().to_string();
+    assert!(status.status.success(), "{}", output_text(&status));
+    let file = directory.join("x.snap").display().to_string();
     let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
     let saved = synod(&save, &[&ca, &cert, &key]);
-    assert!(saved.status.success(), "{}", said(&saved));
+    assert!(saved.status.success(), "{}", output_text(&saved));
     let moved = synod(
         &["move-leader", "--to", "1", "--endpoints", &endpoint][..],
         &[&ca, &cert, &key],
     );
-    assert!(moved.status.success(), "{}", said(&moved));
+    assert!(moved.status.success(), "{}", output_text(&moved));
     // They also accept etcdctl's flags, which override the variables.
     let flags = ["--cacert", &ca, "--cert", &cert, "--key", &key];
     let status = ["status", "--endpoint", &admin, "--cacert", &ca];
@@ -141,33 +141,33 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     ];
     for arguments in [&status[..], &moved, &[&put[..], &flags].concat()] {
         let done = synod(arguments, &["/no/such/file"]);
-        assert!(done.status.success(), "{arguments:?}: {}", said(&done));
+        assert!(done.status.success(), "{arguments:?}: {}", output_text(&done));
     }
     let half = synod(&["status", "--endpoint", &admin, "--cacert", &ca, "--cert", &cert], &[]);
-    assert!(said(&half).contains("--cert and --key"), "{}", said(&half));
+    assert!(output_text(&half).contains("--cert and --key"), "{}", output_text(&half));
     let plain = synod(&["status", "--endpoint", &format!("http://127.0.0.1:{http}")], &[]);
     assert!(
-        !plain.status.success() && said(&plain).contains("speaks TLS only"),
+        !plain.status.success() && output_text(&plain).contains("speaks TLS only"),
         "{}",
-        said(&plain)
+        output_text(&plain)
     );
 
     // Rejected clients are logged with the reason.
     std::fs::remove_file(&file).expect("it was saved");
-    let (cert, key) = (path(&folder, "client-mallory.pem"), path(&folder, "client-mallory.key"));
+    let (cert, key) = (path(&directory, "client-mallory.pem"), path(&directory, "client-mallory.key"));
     for (files, reason) in [
         (&[ca.as_str()][..], "the client sent no certificate"),
         (&[&ca, &cert, &key], "was issued by a CA that this port does not trust"),
     ] {
         let refused = synod(&save, files);
-        assert!(!refused.status.success(), "{}", said(&refused));
+        assert!(!refused.status.success(), "{}", output_text(&refused));
         cluster.await_message(0, reason).await;
     }
     if let Some(plain) = etcdctl(&["--endpoints", &format!("http://127.0.0.1:{clients}"), "get", "a"]) {
         assert!(
-            !plain.status.success() && said(&plain).contains("speaks TLS only"),
+            !plain.status.success() && output_text(&plain).contains("speaks TLS only"),
             "{}",
-            said(&plain)
+            output_text(&plain)
         );
     }
 
@@ -178,7 +178,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     renew(60);
     let is_renewed = async || expiry(&cluster).await.filter(|expiry| *expiry > before);
     cluster.until("the renewed certificate is in use", is_renewed).await;
-    expect(&[&known[..], &["get", "a"]].concat(), "1");
+    assert_etcdctl_succeeds(&[&known[..], &["get", "a"]].concat(), "1");
 }
 
 /// Performs a handshake as a client that supports only `version`.
@@ -201,7 +201,7 @@ async fn each_port_refuses_versions_of_tls_below_its_minimum() {
     let files = "cert_file = \"certs/node-1.pem\"\nkey_file = \"certs/node-1.key\"\n";
     let settings = format!("[client_tls]\n{files}min_version = \"TLS1.3\"\n\n[http_tls]\n{files}");
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
-    let certs = cluster.folder.path().join("certs");
+    let certs = cluster.directory.path().join("certs");
     let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
     let issuer = CertificateAuthority::load(&certs, "test").expect("it was written");
     let issued = issuer.issue(&identity, &["127.0.0.1".to_owned()], 30).expect("issued");
@@ -215,7 +215,7 @@ async fn each_port_refuses_versions_of_tls_below_its_minimum() {
     );
     let begun = Instant::now();
     while let Err(error) = handshake(&ca, clients, &TLS13).await {
-        assert!(begun.elapsed() < PATIENCE, "{error}\n{}", cluster.logs());
+        assert!(begun.elapsed() < TIMEOUT, "{error}\n{}", cluster.logs());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     let refusal = handshake(&ca, clients, &TLS12).await.expect_err("it is too old");

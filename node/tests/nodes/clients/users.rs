@@ -10,7 +10,7 @@ use proto::etcdserverpb::*;
 use proto::etcdserverpb::{AuthenticateRequest, StatusRequest};
 use tonic::transport::Channel;
 
-use super::said;
+use super::output_text;
 use crate::support::Cluster;
 
 /// Adds a user with a role of the same name.
@@ -37,7 +37,7 @@ fn synod(cluster: &Cluster, user: Option<&str>, line: &str) -> Output {
         .env_remove("ETCDCTL_USER")
         .env_remove("ETCDCTL_PASSWORD")
         .envs(user.map(|user| ("ETCDCTL_USER", user)))
-        .current_dir(cluster.folder.path())
+        .current_dir(cluster.directory.path())
         .args(line.split(' '))
         .args(["--endpoints", &endpoint]);
     command.output().expect("the binary runs")
@@ -60,7 +60,7 @@ async fn commands_log_in_as_etcdctl_does() {
     };
     auth.role_grant_permission(permission).await.expect("granted");
     let early = synod(&cluster, Some("root:pw"), "snapshot save early.snap");
-    assert!(early.status.success(), "no login is needed yet: {}", said(&early));
+    assert!(early.status.success(), "no login is needed yet: {}", output_text(&early));
     auth.auth_enable(AuthEnableRequest {})
         .await
         .expect("authentication is enabled");
@@ -89,7 +89,7 @@ async fn commands_log_in_as_etcdctl_does() {
         (Some("root:pw"), &format!("{bench} --target-leader")),
     ] {
         let output = synod(&cluster, user, line);
-        assert!(output.status.success(), "{line}: {}\n{}", said(&output), cluster.logs());
+        assert!(output.status.success(), "{line}: {}\n{}", output_text(&output), cluster.logs());
     }
     for (user, line, expected) in [
         (None, "snapshot save c.snap", "etcdserver: user name is empty"),
@@ -100,7 +100,7 @@ async fn commands_log_in_as_etcdctl_does() {
         (Some("root:pw"), "move-leader", "leadership transfer failed"),
     ] {
         let output = synod(&cluster, user, line);
-        let text = said(&output);
+        let text = output_text(&output);
         assert!(
             !output.status.success() && text.contains(expected),
             "{user:?} {line}: {text}"

@@ -6,7 +6,7 @@ use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
 
 use super::json::get;
-use crate::support::{Cluster, PATIENCE, put};
+use crate::support::{Cluster, TIMEOUT, put};
 
 /// Returns a transaction that reads `a` if `b` does not exist, and `b` otherwise.
 fn txn(serializable: [bool; 2]) -> TxnRequest {
@@ -42,7 +42,7 @@ async fn a_node_without_a_quorum_is_not_ready_but_serves_serializable_reads() {
         if code == 503 {
             break body;
         }
-        assert!(begin.elapsed() < PATIENCE, "still {code} {body}");
+        assert!(begin.elapsed() < TIMEOUT, "still {code} {body}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
     assert!(

@@ -14,21 +14,21 @@ use tonic::transport::Channel;
 use crate::support::{Cluster, Member, progress, put};
 
 /// The number of operations per key before the clients move to a new key, which keeps the checker's search short.
-const OPERATIONS: u64 = 300;
+const OPERATIONS_PER_KEY: u64 = 300;
 /// The number of keys that are in use at a time.
-const KEYS: u64 = 3;
-const STEPS: u64 = 5_000_000;
+const ACTIVE_KEYS: u64 = 3;
+const MAX_CHECKER_STEPS: u64 = 5_000_000;
 /// The timeout of a client's request.
-const ANSWER: Duration = Duration::from_millis(1500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A group of running clients that record a history.
-pub(crate) struct Witnesses {
-    shared: Arc<Shared>,
+pub(crate) struct RecordingClients {
+    shared: Arc<RecorderState>,
     tasks: Vec<JoinHandle<()>>,
 }
 
 /// The statistics of the writes in a time span.
-pub(crate) struct Writes {
+pub(crate) struct WriteStats {
     pub p50: Duration,
     pub p99: Duration,
     /// The number of acknowledged writes.
@@ -37,7 +37,7 @@ pub(crate) struct Writes {
     pub(crate) failed: usize,
 }
 
-struct Shared {
+struct RecorderState {
     start: Instant,
     stop: AtomicBool,
     written: AtomicU64,
@@ -47,10 +47,10 @@ struct Shared {
     writes: Mutex<Vec<(Instant, Option<Duration>)>>,
 }
 
-impl Witnesses {
+impl RecordingClients {
     /// Starts `count` clients, which all write and read the same few keys through any node that responds.
-    pub(crate) fn start(cluster: &Cluster, count: u64) -> Witnesses {
-        let shared = Arc::new(Shared {
+    pub(crate) fn start(cluster: &Cluster, count: u64) -> RecordingClients {
+        let shared = Arc::new(RecorderState {
             start: Instant::now(),
             stop: AtomicBool::new(false),
             written: AtomicU64::new(0),
@@ -59,8 +59,8 @@ impl Witnesses {
             writes: Mutex::default(),
         });
         let endpoints: Vec<String> = cluster.members.iter().map(Member::endpoint).collect();
-        let tasks = (0..count).map(|client| tokio::spawn(work(shared.clone(), client, endpoints.clone())));
-        Witnesses {
+        let tasks = (0..count).map(|client| tokio::spawn(run_client(shared.clone(), client, endpoints.clone())));
+        RecordingClients {
             tasks: tasks.collect(),
             shared,
         }
@@ -72,14 +72,14 @@ impl Witnesses {
     }
 
     /// Returns the statistics of the writes that started between `from` and `to`.
-    pub(crate) fn writes_between(&self, from: Instant, to: Instant) -> Writes {
+    pub(crate) fn writes_between(&self, from: Instant, to: Instant) -> WriteStats {
         let writes = self.shared.writes.lock().expect("no client panics");
         let within = writes.iter().filter(|(asked, _)| (from..to).contains(asked));
         let (answered, not): (Vec<_>, Vec<_>) = within.partition(|(_, took)| took.is_some());
         let mut took: Vec<Duration> = answered.into_iter().filter_map(|(_, took)| took).collect();
         took.sort_unstable();
         let at = |per_cent: usize| took.get(took.len() * per_cent / 100).copied().unwrap_or_default();
-        Writes {
+        WriteStats {
             p50: at(50),
             p99: at(99),
             count: took.len(),
@@ -88,25 +88,25 @@ impl Witnesses {
     }
 
     /// Stops the clients, asserts that their history is linearizable, and returns the checker's report.
-    pub(crate) async fn judge(self) -> String {
+    pub(crate) async fn stop_and_check(self) -> String {
         self.shared.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             task.await.expect("a client does not panic");
         }
         let history = std::mem::take(&mut *self.shared.history.lock().expect("no client panics"));
-        let report = check(&history, STEPS);
+        let report = check(&history, MAX_CHECKER_STEPS);
         assert_eq!(report.verdict, Linearizability::Linearizable, "{report}");
         report.to_string()
     }
 }
 
-async fn work(shared: Arc<Shared>, client: u64, endpoints: Vec<String>) {
+async fn run_client(shared: Arc<RecorderState>, client: u64, endpoints: Vec<String>) {
     let connect = |endpoint: &String| Channel::from_shared(endpoint.clone()).expect("a URL").connect_lazy();
     let mut clients: Vec<_> = endpoints.iter().map(|one| KvClient::new(connect(one))).collect();
     let mut at = client as usize % clients.len();
     while !shared.stop.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
-        let key = format!("h/{}/{}", number / (OPERATIONS * KEYS), number % KEYS);
+        let key = format!("h/{}/{}", number / (OPERATIONS_PER_KEY * ACTIVE_KEYS), number % ACTIVE_KEYS);
         let answered = if number.is_multiple_of(2) {
             shared.write(&mut clients[at], client, key, number).await
         } else {
@@ -119,7 +119,7 @@ async fn work(shared: Arc<Shared>, client: u64, endpoints: Vec<String>) {
     }
 }
 
-impl Shared {
+impl RecorderState {
     fn now(&self) -> u64 {
         u64::try_from(self.start.elapsed().as_micros()).expect("a test is short")
     }
@@ -134,7 +134,7 @@ impl Shared {
                 .call(client, key.clone().into(), Op::Put(value), called);
         let asked = Instant::now();
         let request = put(&key, &value.to_string());
-        let answer = tokio::time::timeout(ANSWER, node.put(request)).await;
+        let answer = tokio::time::timeout(REQUEST_TIMEOUT, node.put(request)).await;
         let answered = matches!(answer, Ok(Ok(_)));
         let took = answered.then(|| asked.elapsed());
         self.writes.lock().expect("no client panics").push((asked, took));
@@ -157,7 +157,7 @@ impl Shared {
             key: key.into(),
             ..RangeRequest::default()
         };
-        let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, node.range(request)).await else {
+        let Ok(Ok(answer)) = tokio::time::timeout(REQUEST_TIMEOUT, node.range(request)).await else {
             return false;
         };
         let held = answer.into_inner().kvs.first().map(|kv| VersionedValue {

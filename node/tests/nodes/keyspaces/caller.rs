@@ -18,15 +18,15 @@ use tokio_rustls::TlsConnector;
 use tonic::{Code, Status};
 use transport::Identity;
 
-use crate::support::{Cluster, PATIENCE};
+use crate::support::{Cluster, TIMEOUT};
 
 /// The gRPC body of a range request for the key `k`.
-pub(super) const RANGE: &[u8] = b"\0\0\0\0\x03\x0a\x01k";
+pub(super) const RANGE_BODY: &[u8] = b"\0\0\0\0\x03\x0a\x01k";
 
 /// Returns the arguments of `synod start` for TLS on the client ports, and issues node 1 a certificate for
 /// `db.example.org` and the whole domain.
 pub(super) fn with_tls(cluster: &Cluster) -> Vec<String> {
-    let certs = cluster.folder.path().join("certs");
+    let certs = cluster.directory.path().join("certs");
     let authority = CertificateAuthority::load(&certs, "test").expect("it was written");
     let identity = Identity::new("test", NodeId(1), "region-1").expect("a name");
     let hosts = ["db.example.org", "*.synod.example", "127.0.0.1"].map(str::to_owned);
@@ -44,9 +44,9 @@ pub(super) fn with_tls(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Returns a TLS configuration that trusts the cluster's CA, with an optional client certificate.
-pub(crate) fn trusting(folder: &Path, shown: Option<&CertificateFiles>) -> Arc<ClientConfig> {
+pub(crate) fn tls_client_config(directory: &Path, shown: Option<&CertificateFiles>) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    let authority = CertificateDer::from_pem_file(folder.join("certs/ca.pem")).expect("a CA certificate");
+    let authority = CertificateDer::from_pem_file(directory.join("certs/ca.pem")).expect("a CA certificate");
     roots.add(authority).expect("a valid CA certificate");
     #[expect(deprecated, reason = "the node uses ring, too")]
     let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
@@ -72,13 +72,13 @@ pub(super) enum Protocol {
     Range,
     /// A gRPC call that goes through the libraries.
     Status,
-    Json(Http),
+    Json(HttpVersion),
     WebSocket,
-    Page(Http),
+    Page(HttpVersion),
 }
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Http {
+pub(crate) enum HttpVersion {
     One,
     Two,
 }
@@ -86,16 +86,16 @@ pub(crate) enum Http {
 pub(super) const PROTOCOLS: [Protocol; 7] = [
     Protocol::Range,
     Protocol::Status,
-    Protocol::Json(Http::One),
-    Protocol::Json(Http::Two),
+    Protocol::Json(HttpVersion::One),
+    Protocol::Json(HttpVersion::Two),
     Protocol::WebSocket,
-    Protocol::Page(Http::One),
-    Protocol::Page(Http::Two),
+    Protocol::Page(HttpVersion::One),
+    Protocol::Page(HttpVersion::Two),
 ];
 
 /// The result of a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum CallOutcome {
     /// The response of a keyspace, with its revision.
     Served(i64),
     /// The HTTP status, the gRPC code if the protocol has one, and the reason.
@@ -104,7 +104,7 @@ pub(super) enum Outcome {
 
 /// A client with its own choice of port, TLS server name, host and path prefix.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct RawClient {
     pub(super) port: u16,
     /// The TLS configuration, and the server name for the handshake.
     pub(super) tls: Option<(Arc<ClientConfig>, String)>,
@@ -117,9 +117,9 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-impl Caller {
-    pub(crate) fn new(port: u16, host: &str) -> Caller {
-        Caller {
+impl RawClient {
+    pub(crate) fn new(port: u16, host: &str) -> RawClient {
+        RawClient {
             port,
             tls: None,
             host: host.to_owned(),
@@ -127,9 +127,9 @@ impl Caller {
         }
     }
 
-    pub(crate) fn over(self, tls: &Arc<ClientConfig>, name: &str) -> Caller {
+    pub(crate) fn with_server_name(self, tls: &Arc<ClientConfig>, name: &str) -> RawClient {
         let tls = Some((tls.clone(), name.to_owned()));
-        Caller { tls, ..self }
+        RawClient { tls, ..self }
     }
 
     pub(super) async fn connect(&self) -> io::Result<Box<dyn Stream>> {
@@ -145,12 +145,12 @@ impl Caller {
     }
 
     /// Sends a request whose response identifies the keyspace that served it. Only connection failures are errors.
-    pub(super) async fn ask(&self, protocol: Protocol) -> io::Result<Outcome> {
+    pub(super) async fn probe(&self, protocol: Protocol) -> io::Result<CallOutcome> {
         let asked = async {
             let (status, body) = match protocol {
                 Protocol::Range => {
                     return self
-                        .call("KV/Range", RANGE, |answer: RangeResponse| answer.header)
+                        .call("KV/Range", RANGE_BODY, |answer: RangeResponse| answer.header)
                         .await;
                 }
                 Protocol::Status => {
@@ -163,13 +163,13 @@ impl Caller {
                 Protocol::Page(http) => self.fetch(http, "/metrics", "").await?,
             };
             if let (200 | 101, Some(revision)) = (status, revision(&body)) {
-                return Ok(Outcome::Served(revision));
+                return Ok(CallOutcome::Served(revision));
             }
             let error: Option<serde_json::Value> = serde_json::from_str(&body).ok();
             let code = error.and_then(|error| error["code"].as_i64());
-            Ok(Outcome::Refused(status, code.map(|code| Code::from(code as i32)), body))
+            Ok(CallOutcome::Refused(status, code.map(|code| Code::from(code as i32)), body))
         };
-        tokio::time::timeout(PATIENCE, asked).await.expect("an answer")
+        tokio::time::timeout(TIMEOUT, asked).await.expect("an answer")
     }
 
     async fn call<M: Message + Default>(
@@ -177,28 +177,28 @@ impl Caller {
         call: &str,
         message: &'static [u8],
         header: fn(M) -> Option<ResponseHeader>,
-    ) -> io::Result<Outcome> {
+    ) -> io::Result<CallOutcome> {
         let answer = self
             .send(&format!("/etcdserverpb.{call}"), "application/grpc", message.into())
             .await?;
         if let Some(refused) = Status::from_header_map(answer.headers()) {
-            return Ok(Outcome::Refused(
+            return Ok(CallOutcome::Refused(
                 answer.status().as_u16(),
                 Some(refused.code()),
                 refused.message().to_owned(),
             ));
         }
-        let body = gather(answer.into_body()).await?;
+        let body = read_body(answer.into_body()).await?;
         let header = header(M::decode(&body[5..]).expect("a message")).expect("a header");
-        Ok(Outcome::Served(header.revision))
+        Ok(CallOutcome::Served(header.revision))
     }
 
     /// Sends a `POST` with this JSON, or a `GET` if it is empty, and returns the status and the body. The body of an
     /// endless stream is not read.
-    pub(crate) async fn fetch(&self, http: Http, path: &str, json: &str) -> io::Result<(u16, String)> {
+    pub(crate) async fn fetch(&self, http: HttpVersion, path: &str, json: &str) -> io::Result<(u16, String)> {
         let is_endless = path.ends_with("/watch") || path.ends_with("/observe");
         let mut body = Vec::new();
-        let status = if http == Http::One {
+        let status = if http == HttpVersion::One {
             let method = if json.is_empty() { "GET" } else { "POST" };
             let rest = format!("Connection: close\r\nContent-Length: {}\r\n\r\n{json}", json.len());
             let (status, _, mut stream) = self.begin(method, path, &rest).await?;
@@ -210,7 +210,7 @@ impl Caller {
             let answer = self.send(path, "application/json", json.to_owned().into()).await?;
             let status = answer.status().as_u16();
             if !is_endless {
-                body = gather(answer.into_body()).await?;
+                body = read_body(answer.into_body()).await?;
             }
             status
         };
@@ -227,7 +227,7 @@ impl Caller {
         let length = if status == 101 {
             let create = br#"{"create_request":{"key":"aw=="}}"#;
             let frame = [&[0x81, 0x80 | create.len() as u8, 0, 0, 0, 0][..], create].concat();
-            deliver(&mut stream, &frame).await?;
+            write_and_flush(&mut stream, &frame).await?;
             match stream.read_u16().await? & 0x7f {
                 126 => stream.read_u16().await?,
                 length => length,
@@ -248,7 +248,7 @@ impl Caller {
             "{method} {}{path} HTTP/1.1\r\nHost: {}\r\n{rest}",
             self.prefix, self.host
         );
-        deliver(&mut stream, request.as_bytes()).await?;
+        write_and_flush(&mut stream, request.as_bytes()).await?;
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
             head.push(stream.read_u8().await?.into());
@@ -280,12 +280,12 @@ impl Caller {
 }
 
 /// Writes and flushes, because TLS may buffer written bytes.
-async fn deliver(stream: &mut impl Stream, bytes: &[u8]) -> io::Result<()> {
+async fn write_and_flush(stream: &mut impl Stream, bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).await?;
     stream.flush().await
 }
 
-async fn gather(mut body: h2::RecvStream) -> io::Result<Vec<u8>> {
+async fn read_body(mut body: h2::RecvStream) -> io::Result<Vec<u8>> {
     let mut whole = Vec::new();
     while let Some(piece) = body.data().await {
         let piece = piece.map_err(io::Error::other)?;

@@ -5,8 +5,8 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::{prepare, put_soon, shown, soon};
-use crate::support::operator::{done, refused};
+use super::{prepare, put_with_retry, keyspace_status, retry_until_ok};
+use crate::support::operator::{run_ok, run_failing};
 use crate::support::{Cluster, put};
 
 fn words(command: &str) -> Vec<&str> {
@@ -19,7 +19,7 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
     cluster.members.iter_mut().for_each(|member| member.start(true));
     // Wait until the first node has recorded the third's version, which is all that it knows of that node after the
     // restart.
-    soon(&cluster, async || {
+    retry_until_ok(&cluster, async || {
         let kept = std::fs::read_to_string(cluster.members[0].data().join("peers.toml"))?;
         kept.contains("3 = ").then_some(()).ok_or(Status::unavailable(kept))
     })
@@ -28,7 +28,7 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
     cluster.members[2].kill();
     cluster.members[0].stop();
     cluster.members[0].start(false);
-    put_soon(&cluster, cluster.members[0].clients, put("default", "works")).await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("default", "works")).await;
     let first = format!("127.0.0.1:{}", cluster.members[0].http);
     for command in [
         "create orders --home region-1",
@@ -41,10 +41,10 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
         "delete old",
         "delete old",
     ] {
-        done(&cluster, &words(&format!("keyspace {command} --endpoint {first}"))).await;
+        run_ok(&cluster, &words(&format!("keyspace {command} --endpoint {first}"))).await;
     }
-    put_soon(&cluster, ports[0], put("k", "v")).await;
-    assert_eq!(shown(&cluster, "orders").await.home, "region-2");
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
+    assert_eq!(keyspace_status(&cluster, "orders").await.home, "region-2");
 
     for (command, next) in [
         ("create orders --home region-3", "keyspace move orders --home region-3"),
@@ -59,7 +59,7 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
         ("purge default", "etcdctl del"),
         ("purge orders", "synod keyspace delete orders"),
     ] {
-        let told = refused(&cluster, &words(&format!("keyspace {command}"))).await;
+        let told = run_failing(&cluster, &words(&format!("keyspace {command}"))).await;
         assert!(told.contains(next), "{command}: {told}");
     }
     let other = [
@@ -67,17 +67,17 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
         &["counts 2/2"],
     ]
     .concat();
-    let told = refused(&cluster, &other).await;
+    let told = run_failing(&cluster, &other).await;
     assert!(told.contains("synod quorum apply --keyspace orders"), "{told}");
     for command in ["purge old", "purge old", "create old --home region-2"] {
-        done(&cluster, &words(&format!("keyspace {command}"))).await;
+        run_ok(&cluster, &words(&format!("keyspace {command}"))).await;
     }
-    assert_eq!(shown(&cluster, "old").await.number, 3);
+    assert_eq!(keyspace_status(&cluster, "old").await.number, 3);
 }
 
 /// Returns the client URLs of the members of the keyspace at this port.
 async fn urls(cluster: &Cluster, port: u16) -> Vec<String> {
-    let listed = soon(cluster, async || {
+    let listed = retry_until_ok(cluster, async || {
         let endpoint = Channel::from_shared(format!("http://127.0.0.1:{port}")).expect("a URL");
         let mut client = ClusterClient::new(endpoint.connect_lazy());
         client.member_list(MemberListRequest { linearizable: true }).await
@@ -92,29 +92,29 @@ async fn urls_and_home_of_a_keyspace_follow_the_cluster() {
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
     let create = words("keyspace create orders --home region-3 --system");
-    done(&cluster, &[&create[..], &["2 of (1, 2, 3)"]].concat()).await;
-    done(&cluster, &words("keyspace move default --home region-3")).await;
+    run_ok(&cluster, &[&create[..], &["2 of (1, 2, 3)"]].concat()).await;
+    run_ok(&cluster, &words("keyspace move default --home region-3")).await;
 
     cluster.members[0].stop();
     let arguments = cluster.members[0].arguments.iter_mut();
     arguments.for_each(|argument| *argument = argument.replace("synod.example", "other.example"));
     cluster.members[0].start(false);
-    put_soon(&cluster, ports[0], put("k", "v")).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
     let own = "member update n2 --keyspace orders --client-url https://balancer.example";
-    done(&cluster, &words(own)).await;
+    run_ok(&cluster, &words(own)).await;
     let url = format!("http://orders.other.example:{}", cluster.members[0].clients);
     assert_eq!(urls(&cluster, ports[0]).await, [&url, "https://balancer.example", &url]);
 
     // The quorum system names the node that is being removed.
-    let told = refused(&cluster, &words("member remove n3 --accept-risk one-node-stops")).await;
+    let told = run_failing(&cluster, &words("member remove n3 --accept-risk one-node-stops")).await;
     assert!(told.contains("synod quorum apply --keyspace orders --system"), "{told}");
-    done(
+    run_ok(
         &cluster,
         &words("quorum apply --keyspace orders --system majority --patience 60s"),
     )
     .await;
-    soon(&cluster, async || {
-        let (default, orders) = (shown(&cluster, "default").await, shown(&cluster, "orders").await);
+    retry_until_ok(&cluster, async || {
+        let (default, orders) = (keyspace_status(&cluster, "default").await, keyspace_status(&cluster, "orders").await);
         let is_settled = default.home.is_empty() && orders.home != "region-3" && orders.following.is_none();
         let told = Status::unavailable(format!("{default:?} {orders:?}"));
         is_settled.then_some(()).ok_or(told)

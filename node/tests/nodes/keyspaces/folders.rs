@@ -3,13 +3,13 @@
 use status::KeyspaceStatus;
 use tonic::Status;
 
-use super::{prepare, put_soon, soon, value, value_soon};
-use crate::support::operator::{done, synod};
+use super::{prepare, put_with_retry, retry_until_ok, value, get_with_retry};
+use crate::support::operator::{run_ok, synod};
 use crate::support::{Cluster, put};
 
 /// Waits until the node reports that the directory of `orders` is missing, and returns its message.
-async fn misses_its_folder(cluster: &Cluster, index: usize) -> String {
-    soon(cluster, async || {
+async fn await_missing_directory(cluster: &Cluster, index: usize) -> String {
+    retry_until_ok(cluster, async || {
         let page = cluster.members[index].get("/v1/keyspaces").await.unwrap_or_default();
         let all: Vec<KeyspaceStatus> = serde_json::from_str(&page).unwrap_or_default();
         let orders = all.into_iter().find(|shown| shown.name == "orders");
@@ -22,14 +22,14 @@ async fn misses_its_folder(cluster: &Cluster, index: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
+async fn a_majority_without_its_directories_does_not_bootstrap_the_keyspace_again() {
     let (mut cluster, ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
-    put_soon(&cluster, ports[0], put("k", "v")).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
     for port in &ports {
-        assert_eq!(value_soon(&cluster, *port, "k").await, "v");
+        assert_eq!(get_with_retry(&cluster, *port, "k").await, "v");
     }
     cluster.members.iter_mut().for_each(|member| member.kill());
     let places = [1, 2].map(|index| {
@@ -52,7 +52,7 @@ async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
     }
     cluster.leader().await;
     for index in [1, 2] {
-        misses_its_folder(&cluster, index).await;
+        await_missing_directory(&cluster, index).await;
         let refused = value(ports[index], "k").await.expect_err("it is not served");
         assert!(refused.message().contains("is missing"), "{refused}");
     }
@@ -61,37 +61,37 @@ async fn a_majority_without_its_folders_does_not_found_the_keyspace_anew() {
     for (there, away) in &places {
         std::fs::rename(away, there).expect("the node has made nothing there");
     }
-    assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
+    assert_eq!(get_with_retry(&cluster, ports[2], "k").await, "v");
 }
 
 /// S2: the node's promises in that keyspace are lost, so it may rejoin only as a new incarnation. Other keyspaces are
 /// unaffected, even if their own record is damaged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_keyspace_lost_its_folder_votes_there_only_as_another_member() {
+async fn a_node_whose_keyspace_lost_its_directory_votes_there_only_as_another_member() {
     let (mut cluster, ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
-    done(&cluster, &["keyspace", "create", "billing", "--home", "region-1"]).await;
-    put_soon(&cluster, ports[0], put("k", "v")).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
+    run_ok(&cluster, &["keyspace", "create", "billing", "--home", "region-1"]).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
     cluster.members[2].stop();
     let keyspaces = cluster.members[2].data().join("keyspaces");
-    let folder = keyspaces.join("1");
-    std::fs::remove_dir_all(&folder).expect("it was there");
+    let directory = keyspaces.join("1");
+    std::fs::remove_dir_all(&directory).expect("it was there");
     let record = keyspaces.join("2.toml");
     let before = std::fs::read(&record).expect("it was there");
     std::fs::write(&record, "name = ").expect("written");
     cluster.members[2].start(false);
-    let reason = misses_its_folder(&cluster, 2).await;
+    let reason = await_missing_directory(&cluster, 2).await;
     assert!(reason.contains("synod member replace 3"), "{reason}");
-    assert!(!folder.exists(), "the node must not create the keyspace again");
+    assert!(!directory.exists(), "the node must not create the keyspace again");
     let advised = reason.split_once("synod ").expect("a command").1;
-    done(
+    run_ok(
         &cluster,
         &advised.split(' ').chain(["--patience", "60s"]).collect::<Vec<_>>(),
     )
     .await;
-    assert_eq!(value_soon(&cluster, ports[2], "k").await, "v");
+    assert_eq!(get_with_retry(&cluster, ports[2], "k").await, "v");
     let page = cluster.members[2].get("/keyspaces/billing/v1/status").await;
     assert!(page.is_some(), "{page:?}\n{}", cluster.logs());
     assert_eq!(

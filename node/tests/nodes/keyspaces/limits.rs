@@ -8,12 +8,12 @@ use proto::v3lockpb::lock_client::LockClient;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::{prepare, put_at, put_soon, shown, soon, start_mixed, upgrade_third, value_soon};
-use crate::support::operator::{done, refused, synod};
+use super::{prepare, put_at, put_with_retry, keyspace_status, retry_until_ok, start_mixed, upgrade_third, get_with_retry};
+use crate::support::operator::{run_ok, run_failing, synod};
 use crate::support::{Cluster, put};
 
 /// Sends twenty concurrent writes, and returns how many the rate limit rejects.
-async fn too_many(port: u16) -> usize {
+async fn count_rate_limited(port: u16) -> usize {
     let answers = join_all((0..20).map(|_| put_at(port, put("k", "v")))).await;
     let is_over = |status: &Status| {
         (status.code(), status.message()) == (Code::ResourceExhausted, "etcdserver: too many requests")
@@ -25,7 +25,7 @@ async fn too_many(port: u16) -> usize {
 }
 
 async fn await_limit(cluster: &Cluster, port: u16, limited: bool) {
-    soon(cluster, async || match too_many(port).await {
+    retry_until_ok(cluster, async || match count_rate_limited(port).await {
         refused if (refused > 0) == limited => Ok(()),
         refused => Err(Status::unavailable(format!("{refused} are refused"))),
     })
@@ -36,15 +36,15 @@ async fn await_limit(cluster: &Cluster, port: u16, limited: bool) {
 async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
     let (mut cluster, ports) = prepare();
     start_mixed(&mut cluster).await;
-    put_soon(&cluster, ports[0], put("k", "v")).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
     let limit = ["keyspace", "limit", "orders", "--writes", "2"];
-    let reason = refused(&cluster, &limit).await;
+    let reason = run_failing(&cluster, &limit).await;
     assert!(reason.contains("Upgrade every node first"), "{reason}");
-    done(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
+    run_ok(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
     upgrade_third(&mut cluster);
-    value_soon(&cluster, ports[2], "k").await;
+    get_with_retry(&cluster, ports[2], "k").await;
 
-    soon(&cluster, async || {
+    retry_until_ok(&cluster, async || {
         let told = synod(&cluster, &limit).await;
         told.status
             .success()
@@ -56,17 +56,17 @@ async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
     cluster.members[1].start(false);
     for (member, port) in cluster.members.iter().zip(&ports) {
         await_limit(&cluster, *port, true).await;
-        assert_eq!(value_soon(&cluster, *port, "k").await, "v");
-        assert_eq!(too_many(member.clients).await, 0, "other keyspaces have none");
+        assert_eq!(get_with_retry(&cluster, *port, "k").await, "v");
+        assert_eq!(count_rate_limited(member.clients).await, 0, "other keyspaces have none");
     }
-    assert_eq!(shown(&cluster, "orders").await.write_limit, Some(2));
-    let list = done(&cluster, &["keyspace", "list"]).await;
+    assert_eq!(keyspace_status(&cluster, "orders").await.write_limit, Some(2));
+    let list = run_ok(&cluster, &["keyspace", "list"]).await;
     assert!(list.contains("at most 2 writes a second"), "{list}");
-    done(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
-    done(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
+    run_ok(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
+    run_ok(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
     await_limit(&cluster, ports[2], false).await;
     await_limit(&cluster, cluster.members[2].clients, true).await;
-    let reason = refused(&cluster, &["keyspace", "limit", "odrers", "--writes", "2"]).await;
+    let reason = run_failing(&cluster, &["keyspace", "limit", "odrers", "--writes", "2"]).await;
     assert!(reason.contains("synod keyspace list"), "{reason}");
 }
 
@@ -74,7 +74,7 @@ async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
 async fn no_node_counts_leases_and_every_node_counts_locks() {
     let cluster = Cluster::start(2, "majority").await;
     let (first, second) = (cluster.members[0].clients, cluster.members[1].clients);
-    done(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
+    run_ok(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
     for port in [first, second] {
         await_limit(&cluster, port, true).await;
     }
@@ -82,14 +82,14 @@ async fn no_node_counts_leases_and_every_node_counts_locks() {
     let channel = endpoint.connect().await.expect("it listens");
     for _ in 0..3 {
         // After an accepted write, the next one has to wait for half a second at most.
-        put_soon(&cluster, second, put("k", "v")).await;
+        put_with_retry(&cluster, second, put("k", "v")).await;
         let mut leases = vec![LeaseClient::new(channel.clone()); 50];
         let grant = LeaseGrantRequest { ttl: 600, id: 0 };
         for granted in join_all(leases.iter_mut().map(|leases| leases.lease_grant(grant))).await {
             granted.expect("leases have no limit");
         }
         // The second node has applied the grants after this read.
-        value_soon(&cluster, second, "k").await;
+        get_with_retry(&cluster, second, "k").await;
         put_at(second, put("k", "v")).await.expect("the grants do not count");
     }
     let lock = async |number: u8| {

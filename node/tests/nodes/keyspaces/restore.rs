@@ -18,17 +18,17 @@ use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::{shown, soon};
-use crate::backup::{self, facts, told};
-use crate::etcd_semantics::switched_on::switch_on;
-use crate::support::operator::{done, synod};
+use super::{keyspace_status, retry_until_ok};
+use crate::backup::{self, json_output, output_text};
+use crate::etcd_semantics::switched_on::enable_auth;
+use crate::support::operator::{run_ok, synod};
 use crate::support::{Cluster, Member, put};
 
 const DOMAIN: &str = "listen.domain=synod.example";
 
 pub(super) async fn start(count: u64, settings: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
-    std::fs::write(cluster.folder.path().join("token"), "the-word-of-the-operators").expect("written");
+    std::fs::write(cluster.directory.path().join("token"), "the-word-of-the-operators").expect("written");
     for member in &mut cluster.members {
         member.arguments = vec!["--set".to_owned(), DOMAIN.to_owned()];
         member.start(true);
@@ -43,7 +43,7 @@ pub(super) fn channel(member: &Member, name: &str) -> Channel {
     endpoint.origin(origin).connect_lazy()
 }
 
-pub(super) fn everything(revision: i64) -> RangeRequest {
+pub(super) fn range_all(revision: i64) -> RangeRequest {
     RangeRequest {
         key: "\0".into(),
         range_end: "\0".into(),
@@ -54,7 +54,7 @@ pub(super) fn everything(revision: i64) -> RangeRequest {
 
 async fn content(member: &Member, name: &str, revision: i64) -> Result<Vec<KeyValue>, Status> {
     let mut client = KvClient::new(channel(member, name)).max_decoding_message_size(usize::MAX);
-    Ok(client.range(everything(revision)).await?.into_inner().kvs)
+    Ok(client.range(range_all(revision)).await?.into_inner().kvs)
 }
 
 pub(super) fn words(line: &str) -> Vec<&str> {
@@ -63,7 +63,7 @@ pub(super) fn words(line: &str) -> Vec<&str> {
 
 pub(super) async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Output {
     let output = synod(cluster, &words(line)).await;
-    let text = told(&output);
+    let text = output_text(&output);
     assert!(
         output.status.code() == Some(1) && text.contains(reason),
         "{line}: {text}"
@@ -111,7 +111,7 @@ async fn create_for_restore(cluster: &Cluster, name: &str) {
 
 async fn post(cluster: &Cluster, path: &str, request: &impl serde::Serialize, wanted: &str) {
     let json = serde_json::to_string(request).expect("JSON");
-    soon(cluster, async || {
+    retry_until_ok(cluster, async || {
         let answer = cluster.members[0].post(path, &json).await.unwrap_or_default();
         answer.contains(wanted).then_some(()).ok_or(Status::unknown(answer))
     })
@@ -149,9 +149,9 @@ async fn assert_closed(cluster: &Cluster) {
         let mut client = KvClient::new(channel(member, "orders"));
         let local = RangeRequest {
             serializable: true,
-            ..everything(0)
+            ..range_all(0)
         };
-        soon(cluster, async || {
+        retry_until_ok(cluster, async || {
             let read = client.range(local.clone()).await.expect_err("it is not open");
             let written = client.put(put("early", "1")).await.expect_err("it is not open");
             let other = [read, written]
@@ -162,7 +162,7 @@ async fn assert_closed(cluster: &Cluster) {
         .await;
         let page = member.get("/keyspaces/orders/readyz").await.expect("a page");
         assert!(page.contains("being restored"), "{page}");
-        soon(cluster, async || {
+        retry_until_ok(cluster, async || {
             match member.get("/readyz").await.unwrap_or_default() {
                 page if page == "ok\n" => Ok(()),
                 page => Err(Status::unknown(page)),
@@ -171,7 +171,7 @@ async fn assert_closed(cluster: &Cluster) {
         .await;
     }
     for command in ["keyspace list", "status"] {
-        soon(cluster, async || match told(&synod(cluster, &words(command)).await) {
+        retry_until_ok(cluster, async || match output_text(&synod(cluster, &words(command)).await) {
             text if text.contains("being restored") => Ok(()),
             text => Err(Status::unknown(text)),
         })
@@ -180,8 +180,8 @@ async fn assert_closed(cluster: &Cluster) {
 }
 
 /// Waits until all nodes have applied the same slots of `orders`; their digests must be equal.
-async fn assert_alike(cluster: &Cluster) {
-    soon(cluster, async || {
+async fn assert_digests_equal(cluster: &Cluster) {
+    retry_until_ok(cluster, async || {
         let mut seen = Vec::new();
         for member in &cluster.members {
             let page = member.get("/keyspaces/orders/v1/status").await.unwrap_or_default();
@@ -201,57 +201,57 @@ async fn assert_alike(cluster: &Cluster) {
 async fn clients_see_nothing_of_a_restore_until_all_is_there() {
     let mut cluster = start(3, "").await;
     let last = fill(&cluster.members[0]).await;
-    done(&cluster, &words("snapshot save a.snap --keyspace default")).await;
-    let file = cluster.folder.path().join("a.snap");
+    run_ok(&cluster, &words("snapshot save a.snap --keyspace default")).await;
+    let file = cluster.directory.path().join("a.snap");
     let whole = std::fs::read(&file).expect("it is saved");
     std::fs::write(file.with_file_name("cut.snap"), &whole[..whole.len() - 600]).expect("written");
     refused(&cluster, "snapshot restore cut.snap --keyspace orders", "cut.snap").await;
-    assert!(!done(&cluster, &words("keyspace list")).await.contains("orders"));
+    assert!(!run_ok(&cluster, &words("keyspace list")).await.contains("orders"));
     refused(&cluster, "snapshot restore a.snap --keyspace default", "has data").await;
 
     create_for_restore(&cluster, "orders").await;
     assert_closed(&cluster).await;
     restore_partly(&cluster, &file, "orders").await;
-    assert_alike(&cluster).await;
+    assert_digests_equal(&cluster).await;
     cluster.members[1].stop();
     let checked = backup::synod(&["disk", "check", &cluster.members[1].data().display().to_string()]);
-    assert!(checked.status.success(), "{}", told(&checked));
+    assert!(checked.status.success(), "{}", output_text(&checked));
     cluster.members[1].start(false);
     assert_closed(&cluster).await;
     let raised = "snapshot restore a.snap --bump-revision 1000 --mark-compacted -o json --keyspace";
     refused(&cluster, &format!("{raised} orders"), "another file").await;
     let some = refused(&cluster, "snapshot save --all-keyspaces --into .", "not saved: orders").await;
-    assert!(told(&some).contains(&format!("default: revision {last}")));
+    assert!(output_text(&some).contains(&format!("default: revision {last}")));
 
     let again = words("snapshot restore a.snap --keyspace orders");
-    tokio::join!(done(&cluster, &again), done(&cluster, &again));
+    tokio::join!(run_ok(&cluster, &again), run_ok(&cluster, &again));
     for member in &cluster.members {
         for revision in [0, 4, 9] {
             let original = content(member, "default", revision).await.expect("a read");
             // A node that has not applied the last step refuses the read.
-            assert!(soon(&cluster, async || content(member, "orders", revision).await).await == original);
+            assert!(retry_until_ok(&cluster, async || content(member, "orders", revision).await).await == original);
         }
         content(member, "orders", 3).await.expect_err("it is compacted");
     }
-    assert!(!shown(&cluster, "orders").await.restoring);
-    assert!(told(&synod(&cluster, &again).await).contains("already"));
+    assert!(!keyspace_status(&cluster, "orders").await.restoring);
+    assert!(output_text(&synod(&cluster, &again).await).contains("already"));
     let mut client = KvClient::new(channel(&cluster.members[2], "orders"));
     let written = client.put(put("k0", "new")).await.expect("written").into_inner();
     assert_eq!(written.header.expect("a header").revision, last + 1);
     refused(&cluster, &again.join(" "), "synod keyspace purge orders").await;
-    assert_alike(&cluster).await;
+    assert_digests_equal(&cluster).await;
 
     // Two concurrent commands also succeed if the keyspace does not exist yet.
     let raised = format!("{raised} later --home region-2");
     let raised = words(&raised);
     let (one, other) = tokio::join!(synod(&cluster, &raised), synod(&cluster, &raised));
     assert_eq!(
-        (&facts(&one)["revision"], facts(&one)),
-        (&(last + 1000).into(), facts(&other))
+        (&json_output(&one)["revision"], json_output(&one)),
+        (&(last + 1000).into(), json_output(&other))
     );
     let member = &cluster.members[1];
     let original = content(member, "default", 0).await.expect("a read");
-    assert!(soon(&cluster, async || content(member, "later", last + 1000).await).await == original);
+    assert!(retry_until_ok(&cluster, async || content(member, "later", last + 1000).await).await == original);
     content(member, "later", last).await.expect_err("it is compacted");
 }
 
@@ -262,25 +262,25 @@ pub(super) async fn keys_for_root(channel: Channel) -> Vec<KeyValue> {
         .authenticate(AuthenticateRequest { name, password })
         .await;
     let token = login.expect("the password is right").into_inner().token;
-    let mut request = Request::new(everything(0));
+    let mut request = Request::new(range_all(0));
     request.metadata_mut().insert("token", token.parse().expect("a token"));
     let answer = KvClient::new(channel).range(request).await;
     answer.expect("root may read").into_inner().kvs
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_program_on_the_machine_of_a_node_does_not_read_past_users() {
+async fn a_local_process_cannot_bypass_authentication() {
     let cluster = start(1, "").await;
-    done(&cluster, &words("snapshot save open.snap --keyspace default")).await;
-    switch_on(channel(&cluster.members[0], "default")).await;
+    run_ok(&cluster, &words("snapshot save open.snap --keyspace default")).await;
+    enable_auth(channel(&cluster.members[0], "default")).await;
     refused(&cluster, "snapshot save locked.snap --keyspace default", "has users").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() {
+async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_origin() {
     let cluster = start(1, "[operators]\ntoken_file = \"token\"\n").await;
-    let (member, folder) = (&cluster.members[0], cluster.folder.path());
-    let run = async |line: &str| facts(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
+    let (member, directory) = (&cluster.members[0], cluster.directory.path());
+    let run = async |line: &str| json_output(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
     let restore = async |file: &str, name: &str| {
         run(&format!(
             "snapshot restore {file} --keyspace {name} --accept-risk one-disk"
@@ -288,9 +288,9 @@ async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() 
         .await
     };
 
-    crate::released::unpack("b2ec926", folder);
+    crate::released::unpack("b2ec926", directory);
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../storage/etcd/tests/golden/etcd-3.5.db");
-    std::fs::copy(golden, folder.join("etcd.db")).expect("copied");
+    std::fs::copy(golden, directory.join("etcd.db")).expect("copied");
     refused(
         &cluster,
         "snapshot restore etcd.db --keyspace default",
@@ -303,7 +303,7 @@ async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() 
         restore("etcd.db", "moved").await,
     ];
 
-    done(
+    run_ok(
         &cluster,
         &words("keyspace create locked --home region-1 --accept-risk one-disk --token-file token"),
     )
@@ -319,7 +319,7 @@ async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() 
         KvClient::new(locked.clone()).put(request).await.expect("written");
     }
     let brief = run("snapshot save brief.snap --keyspace locked").await;
-    switch_on(locked).await;
+    enable_auth(locked).await;
 
     let saved = run("snapshot save --all-keyspaces --into . --keep 1").await;
     let names = [0, 1, 2].map(|index| saved[index]["keyspace"].as_str());
@@ -341,7 +341,7 @@ async fn an_operator_saves_all_keyspaces_and_restores_backups_of_every_origin() 
 
     // A restored lease expires, which deletes its key.
     assert_eq!(restore("brief.snap", "brief").await["keys"], brief["keys"]);
-    soon(&cluster, async || match content(member, "brief", 0).await?.len() {
+    retry_until_ok(&cluster, async || match content(member, "brief", 0).await?.len() {
         1 => Ok(()),
         keys => Err(Status::unknown(format!("{keys} keys"))),
     })

@@ -11,20 +11,20 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::restore::{refused, words};
-use super::{put_at, put_soon, soon};
+use super::{put_at, put_with_retry, retry_until_ok};
 use crate::catch_up::{SETTINGS, fill};
 use crate::faulty_disk::FaultyDisk;
-use crate::support::operator::{done, until};
+use crate::support::operator::{run_ok, run_until};
 use crate::support::{Cluster, Member, put};
 
 /// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.
-const RESERVE: u64 = 64 << 20;
+const RESERVE_BYTES: u64 = 64 << 20;
 
 /// Starts `count` nodes, of which the last has its data on `disk`.
 async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
     let data = disk.folder().join("data").display().to_string();
-    let reserve = format!("storage.reserve_bytes={RESERVE}");
+    let reserve = format!("storage.reserve_bytes={RESERVE_BYTES}");
     let last = cluster.members.last_mut().expect("there are members");
     last.arguments = ["--data-dir", &data, "--set", &reserve].map(str::to_owned).into();
     cluster.members.iter_mut().for_each(|member| member.start(true));
@@ -39,7 +39,7 @@ fn leave_free(disk: &mut FaultyDisk, bytes: u64) {
 
 /// Waits until the first node knows that the last has less headroom than this.
 async fn await_headroom_below(cluster: &Cluster, bytes: u64) {
-    soon(cluster, async || {
+    retry_until_ok(cluster, async || {
         let status = cluster.members[0].status().await.unwrap_or_default();
         match status.members.last().and_then(|member| member.headroom_bytes) {
             Some(headroom) if headroom < bytes => Ok(()),
@@ -52,7 +52,7 @@ async fn await_headroom_below(cluster: &Cluster, bytes: u64) {
 async fn save(cluster: &Cluster, mebibytes: u64) {
     fill(cluster, 0, mebibytes).await;
     let port = cluster.members[0].clients;
-    done(
+    run_ok(
         cluster,
         &words(&format!("snapshot save full.snap --endpoints 127.0.0.1:{port}")),
     )
@@ -70,8 +70,8 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
     };
     let cluster = start(2, &disk, "").await;
     save(&cluster, 4).await;
-    cluster.agreement().await;
-    leave_free(&mut disk, RESERVE + (8 << 20));
+    cluster.await_agreement().await;
+    leave_free(&mut disk, RESERVE_BYTES + (8 << 20));
     await_headroom_below(&cluster, 1 << 20).await;
 
     refused(&cluster, "snapshot restore full.snap --keyspace orders", "n2 has").await;
@@ -81,7 +81,7 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
         "n2 has",
     )
     .await;
-    assert!(!done(&cluster, &["keyspace", "list"]).await.contains("orders"));
+    assert!(!run_ok(&cluster, &["keyspace", "list"]).await.contains("orders"));
     // The node checks each page, whichever command sends it.
     let step = CopyStep::Page {
         after: 0,
@@ -100,17 +100,17 @@ async fn a_restore_that_does_not_fit_on_another_members_disk_is_refused_and_so_a
         .await
         .expect_err("no space");
     assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
-    put_soon(&cluster, cluster.members[1].clients, put("k", "v")).await;
+    put_with_retry(&cluster, cluster.members[1].clients, put("k", "v")).await;
 
     leave_free(&mut disk, 1 << 30);
     let restore = words("snapshot restore full.snap --keyspace orders --accept-risk one-region");
-    until(&cluster, &restore, "is restored, and serves").await;
+    run_until(&cluster, &restore, "is restored, and serves").await;
 }
 
 /// Runs `synod` in the cluster's directory with this reserve, and checks that it fails for lack of space without
 /// creating `target`.
-fn lacks_space(cluster: &Cluster, reserve: &str, line: &str, target: &str) {
-    let dir: &Path = cluster.folder.path();
+fn assert_fails_for_space(cluster: &Cluster, reserve: &str, line: &str, target: &str) {
+    let dir: &Path = cluster.directory.path();
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
     command.env("SYNOD_STORAGE_RESERVE_BYTES", reserve).current_dir(dir);
     let output = command.args(words(line)).output().expect("it runs");
@@ -140,7 +140,7 @@ async fn commands_that_write_files_keep_the_reserve_and_restores_keep_the_quota(
             "snapshot convert full.snap result --bump-revision 5",
             &restore,
         ] {
-            lacks_space(&cluster, "1024GiB", line, "result");
+            assert_fails_for_space(&cluster, "1024GiB", line, "result");
         }
     }
 
@@ -164,21 +164,21 @@ async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
         return;
     };
     let mut cluster = start(3, &disk, SETTINGS).await;
-    cluster.agreement().await;
+    cluster.await_agreement().await;
     cluster.members[2].stop();
-    put_soon(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
     fill(&cluster, 0, 24).await;
     // Wait until the third node can no longer catch up from any journal.
     for index in [0, 1] {
-        soon(&cluster, async || match cluster.members[index].status().await {
+        retry_until_ok(&cluster, async || match cluster.members[index].status().await {
             Some(status) if status.trimmed > 10 => Ok(()),
             _ => Err(Status::unavailable("the journal is not trimmed")),
         })
         .await;
     }
-    leave_free(&mut disk, RESERVE + (20 << 20));
+    leave_free(&mut disk, RESERVE_BYTES + (20 << 20));
     cluster.members[2].start(false);
-    let trouble = soon(&cluster, async || {
+    let trouble = retry_until_ok(&cluster, async || {
         let trouble = cluster.members[2]
             .status()
             .await
@@ -199,23 +199,23 @@ async fn a_keyspace_is_deleted_and_purged_on_a_full_disk_that_the_quorum_needs()
     let cluster = start(2, &disk, "").await;
     let (roomy, full) = (&cluster.members[0], &cluster.members[1]);
     save(&cluster, 12).await;
-    done(
+    run_ok(
         &cluster,
         &words("snapshot restore full.snap --keyspace orders --accept-risk one-region"),
     )
     .await;
-    leave_free(&mut disk, RESERVE - (1 << 20));
+    leave_free(&mut disk, RESERVE_BYTES - (1 << 20));
     for port in [roomy.clients, full.clients] {
-        soon(&cluster, async || match put_at(port, put("k", "v")).await {
+        retry_until_ok(&cluster, async || match put_at(port, put("k", "v")).await {
             Err(refusal) if refusal.code() == Code::ResourceExhausted => Ok(()),
             other => Err(Status::unavailable(format!("{other:?}"))),
         })
         .await;
     }
-    until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
-    until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
+    run_until(&cluster, &["keyspace", "delete", "orders"], "is deleted;").await;
+    run_until(&cluster, &["keyspace", "purge", "orders"], "is purged").await;
     for port in [roomy.clients, full.clients] {
-        put_soon(&cluster, port, put("k", "v")).await;
+        put_with_retry(&cluster, port, put("k", "v")).await;
     }
     assert!(has_enough(full).await);
 }

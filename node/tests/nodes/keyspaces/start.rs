@@ -4,46 +4,46 @@ use status::KeyspaceStatus;
 use tokio::net::TcpStream;
 use tonic::Status;
 
-use super::soon;
-use crate::support::operator::{done, synod};
+use super::retry_until_ok;
+use crate::support::operator::{run_ok, synod};
 use crate::support::{Cluster, free_port, put};
 
-const KEYSPACES: usize = 10;
+const KEYSPACE_COUNT: usize = 10;
 /// A limit that is enough for only some of the keyspaces.
-const FILES: usize = 190;
+const OPEN_FILE_LIMIT: usize = 190;
 
 /// Waits until the node is ready, and returns the reason for each keyspace that it does not serve.
 async fn unserved_when_ready(cluster: &Cluster) -> Vec<String> {
     let node = &cluster.members[0];
-    soon(cluster, async || match node.get("/readyz").await {
+    retry_until_ok(cluster, async || match node.get("/readyz").await {
         Some(page) if page == "ok\n" => Ok(()),
         page => Err(Status::unavailable(format!("{page:?}"))),
     })
     .await;
     let page = node.get("/v1/keyspaces").await.expect("it answers");
     let all: Vec<KeyspaceStatus> = serde_json::from_str(&page).expect("a list");
-    assert_eq!(all.len(), KEYSPACES + 1, "{page}");
+    assert_eq!(all.len(), KEYSPACE_COUNT + 1, "{page}");
     all.into_iter().filter_map(|shown| shown.unserved).collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_ends_it() {
+async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_survives_its_file_limit() {
     let mut cluster = Cluster::start(1, "majority").await;
-    for number in 0..KEYSPACES {
+    for number in 0..KEYSPACE_COUNT {
         let name = format!("tenant-{number}");
-        done(&cluster, &["keyspace", "create", &name, "--home", "region-1"]).await;
+        run_ok(&cluster, &["keyspace", "create", &name, "--home", "region-1"]).await;
     }
     let node = &mut cluster.members[0];
     node.stop();
     // Slow syncs make opening the keyspaces take a long time.
     let port = free_port();
-    let own_port = format!("listen.keyspaces=tenant-{}=127.0.0.1:{port}", KEYSPACES - 1);
+    let own_port = format!("listen.keyspaces=tenant-{}=127.0.0.1:{port}", KEYSPACE_COUNT - 1);
     node.arguments = ["--set", "sync_delay=100ms", "--set", &own_port]
         .map(str::to_owned)
         .to_vec();
     node.start(false);
     let first_client = async {
-        let mut client = soon(&cluster, async || super::client(port).await).await;
+        let mut client = retry_until_ok(&cluster, async || super::client(port).await).await;
         client.put(put("k", "v")).await.err()
     };
     let (refused, unserved) = tokio::join!(first_client, unserved_when_ready(&cluster));
@@ -57,11 +57,11 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
 
     let node = &mut cluster.members[0];
     node.stop();
-    (node.ulimit, node.arguments) = (Some(format!("-n {FILES}")), Vec::new());
+    (node.ulimit, node.arguments) = (Some(format!("-n {OPEN_FILE_LIMIT}")), Vec::new());
     node.start(false);
     let refused = unserved_when_ready(&cluster).await;
-    assert!((1..KEYSPACES).contains(&refused.len()), "{refused:?}");
-    let limit = format!("may open {FILES} files");
+    assert!((1..KEYSPACE_COUNT).contains(&refused.len()), "{refused:?}");
+    let limit = format!("may open {OPEN_FILE_LIMIT} files");
     assert!(refused.iter().all(|reason| reason.contains(&limit)), "{refused:?}");
 
     let more = synod(&cluster, &["keyspace", "create", "more", "--home", "region-1"]).await;
@@ -71,9 +71,9 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     // Clients use up their share of file descriptors. Storage and the admin port must still have theirs.
     let node = &cluster.members[0];
     let mut client = node.client().await.expect("it listens");
-    soon(&cluster, async || client.put(put("k", "before")).await).await;
+    retry_until_ok(&cluster, async || client.put(put("k", "before")).await).await;
     let mut crowd = Vec::new();
-    for _ in 0..FILES {
+    for _ in 0..OPEN_FILE_LIMIT {
         crowd.push(
             TcpStream::connect(("127.0.0.1", node.clients))
                 .await
@@ -83,7 +83,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_no_limit_en
     cluster.await_message(0, "no more connections are accepted").await;
     assert!(node.status().await.is_some());
     client.put(put("k", "after")).await.expect("it writes");
-    assert!(!node.logged().contains("Too many open files"), "{}", node.logged());
+    assert!(!node.read_log().contains("Too many open files"), "{}", node.read_log());
     drop(crowd);
     cluster.members[0].stop();
 }

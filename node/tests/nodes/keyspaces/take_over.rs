@@ -25,33 +25,33 @@ use storage::machine::Mirror;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::restore::{channel, everything, keys_for_root, refused, start, words};
-use super::{prepare, soon};
-use crate::backup::{ETCDCTL, told};
-use crate::etcd_semantics::etcd::Etcd;
-use crate::etcd_semantics::switched_on::switch_on;
-use crate::support::operator::{done, synod};
+use super::restore::{channel, range_all, keys_for_root, refused, start, words};
+use super::{prepare, retry_until_ok};
+use crate::backup::{ETCDCTL, output_text};
+use crate::etcd_semantics::etcd::EtcdProcess;
+use crate::etcd_semantics::switched_on::enable_auth;
+use crate::support::operator::{run_ok, synod};
 use crate::support::{Cluster, Member, put};
 
 /// The cluster's request size limit, which is also the size of a migration step.
-const LIMIT: usize = 64 << 10;
+const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// The number of keys with one lease. Deleting them is one revision, but takes several steps.
-const MANY: usize = 3000;
+const KEYS_PER_LEASE: usize = 3000;
 
 /// A child process, such as a running migration, that is killed when dropped.
-struct Following(Child);
+struct BackgroundProcess(Child);
 
-impl Following {
-    fn start(member: &Member, line: &str) -> Following {
+impl BackgroundProcess {
+    fn start(member: &Member, line: &str) -> BackgroundProcess {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
         let command = command
             .args(words(line))
             .arg(format!("--endpoint=127.0.0.1:{}", member.http));
-        Following(command.stdout(Stdio::null()).spawn().expect("the binary runs"))
+        BackgroundProcess(command.stdout(Stdio::null()).spawn().expect("the binary runs"))
     }
 }
 
-impl Drop for Following {
+impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.0.kill();
@@ -60,8 +60,8 @@ impl Drop for Following {
 }
 
 /// Starts the source etcd. Returns `None` if etcd is not installed.
-async fn old_etcd() -> Option<(Etcd, Channel)> {
-    let Some(etcd) = Etcd::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
+async fn old_etcd() -> Option<(EtcdProcess, Channel)> {
+    let Some(etcd) = EtcdProcess::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
         return None;
     };
@@ -75,7 +75,7 @@ async fn write(store: &Channel, request: PutRequest) -> Result<i64, Status> {
 }
 
 async fn content(store: &Channel, revision: i64) -> Result<Vec<KeyValue>, Status> {
-    let answer = KvClient::new(store.clone()).range(everything(revision)).await?;
+    let answer = KvClient::new(store.clone()).range(range_all(revision)).await?;
     Ok(answer.into_inner().kvs)
 }
 
@@ -86,7 +86,7 @@ async fn fill(etcd: &Channel, prefix: &str, lease: i64) {
         .lease_grant(grant)
         .await
         .expect("granted");
-    for first in (0..MANY).step_by(100) {
+    for first in (0..KEYS_PER_LEASE).step_by(100) {
         let puts = (first..first + 100).map(|number| PutRequest {
             lease,
             ..put(&format!("{prefix}\0{number}\0"), "value")
@@ -124,8 +124,8 @@ async fn alarm(etcd: &Channel, action: AlarmAction, member_id: u64) {
 }
 
 /// Waits until the mirror has reached this revision, and a comparison has found all keys equal.
-async fn level(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
-    soon(cluster, async || {
+async fn await_mirror(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
+    retry_until_ok(cluster, async || {
         let page = cluster.members[0].get(&format!("/keyspaces/{name}/v1/copy")).await;
         let page = page.unwrap_or_default();
         let copied = serde_json::from_str::<ImportInfo>(&page).ok().and_then(|terms| terms.copied);
@@ -140,10 +140,10 @@ async fn level(cluster: &Cluster, name: &str, revision: i64) -> Mirror {
 }
 
 /// Checks that administrators see `orders` mirroring etcd, and that etcdctl works unaffected when given both addresses.
-async fn assert_following(cluster: &Cluster, etcd: &Etcd, port: u16) {
+async fn assert_following(cluster: &Cluster, etcd: &EtcdProcess, port: u16) {
     let (member, source) = (&cluster.members[0], &etcd.endpoint);
     for command in ["keyspace list", "status"] {
-        let text = done(cluster, &words(command)).await;
+        let text = run_ok(cluster, &words(command)).await;
         assert!(text.contains(&format!("follows {source}")), "{text}");
     }
     let metrics = member.get("/metrics").await.expect("a page");
@@ -151,7 +151,7 @@ async fn assert_following(cluster: &Cluster, etcd: &Etcd, port: u16) {
     assert!(metrics.contains(&series), "{metrics}");
     refused(cluster, "snapshot save o.snap --keyspace orders", "save the old etcd").await;
     assert!(
-        !done(cluster, &words("snapshot save --all-keyspaces --into ."))
+        !run_ok(cluster, &words("snapshot save --all-keyspaces --into ."))
             .await
             .contains("orders")
     );
@@ -161,16 +161,16 @@ async fn assert_following(cluster: &Cluster, etcd: &Etcd, port: u16) {
     for _ in 0..6 {
         let line = format!("--endpoints 127.0.0.1:{port},{source} put both 1");
         let output = Command::new(ETCDCTL).args(words(&line)).output().expect("it runs");
-        assert!(output.status.success(), "{}", told(&output));
+        assert!(output.status.success(), "{}", output_text(&output));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
+async fn a_migration_under_load_survives_killed_commands() {
     let Some((etcd, old)) = old_etcd().await else { return };
     let (mut cluster, ports) = prepare();
     for member in &mut cluster.members {
-        member.arguments.push(format!("--set=limits.max_request_bytes={LIMIT}"));
+        member.arguments.push(format!("--set=limits.max_request_bytes={MAX_REQUEST_BYTES}"));
         member.start(true);
     }
     fill(&old, "a", 7).await;
@@ -181,8 +181,8 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
     refused(&cluster, &switch, "no client has called").await;
 
     // Compact etcd while no migration runs, and leave the fence of a crashed switch behind.
-    let first = Following::start(&cluster.members[1], &line);
-    let turn = level(&cluster, "orders", 0).await.turn;
+    let first = BackgroundProcess::start(&cluster.members[1], &line);
+    let turn = await_mirror(&cluster, "orders", 0).await.turn;
     drop(first);
     delete(&old, "a\u{0}1", "a\u{0}2").await;
     let revision = write(&old, put("missed", "1")).await.expect("written");
@@ -192,12 +192,12 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
     };
     KvClient::new(old.clone()).compact(compaction).await.expect("compacted");
     alarm(&old, AlarmAction::Activate, turn).await;
-    let mut second = Following::start(&cluster.members[2], &line);
-    let repaired = soon(&cluster, async || write(&old, put("unfenced", "1")).await).await;
-    level(&cluster, "orders", repaired).await;
+    let mut second = BackgroundProcess::start(&cluster.members[2], &line);
+    let repaired = retry_until_ok(&cluster, async || write(&old, put("unfenced", "1")).await).await;
+    await_mirror(&cluster, "orders", repaired).await;
     assert_following(&cluster, &etcd, ports[0]).await;
     let emptied = delete(&old, "b", "c").await;
-    level(&cluster, "orders", emptied).await;
+    await_mirror(&cluster, "orders", emptied).await;
 
     let switched = AtomicBool::new(false);
     let writer = async {
@@ -209,7 +209,7 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
         last
     };
     let (last, text) = tokio::join!(writer, async {
-        let text = done(&cluster, &words(&switch)).await;
+        let text = run_ok(&cluster, &words(&switch)).await;
         switched.store(true, Ordering::Relaxed);
         text
     });
@@ -225,13 +225,13 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
     for member in &cluster.members {
         let new = channel(member, "orders");
         for revision in [emptied - 1, emptied, last] {
-            let copied = soon(&cluster, async || content(&new, revision).await).await;
+            let copied = retry_until_ok(&cluster, async || content(&new, revision).await).await;
             assert!(copied == content(&old, revision).await.expect("a read"), "{revision}");
         }
     }
     let new = channel(&cluster.members[0], "orders");
     assert_eq!(write(&new, put("new", "1")).await.expect("it is open"), last + 1);
-    for (id, keys) in [(7, MANY - 1111), (-8, 0)] {
+    for (id, keys) in [(7, KEYS_PER_LEASE - 1111), (-8, 0)] {
         let asked = LeaseTimeToLiveRequest { id, keys: true };
         let lease = LeaseClient::new(new.clone()).lease_time_to_live(asked).await;
         let lease = lease.expect("a lease").into_inner();
@@ -241,27 +241,27 @@ async fn an_etcd_moves_in_under_a_writer_although_its_commands_die() {
     refused(&cluster, &line.replace("orders", "twin"), "moved into another keyspace").await;
     drop(etcd);
     assert!(
-        done(&cluster, &words(&switch))
+        run_ok(&cluster, &words(&switch))
             .await
             .contains("no member of the old etcd answers")
     );
-    assert_handed_back(&cluster, &new, &line).await;
+    assert_rolled_back(&cluster, &new, &line).await;
 }
 
 /// Checks that after `--back` the keyspace closes its streams, rejects clients, and can be saved.
-async fn assert_handed_back(cluster: &Cluster, new: &Channel, line: &str) {
+async fn assert_rolled_back(cluster: &Cluster, new: &Channel, line: &str) {
     let requests = tokio_stream::pending::<LeaseKeepAliveRequest>();
     let stream = LeaseClient::new(new.clone()).lease_keep_alive(requests).await;
     let mut stream = stream.expect("it is open").into_inner();
     for _ in 0..2 {
-        done(cluster, &words(&format!("{line} --back"))).await;
+        run_ok(cluster, &words(&format!("{line} --back"))).await;
     }
     let ends = [stream.message().await.err(), content(new, 0).await.err()];
     assert_eq!(
         ends.map(|end| end.map(|status| status.code())),
         [Some(Code::Unavailable); 2]
     );
-    done(cluster, &words("snapshot save back.snap --keyspace orders")).await;
+    run_ok(cluster, &words("snapshot save back.snap --keyspace orders")).await;
     refused(cluster, line, "sent its clients back").await;
 }
 
@@ -269,14 +269,14 @@ async fn assert_handed_back(cluster: &Cluster, new: &Channel, line: &str) {
 async fn assert_refusals(cluster: &Cluster, old: &Channel, url: &str, other: &str) {
     let own = cluster.members[0].endpoint();
     let closed = format!("127.0.0.1:{}", crate::support::free_port());
-    done(
+    run_ok(
         cluster,
         &words("keyspace create used --home region-1 --accept-risk one-disk"),
     )
     .await;
     let used = channel(&cluster.members[0], "used");
-    soon(cluster, async || write(&used, put("k", "v")).await).await;
-    write(old, put("large", &"x".repeat(LIMIT))).await.expect("written");
+    retry_until_ok(cluster, async || write(&used, put("k", "v")).await).await;
+    write(old, put("large", &"x".repeat(MAX_REQUEST_BYTES))).await.expect("written");
     for (rest, reason) in [
         (format!("{closed} --keyspace new"), "nothing listens there"),
         (format!("{own} --keyspace new"), "keyspace default of this Synod"),
@@ -299,23 +299,23 @@ async fn assert_refusals(cluster: &Cluster, old: &Channel, url: &str, other: &st
         let output = synod(cluster, &words(&format!("take-over {url} {rest}"))).await;
         assert_eq!(output.status.code(), Some(2), "{rest}");
     }
-    assert!(!done(cluster, &words("keyspace list")).await.contains("new"));
+    assert!(!run_ok(cluster, &words("keyspace list")).await.contains("new"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_take_over_is_tried_given_up_and_refused_with_its_reason() {
+async fn a_migration_can_be_tried_aborted_and_rejected_with_a_reason() {
     let (Some((etcd, old)), Some((other, _))) = tokio::join!(old_etcd(), old_etcd()) else {
         return;
     };
-    let cluster = start(1, &format!("[limits]\nmax_request_bytes = {LIMIT}\n")).await;
+    let cluster = start(1, &format!("[limits]\nmax_request_bytes = {MAX_REQUEST_BYTES}\n")).await;
     let (member, url) = (&cluster.members[0], &etcd.endpoint);
     assert_refusals(&cluster, &old, url, &other.endpoint).await;
     let line = |name: &str, more: &str| format!("take-over {url} --keyspace {name} --accept-risk one-disk{more}");
     refused(&cluster, &line("orders", ""), "\"large\" is too large").await;
     let revision = delete(&old, "large", "").await;
 
-    let following = Following::start(member, &line("orders", ""));
-    let turn = level(&cluster, "orders", revision).await.turn;
+    let following = BackgroundProcess::start(member, &line("orders", ""));
+    let turn = await_mirror(&cluster, "orders", revision).await.turn;
     drop(following);
     let stranger = format!("take-over {} --keyspace orders", other.endpoint);
     refused(&cluster, &stranger, "copy of another etcd").await;
@@ -330,27 +330,27 @@ async fn a_take_over_is_tried_given_up_and_refused_with_its_reason() {
     alarm(&old, AlarmAction::Activate, turn).await;
     content(&channel(member, "orders"), 0).await.expect_err("it is closed");
     assert!(
-        done(&cluster, &words(&line("orders", " --give-up")))
+        run_ok(&cluster, &words(&line("orders", " --give-up")))
             .await
             .contains("127.0.0.1")
     );
     refused(&cluster, &line("orders", " --switch --yes"), "was given up").await;
-    done(&cluster, &words(&line("orders", " --give-up --yes"))).await;
-    assert!(!done(&cluster, &words("keyspace list")).await.contains("orders"));
+    run_ok(&cluster, &words(&line("orders", " --give-up --yes"))).await;
+    assert!(!run_ok(&cluster, &words("keyspace list")).await.contains("orders"));
     write(&old, put("k", "v")).await.expect_err("the foreign alarm stays");
     alarm(&old, AlarmAction::Deactivate, 5).await;
     let revision = write(&old, put("k", "v")).await.expect("the fence is gone");
 
-    let mut following = Following::start(member, &line("gone", ""));
-    level(&cluster, "gone", revision).await;
-    done(&cluster, &words("keyspace delete gone")).await;
+    let mut following = BackgroundProcess::start(member, &line("gone", ""));
+    await_mirror(&cluster, "gone", revision).await;
+    run_ok(&cluster, &words("keyspace delete gone")).await;
     assert_eq!(following.0.wait().expect("it ends").code(), Some(1));
     refused(&cluster, &line("gone", ""), "undelete gone").await;
 
-    switch_on(old.clone()).await;
+    enable_auth(old.clone()).await;
     refused(&cluster, &line("trial", " --trial"), "the role root").await;
     refused(&cluster, &line("trial", " --trial --user root:wrong"), "its password").await;
-    done(&cluster, &words(&line("trial", " --trial --user root:secret"))).await;
+    run_ok(&cluster, &words(&line("trial", " --trial --user root:secret"))).await;
     let new = channel(member, "trial");
     content(&new, 0).await.expect_err("users are switched on");
     assert!(keys_for_root(new).await == keys_for_root(old).await);

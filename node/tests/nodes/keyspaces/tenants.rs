@@ -7,13 +7,13 @@ use cli::certs::{CertificateAuthority, CertificateFiles};
 use rustls::ClientConfig;
 use tonic::Status;
 
-use super::caller::{Caller, Outcome, Protocol, trusting, with_tls};
-use super::soon;
-use crate::support::operator::done;
+use super::caller::{RawClient, CallOutcome, Protocol, tls_client_config, with_tls};
+use super::retry_until_ok;
+use crate::support::operator::run_ok;
 use crate::support::{Cluster, free_port};
 
 /// A node, a client certified by the cluster's CA, and a client certified by the tenant's CA.
-struct Scene {
+struct TenantFixture {
     cluster: Cluster,
     /// The port of `orders`.
     port: u16,
@@ -21,16 +21,16 @@ struct Scene {
 }
 
 /// Whether each of the two clients is served.
-const OURS: [bool; 2] = [true, false];
-const THEIRS: [bool; 2] = [false, true];
-const NOBODY: [bool; 2] = [false, false];
+const CLUSTER_CLIENT_ONLY: [bool; 2] = [true, false];
+const TENANT_CLIENT_ONLY: [bool; 2] = [false, true];
+const NO_CLIENT: [bool; 2] = [false, false];
 
-impl Scene {
+impl TenantFixture {
     async fn served(&self, port: u16, called: &str, host: &str) -> [bool; 2] {
-        let mut served = NOBODY;
+        let mut served = NO_CLIENT;
         for (client, served) in self.clients.iter().zip(&mut served) {
-            let outcome = Caller::new(port, host).over(client, called).ask(Protocol::Range).await;
-            *served = matches!(outcome, Ok(Outcome::Served(_)));
+            let outcome = RawClient::new(port, host).with_server_name(client, called).probe(Protocol::Range).await;
+            *served = matches!(outcome, Ok(CallOutcome::Served(_)));
         }
         served
     }
@@ -41,8 +41,8 @@ impl Scene {
     }
 
     /// Waits until these clients are served in a keyspace.
-    async fn until(&self, name: &str, right: [bool; 2]) {
-        soon(&self.cluster, async || {
+    async fn await_served(&self, name: &str, right: [bool; 2]) {
+        retry_until_ok(&self.cluster, async || {
             let served = self.by_name(name).await;
             (served == right)
                 .then_some(())
@@ -52,8 +52,8 @@ impl Scene {
     }
 
     /// Waits until a page of the node has this line.
-    async fn shows(&self, page: &str, line: &str) {
-        soon(&self.cluster, async || {
+    async fn await_line(&self, page: &str, line: &str) {
+        retry_until_ok(&self.cluster, async || {
             let text = self.cluster.members[0].get(page).await.unwrap_or_default();
             text.lines()
                 .any(|own| own == line)
@@ -66,17 +66,17 @@ impl Scene {
     async fn restart(&mut self) {
         self.cluster.members[0].stop();
         self.cluster.members[0].start(false);
-        self.shows("/readyz", "ok").await;
+        self.await_line("/readyz", "ok").await;
     }
 }
 
-async fn start() -> Scene {
+async fn start() -> TenantFixture {
     let settings = "[client_tls]\ntrusted_ca_file = \"certs/ca.pem\"\n";
     let (mut cluster, port) = (Cluster::prepare_with(1, "majority", &[], settings), free_port());
-    let folder = cluster.folder.path().to_owned();
-    let (certs, tenants) = (folder.join("certs"), folder.join("tenants"));
+    let directory = cluster.directory.path().to_owned();
+    let (certs, tenants) = (directory.join("certs"), directory.join("tenants"));
     let tenant = CertificateAuthority::create("tenant", 30).expect("a CA");
-    let files = tenant.write(&folder.join("tenant"), false).expect("written");
+    let files = tenant.write(&directory.join("tenant"), false).expect("written");
     fs::create_dir(&tenants).expect("a folder");
     for name in ["orders.pem", "linked.pem", "lifted.pem"] {
         fs::copy(&files.certificate, tenants.join(name)).expect("copied");
@@ -92,7 +92,7 @@ async fn start() -> Scene {
             .expect("issued")
             .write_to(&files, false)
             .expect("written");
-        trusting(&folder, Some(&files))
+        tls_client_config(&directory, Some(&files))
     });
     let mut arguments = with_tls(&cluster);
     for setting in [
@@ -106,28 +106,28 @@ async fn start() -> Scene {
     cluster.members[0].start(true);
     cluster.leader().await;
     for name in ["orders", "linked", "lifted", "misspelt"] {
-        done(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
+        run_ok(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
     }
-    Scene { cluster, port, clients }
+    TenantFixture { cluster, port, clients }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
+async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     let mut scene = start().await;
-    let (common, folder) = (scene.cluster.members[0].clients, scene.cluster.folder.path().to_owned());
-    let (authority, file) = (folder.join("tenant/ca.pem"), |name: &str| {
-        folder.join("tenants").join(name)
+    let (common, directory) = (scene.cluster.members[0].clients, scene.cluster.directory.path().to_owned());
+    let (authority, file) = (directory.join("tenant/ca.pem"), |name: &str| {
+        directory.join("tenants").join(name)
     });
-    for (name, right) in [("orders", THEIRS), ("misspelt", OURS), ("default", OURS), ("n1", OURS)] {
-        scene.until(name, right).await;
+    for (name, right) in [("orders", TENANT_CLIENT_ONLY), ("misspelt", CLUSTER_CLIENT_ONLY), ("default", CLUSTER_CLIENT_ONLY), ("n1", CLUSTER_CLIENT_ONLY)] {
+        scene.await_served(name, right).await;
     }
-    assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, THEIRS);
+    assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, TENANT_CLIENT_ONLY);
     let (orders, n1) = ("orders.synod.example", "n1.synod.example");
     for (called, host) in [(orders, n1), (n1, orders), ("127.0.0.1", orders)] {
-        assert_eq!(scene.served(common, called, host).await, NOBODY, "{called} {host}");
+        assert_eq!(scene.served(common, called, host).await, NO_CLIENT, "{called} {host}");
     }
     // Wait until the node has read the CA directory with all keyspaces in its catalogue.
-    scene.shows("/metrics", "synod_tls_certificate_stale 0").await;
+    scene.await_line("/metrics", "synod_tls_certificate_stale 0").await;
 
     fs::rename(file("orders.pem"), file("odrers.pem")).expect("renamed");
     fs::remove_file(file("linked.pem")).expect("removed");
@@ -135,14 +135,14 @@ async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
     fs::write(file("lifted.none"), "").expect("written");
     fs::remove_file(file("lifted.pem")).expect("removed");
     fs::copy(&authority, file("Misspelt.crt")).expect("copied");
-    scene.until("misspelt", NOBODY).await;
+    scene.await_served("misspelt", NO_CLIENT).await;
     for _ in 0..2 {
-        scene.until("lifted", OURS).await;
+        scene.await_served("lifted", CLUSTER_CLIENT_ONLY).await;
         for name in ["orders", "linked", "misspelt"] {
-            assert_eq!(scene.by_name(name).await, NOBODY, "{name}");
+            assert_eq!(scene.by_name(name).await, NO_CLIENT, "{name}");
         }
-        assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, NOBODY);
-        scene.shows("/metrics", "synod_tls_certificate_stale 1").await;
+        assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, NO_CLIENT);
+        scene.await_line("/metrics", "synod_tls_certificate_stale 1").await;
         scene.restart().await;
     }
     for part in [
@@ -155,13 +155,13 @@ async fn a_tenants_authority_opens_no_other_keyspace_and_its_loss_opens_none() {
     }
 
     fs::rename(file("odrers.pem"), file("orders.pem")).expect("renamed");
-    scene.until("orders", THEIRS).await;
+    scene.await_served("orders", TENANT_CLIENT_ONLY).await;
 
     // Without the setting, the keyspace accepts the cluster's CA again, and the node logs a warning.
     let arguments = &mut scene.cluster.members[0].arguments;
     arguments.truncate(arguments.len() - 2);
     scene.restart().await;
-    scene.until("orders", OURS).await;
+    scene.await_served("orders", CLUSTER_CLIENT_ONLY).await;
     scene
         .cluster
         .await_message(0, "keyspace_ca_dir is not set any more")

@@ -8,21 +8,21 @@ use proto::etcdserverpb::CompactionRequest;
 use proto::mvccpb::Event;
 use tonic::Status;
 
-use super::{client, prepare, put_soon, soon, start_mixed, upgrade_third, value_soon};
-use crate::catch_up::alike;
-use crate::support::operator::done;
+use super::{client, prepare, put_with_retry, retry_until_ok, start_mixed, upgrade_third, get_with_retry};
+use crate::catch_up::await_convergence;
+use crate::support::operator::run_ok;
 use crate::support::{Cluster, put};
 use crate::watches::script::Watcher;
 
 /// A keyspace's port at each node, and its directory within a data directory.
-struct Log {
+struct KeyspaceLog {
     ports: Vec<u16>,
-    folder: &'static str,
+    directory: &'static str,
 }
 
-impl Log {
+impl KeyspaceLog {
     fn part(&self, cluster: &Cluster, index: usize, part: &str) -> PathBuf {
-        cluster.members[index].data().join(self.folder).join(part)
+        cluster.members[index].data().join(self.directory).join(part)
     }
 
     /// Returns the value log files in a node's `journal` or `state`.
@@ -35,7 +35,7 @@ impl Log {
     }
 
     async fn put(&self, cluster: &Cluster, key: &str) -> i64 {
-        put_soon(cluster, self.ports[0], put(key, &large(key))).await
+        put_with_retry(cluster, self.ports[0], put(key, &large(key))).await
     }
 
     async fn assert_everywhere(&self, cluster: &Cluster, keys: &[&str]) {
@@ -44,7 +44,7 @@ impl Log {
             .iter()
             .flat_map(|port| keys.iter().map(move |key| (*port, key)))
         {
-            assert!(value_soon(cluster, port, key).await == large(key), "{key} at {port}");
+            assert!(get_with_retry(cluster, port, key).await == large(key), "{key} at {port}");
         }
     }
 }
@@ -54,10 +54,10 @@ fn large(key: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
+async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
     let (mut cluster, ports) = prepare();
     let clients = cluster.members.iter().map(|member| member.clients).collect();
-    let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, folder)| Log { ports, folder });
+    let logs = [(clients, ""), (ports, "keyspaces/1")].map(|(ports, directory)| KeyspaceLog { ports, directory });
     start_mixed(&mut cluster).await;
 
     // While one node runs the old version, no node writes value log files, so that every node can still be downgraded.
@@ -69,7 +69,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     upgrade_third(&mut cluster);
     let mut first = Vec::new();
     for log in &logs {
-        first.push(written_once(&cluster, log).await);
+        first.push(put_until_linked(&cluster, log).await);
     }
 
     // A member that was down fetches the values from its peers' files, and killing all nodes loses none.
@@ -82,7 +82,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     for (log, revision) in logs.iter().zip(first) {
         log.assert_everywhere(&cluster, &["mixed", "once", "missed"]).await;
         let mut watcher = Watcher::open(&format!("http://127.0.0.1:{}", log.ports[1]), false).await;
-        watcher.begin("once", "", revision).await;
+        watcher.watch_from("once", "", revision).await;
         assert!(watcher.next().await.expect("it is created").created);
         let events = watcher.next().await.expect("the past").events;
         let event = Event::decode(events[0].clone()).expect("an event");
@@ -90,7 +90,7 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     }
 
     for log in &logs {
-        space_comes_back(&cluster, log).await;
+        assert_space_reclaimed(&cluster, log).await;
     }
     // The journals are trimmed now, so a lost state is restored from a snapshot.
     cluster.members[1].kill();
@@ -102,14 +102,14 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     for log in &logs {
         log.assert_everywhere(&cluster, &all).await;
     }
-    alike(&cluster).await;
+    await_convergence(&cluster).await;
 
     let source = cluster.members[0].endpoint();
-    done(&cluster, &["snapshot", "save", "default.snap", "--endpoints", &source]).await;
+    run_ok(&cluster, &["snapshot", "save", "default.snap", "--endpoints", &source]).await;
     logs[1].put(&cluster, "later").await;
-    done(&cluster, &["keyspace", "delete", "orders"]).await;
-    done(&cluster, &["keyspace", "purge", "orders"]).await;
-    done(
+    run_ok(&cluster, &["keyspace", "delete", "orders"]).await;
+    run_ok(&cluster, &["keyspace", "purge", "orders"]).await;
+    run_ok(
         &cluster,
         &["snapshot", "restore", "default.snap", "--keyspace", "orders"],
     )
@@ -117,12 +117,12 @@ async fn large_values_pass_through_an_upgrade_kills_copies_and_compactions() {
     logs[1].assert_everywhere(&cluster, &all).await;
     cluster.members[0].stop();
     let data = cluster.members[0].data().display().to_string();
-    done(&cluster, &["disk", "check", &data]).await;
+    run_ok(&cluster, &["disk", "check", &data]).await;
 }
 
 /// Puts a value until every state refers to a file of its journal; returns its revision.
-async fn written_once(cluster: &Cluster, log: &Log) -> i64 {
-    soon(cluster, async || {
+async fn put_until_linked(cluster: &Cluster, log: &KeyspaceLog) -> i64 {
+    retry_until_ok(cluster, async || {
         let revision = log.put(cluster, "once").await;
         log.assert_everywhere(cluster, &["once"]).await;
         let are_linked = (0..3).all(|index| !log.files(cluster, index, "state").is_empty());
@@ -133,7 +133,7 @@ async fn written_once(cluster: &Cluster, log: &Log) -> i64 {
 
 /// Overwrites a value until the journals are trimmed, compacts, and checks that every state has deleted its oldest
 /// file.
-async fn space_comes_back(cluster: &Cluster, log: &Log) {
+async fn assert_space_reclaimed(cluster: &Cluster, log: &KeyspaceLog) {
     for _ in 0..40 {
         log.put(cluster, "replaced").await;
     }
@@ -141,7 +141,7 @@ async fn space_comes_back(cluster: &Cluster, log: &Log) {
         .filter_map(|index| log.files(cluster, index, "state").into_iter().min())
         .collect();
     assert_eq!(files.len(), 3);
-    soon(cluster, async || {
+    retry_until_ok(cluster, async || {
         let revision = log.put(cluster, "replaced").await;
         let physical = true;
         client(log.ports[0])

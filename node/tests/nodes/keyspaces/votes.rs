@@ -5,13 +5,13 @@ use serde_json::Value;
 use status::Abstention;
 use tonic::Status;
 
-use super::{prepare, put_soon, soon, value_soon};
-use crate::support::operator::{done, move_leader, synod};
+use super::{prepare, put_with_retry, retry_until_ok, get_with_retry};
+use crate::support::operator::{run_ok, move_leader, synod};
 use crate::support::{Cluster, put};
 
 /// Waits until a line of `synod status` that contains `which` has all these parts.
-async fn status_says(cluster: &Cluster, which: &str, parts: &[&str]) {
-    soon(cluster, async || {
+async fn await_status_line(cluster: &Cluster, which: &str, parts: &[&str]) {
+    retry_until_ok(cluster, async || {
         let text = String::from_utf8_lossy(&synod(cluster, &["status"]).await.stdout).into_owned();
         let mut lines = text.lines().filter(|line| line.contains(which));
         let is_said = lines.any(|line| parts.iter().all(|part| line.contains(part)));
@@ -22,9 +22,9 @@ async fn status_says(cluster: &Cluster, which: &str, parts: &[&str]) {
 
 /// Waits until the page of each of these nodes has all these parts. Every node is checked, because alerts use the most
 /// optimistic one.
-async fn pages_say(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&str]) {
+async fn await_pages(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&str]) {
     for index in nodes {
-        soon(cluster, async || {
+        retry_until_ok(cluster, async || {
             let page = cluster.members[*index].get(path).await.unwrap_or_default();
             match parts.iter().find(|part| !page.contains(*part)) {
                 Some(part) => Err(Status::unavailable(format!(
@@ -38,7 +38,7 @@ async fn pages_say(cluster: &Cluster, nodes: &[usize], path: &str, parts: &[&str
 }
 
 /// Restarts a node with the largest reserve, so that its disk counts as full.
-fn fill(cluster: &mut Cluster, index: usize) {
+fn simulate_full_disk(cluster: &mut Cluster, index: usize) {
     let member = &mut cluster.members[index];
     member.stop();
     member
@@ -51,37 +51,37 @@ async fn with_orders() -> (Cluster, Vec<u16>) {
     let (mut cluster, ports) = prepare();
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    done(&cluster, &["keyspace", "create", "orders", "--home", "region-3"]).await;
-    put_soon(&cluster, ports[0], put("k", "v")).await;
+    run_ok(&cluster, &["keyspace", "create", "orders", "--home", "region-3"]).await;
+    put_with_retry(&cluster, ports[0], put("k", "v")).await;
     for port in &ports {
-        assert_eq!(value_soon(&cluster, *port, "k").await, "v");
+        assert_eq!(get_with_retry(&cluster, *port, "k").await, "v");
     }
     (cluster, ports)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_a_full_disk_counts_as_away() {
+async fn a_node_with_a_full_disk_counts_as_unavailable() {
     let (mut cluster, _) = with_orders().await;
     if cluster.members[0].status().await.expect("it runs").disk.free_bytes >= 1024 << 30 {
         return println!("skipped: no reserve fills a disk with so much room");
     }
     move_leader(&cluster, 3).await;
-    status_says(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
+    await_status_line(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
 
-    fill(&mut cluster, 0);
-    status_says(
+    simulate_full_disk(&mut cluster, 0);
+    await_status_line(
         &cluster,
         "writes work;",
         &["no further node may be lost; DISK FULL on n1"],
     )
     .await;
-    status_says(&cluster, "n1 (1)", &["does not vote: its disk is full"]).await;
+    await_status_line(&cluster, "n1 (1)", &["does not vote: its disk is full"]).await;
     let no_slack = [
         r#"synod_quorum_slack{phase="2",scope="node"} 0"#,
         r#"synod_quorum_slack{keyspace="orders",phase="2",scope="node"} 0"#,
         r#"synod_quorum_available{phase="2"} 1"#,
     ];
-    pages_say(&cluster, &[0, 1, 2], "/metrics", &no_slack).await;
+    await_pages(&cluster, &[0, 1, 2], "/metrics", &no_slack).await;
     // Without n2 every write would need n1.
     let removal = [
         "member",
@@ -97,41 +97,41 @@ async fn a_node_with_a_full_disk_counts_as_away() {
     assert!(reason.contains("n1 does not vote: its disk is full"), "{reason}");
     assert_eq!(cluster.members[2].status().await.expect("it runs").epoch, 1);
 
-    fill(&mut cluster, 1);
+    simulate_full_disk(&mut cluster, 1);
     let stopped = ["WRITES DO NOT WORK (the disks are full)", "DISK FULL on n1, n2"];
-    status_says(&cluster, "no further node", &stopped).await;
-    status_says(&cluster, "orders", &stopped).await;
+    await_status_line(&cluster, "no further node", &stopped).await;
+    await_status_line(&cluster, "orders", &stopped).await;
     let no_quorum = [
         r#"synod_quorum_available{phase="2"} 0"#,
         r#"synod_quorum_available{keyspace="orders",phase="2"} 0"#,
         r#"synod_quorum_reachable{phase="1"} 0"#,
         r#"synod_quorum_slack{phase="2",scope="node"} -1"#,
     ];
-    pages_say(&cluster, &[0, 1, 2], "/metrics", &no_quorum).await;
-    pages_say(&cluster, &[2], "/health", &[r#""health":"false""#]).await;
-    let list = done(&cluster, &["keyspace", "list"]).await;
+    await_pages(&cluster, &[0, 1, 2], "/metrics", &no_quorum).await;
+    await_pages(&cluster, &[2], "/health", &[r#""health":"false""#]).await;
+    let list = run_ok(&cluster, &["keyspace", "list"]).await;
     assert!(list.contains("no quorum: see synod status --keyspace orders"), "{list}");
     let console = [r#""writes":false"#, r#""abstains":"its disk is full""#];
-    pages_say(&cluster, &[2], "/v1/cluster", &console).await;
+    await_pages(&cluster, &[2], "/v1/cluster", &console).await;
 
     for member in &mut cluster.members[..2] {
         member.stop();
         member.arguments.truncate(member.arguments.len() - 2);
         member.start(false);
     }
-    status_says(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
+    await_status_line(&cluster, "writes work;", &["any 1 node", "no node is down"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_disk_hangs_counts_as_away() {
+async fn a_node_whose_disk_hangs_counts_as_unavailable() {
     let mut cluster = Cluster::start(3, "majority").await;
     move_leader(&cluster, 3).await;
     cluster.members[0].stop();
     cluster.members[0].arguments = ["--set", "sync_delay=6s"].map(str::to_owned).to_vec();
     cluster.members[0].start(false);
     // Only a disk with something to write can hang.
-    soon(&cluster, async || {
-        put_soon(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    retry_until_ok(&cluster, async || {
+        put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
         let status = cluster.members[2].status().await.expect("it runs");
         let hangs = status.abstention(1) == Some(Abstention::DiskHangs);
         hangs
@@ -156,10 +156,10 @@ async fn check(cluster: &Cluster) -> (String, String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replaced() {
+async fn a_node_that_has_lost_a_keyspace_is_unavailable_there_until_it_is_replaced() {
     let (mut cluster, ports) = with_orders().await;
     cluster.members[0].stop();
-    let folder = cluster.members[0].data().join("keyspaces/1");
+    let directory = cluster.members[0].data().join("keyspaces/1");
     let (whole, orders, _) = check(&cluster).await;
     assert_eq!([whole, orders], ["healthy"; 2]);
     let replace = "synod member replace 1 --keyspace orders";
@@ -169,8 +169,8 @@ async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replac
         ("", "must_not_vote", replace),
     ] {
         match file {
-            "" => std::fs::remove_dir_all(&folder).expect("it was there"),
-            file => std::fs::write(folder.join(file), "rot").expect("it is writable"),
+            "" => std::fs::remove_dir_all(&directory).expect("it was there"),
+            file => std::fs::write(directory.join(file), "rot").expect("it is writable"),
         }
         let (whole, orders, next) = check(&cluster).await;
         assert_eq!([whole, orders], ["keyspace_damaged", verdict], "{file}");
@@ -178,8 +178,8 @@ async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replac
     }
 
     cluster.members[0].start(false);
-    status_says(&cluster, "orders", &["writes work; NOT SERVED by n1", "nothing"]).await;
-    status_says(
+    await_status_line(&cluster, "orders", &["writes work; NOT SERVED by n1", "nothing"]).await;
+    await_status_line(
         &cluster,
         "a new leader can be elected",
         &[
@@ -192,18 +192,18 @@ async fn a_node_that_has_lost_a_keyspace_counts_as_away_there_until_it_is_replac
         r#"synod_quorum_slack{keyspace="orders",phase="2",scope="node"} 0"#,
         r#"synod_quorum_slack{phase="2",scope="node"} 1"#,
     ];
-    pages_say(&cluster, &[1, 2], "/metrics", &slack).await;
+    await_pages(&cluster, &[1, 2], "/metrics", &slack).await;
 
     // The node rejoins by itself, so the second command finds it already running.
     let replace: Vec<&str> = replace.split(' ').skip(1).collect();
-    done(&cluster, &replace).await;
-    assert_eq!(value_soon(&cluster, ports[0], "k").await, "v");
-    let again = done(&cluster, &replace).await;
+    run_ok(&cluster, &replace).await;
+    assert_eq!(get_with_retry(&cluster, ports[0], "k").await, "v");
+    let again = run_ok(&cluster, &replace).await;
     assert!(
         again.contains("n1 runs, as incarnation 2, and is not replaced"),
         "{again}"
     );
-    pages_say(
+    await_pages(
         &cluster,
         &[0, 1, 2],
         "/keyspaces/orders/v1/status",

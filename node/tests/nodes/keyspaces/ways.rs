@@ -12,18 +12,18 @@ use rustls::ClientConfig;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::{Code, Status};
 
-use super::caller::{Caller, Http, Outcome, PROTOCOLS, Protocol, RANGE, revision, trusting, with_tls};
-use super::soon;
-use crate::support::operator::{done, synod};
+use super::caller::{RawClient, HttpVersion, CallOutcome, PROTOCOLS, Protocol, RANGE_BODY, revision, tls_client_config, with_tls};
+use super::retry_until_ok;
+use crate::support::operator::{run_ok, synod};
 use crate::support::{Cluster, free_port};
 
-const DEFAULT: i64 = 2;
-const ORDERS: i64 = 3;
-const USERS: i64 = 4;
+const DEFAULT_REVISION: i64 = 2;
+const ORDERS_REVISION: i64 = 3;
+const USERS_REVISION: i64 = 4;
 
 /// The expected result of a request.
 #[derive(Copy, Clone, Debug)]
-enum Right {
+enum Expected {
     /// An answer with this revision.
     Served(i64),
     /// The HTTP status, the gRPC code, and a part of the reason.
@@ -31,22 +31,22 @@ enum Right {
 }
 
 /// One keyspace in each state, with its expected result, which is the same for every routing method and protocol.
-const STATES: [(&str, Right); 5] = [
-    ("orders", Right::Served(ORDERS)),
-    ("opening", Right::Refused(503, Code::Unavailable, "it is being opened")),
-    ("damaged", Right::Refused(503, Code::Unavailable, "journal")),
+const STATES: [(&str, Expected); 5] = [
+    ("orders", Expected::Served(ORDERS_REVISION)),
+    ("opening", Expected::Refused(503, Code::Unavailable, "it is being opened")),
+    ("damaged", Expected::Refused(503, Code::Unavailable, "journal")),
     (
         "deleted",
-        Right::Refused(404, Code::NotFound, "synod keyspace undelete deleted"),
+        Expected::Refused(404, Code::NotFound, "synod keyspace undelete deleted"),
     ),
     (
         "unknown",
-        Right::Refused(404, Code::NotFound, "there is no keyspace \"unknown\""),
+        Expected::Refused(404, Code::NotFound, "there is no keyspace \"unknown\""),
     ),
 ];
 
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
-enum Way {
+enum RoutingMethod {
     /// The host of each request and, with TLS, also the server name in the handshake.
     HostName,
     /// Only the server name in the TLS handshake.
@@ -55,21 +55,21 @@ enum Way {
     /// The path `/keyspaces/NAME` on the admin port.
     Path,
     /// The host of a request to the admin port.
-    HostOfOperators,
+    AdminHost,
 }
 
-const MISDIRECTED: Right = Right::Refused(421, Code::FailedPrecondition, "connect to the host name or the port of");
+const MISDIRECTED: Expected = Expected::Refused(421, Code::FailedPrecondition, "connect to the host name or the port of");
 
 /// One node with a keyspace in each state, and a port for each.
-struct Node {
+struct RoutingFixture {
     cluster: Cluster,
     ports: [u16; STATES.len()],
     /// The TLS configuration, while the client ports use TLS.
     tls: Option<Arc<ClientConfig>>,
 }
 
-impl Node {
-    async fn start() -> Node {
+impl RoutingFixture {
+    async fn start() -> RoutingFixture {
         let (mut cluster, ports) = (Cluster::prepare(1, "majority"), STATES.map(|_| free_port()));
         let own = STATES
             .iter()
@@ -82,29 +82,29 @@ impl Node {
         cluster.members[0].start(true);
         cluster.leader().await;
         for name in ["damaged", "opening", "deleted", "orders", "users"] {
-            done(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
+            run_ok(&cluster, &["keyspace", "create", name, "--home", "region-1"]).await;
         }
-        done(&cluster, &["keyspace", "delete", "deleted"]).await;
-        let mut node = Node {
+        run_ok(&cluster, &["keyspace", "delete", "deleted"]).await;
+        let mut node = RoutingFixture {
             cluster,
             ports,
             tls: None,
         };
-        for (name, last) in [("default", DEFAULT), ("orders", ORDERS), ("users", USERS)] {
+        for (name, last) in [("default", DEFAULT_REVISION), ("orders", ORDERS_REVISION), ("users", USERS_REVISION)] {
             for next in 2..=last {
-                let caller = node.caller(Way::HostName, name);
+                let caller = node.caller(RoutingMethod::HostName, name);
                 let (_, body) = caller
-                    .fetch(Http::One, "/v3/kv/put", r#"{"key":"aw=="}"#)
+                    .fetch(HttpVersion::One, "/v3/kv/put", r#"{"key":"aw=="}"#)
                     .await
                     .expect("an answer");
                 assert_eq!(revision(&body), Some(next), "{name}: {body}");
             }
         }
         node.cluster.members[0].stop();
-        let folders = node.cluster.members[0].data().join("keyspaces");
-        std::fs::write(folders.join("1/journal/CURRENT"), "nonsense").expect("written");
+        let directories = node.cluster.members[0].data().join("keyspaces");
+        std::fs::write(directories.join("1/journal/CURRENT"), "nonsense").expect("written");
         // Nothing writes to this pipe, so the node blocks for ever while it opens the keyspace.
-        let pipe = folders.join("2/journal/CURRENT");
+        let pipe = directories.join("2/journal/CURRENT");
         std::fs::remove_file(&pipe).expect("it was there");
         assert!(Command::new("mkfifo").arg(pipe).status().expect("it runs").success());
         node.restart().await;
@@ -115,52 +115,52 @@ impl Node {
     async fn restart(&mut self) {
         self.cluster.members[0].kill();
         self.cluster.members[0].start(false);
-        for (name, right) in [("default", Right::Served(DEFAULT)), ("users", Right::Served(USERS))]
+        for (name, right) in [("default", Expected::Served(DEFAULT_REVISION)), ("users", Expected::Served(USERS_REVISION))]
             .iter()
             .chain(&STATES)
         {
-            let caller = self.caller(Way::HostName, name);
-            soon(&self.cluster, async || {
-                let outcome = caller.ask(Protocol::Range).await?;
+            let caller = self.caller(RoutingMethod::HostName, name);
+            retry_until_ok(&self.cluster, async || {
+                let outcome = caller.probe(Protocol::Range).await?;
                 let wrong = Status::unknown(format!("{name}: {outcome:?}"));
-                is_right(&outcome, Protocol::Range, *right).then_some(()).ok_or(wrong)
+                matches_expected(&outcome, Protocol::Range, *right).then_some(()).ok_or(wrong)
             })
             .await;
         }
     }
 
-    fn caller(&self, way: Way, name: &str) -> Caller {
+    fn caller(&self, way: RoutingMethod, name: &str) -> RawClient {
         let (member, host) = (&self.cluster.members[0], format!("{name}.synod.example"));
         match way {
-            Way::HostName => self.at(member.clients, &host, &host),
-            Way::TlsName => self.at(member.clients, &host, "upstream"),
-            Way::Port => {
+            RoutingMethod::HostName => self.at(member.clients, &host, &host),
+            RoutingMethod::TlsName => self.at(member.clients, &host, "upstream"),
+            RoutingMethod::Port => {
                 let index = STATES.iter().position(|(state, _)| *state == name);
                 self.at(self.ports[index.expect("it has a port")], "127.0.0.1", "127.0.0.1")
             }
-            Way::Path => Caller {
+            RoutingMethod::Path => RawClient {
                 prefix: format!("/keyspaces/{name}"),
-                ..Caller::new(member.http, "127.0.0.1")
+                ..RawClient::new(member.http, "127.0.0.1")
             },
-            Way::HostOfOperators => Caller::new(member.http, &host),
+            RoutingMethod::AdminHost => RawClient::new(member.http, &host),
         }
     }
 
     /// Returns a client for a client port. `called` is the server name for the TLS handshake, if there is one.
-    fn at(&self, port: u16, called: &str, host: &str) -> Caller {
-        let caller = Caller::new(port, host);
+    fn at(&self, port: u16, called: &str, host: &str) -> RawClient {
+        let caller = RawClient::new(port, host);
         match &self.tls {
-            Some(tls) => caller.over(tls, called),
+            Some(tls) => caller.with_server_name(tls, called),
             None => caller,
         }
     }
 }
 
 /// Returns whether a client got the expected result, in the form of its protocol.
-fn is_right(outcome: &Outcome, protocol: Protocol, right: Right) -> bool {
+fn matches_expected(outcome: &CallOutcome, protocol: Protocol, right: Expected) -> bool {
     match (outcome, right) {
-        (Outcome::Served(revision), Right::Served(right)) => *revision == right,
-        (Outcome::Refused(status, code, reason), Right::Refused(http, grpc, part)) => {
+        (CallOutcome::Served(revision), Expected::Served(right)) => *revision == right,
+        (CallOutcome::Refused(status, code, reason), Expected::Refused(http, grpc, part)) => {
             let form = match protocol {
                 Protocol::Range | Protocol::Status => (200, Some(grpc)),
                 Protocol::Json(_) | Protocol::WebSocket => (http, Some(grpc)),
@@ -172,43 +172,43 @@ fn is_right(outcome: &Outcome, protocol: Protocol, right: Right) -> bool {
     }
 }
 
-async fn expect(caller: &Caller, protocol: Protocol, right: Right) {
-    let outcome = caller.ask(protocol).await;
-    let (called, Caller { port, host, prefix, .. }) = (caller.tls.as_ref().map(|(_, name)| name), caller);
+async fn expect(caller: &RawClient, protocol: Protocol, right: Expected) {
+    let outcome = caller.probe(protocol).await;
+    let (called, RawClient { port, host, prefix, .. }) = (caller.tls.as_ref().map(|(_, name)| name), caller);
     assert!(
-        outcome.as_ref().is_ok_and(|outcome| is_right(outcome, protocol, right)),
+        outcome.as_ref().is_ok_and(|outcome| matches_expected(outcome, protocol, right)),
         "{protocol:?} at port {port}, handshake {called:?}, host {host}, path {prefix:?}: {outcome:?} instead of {right:?}"
     );
 }
 
 /// Checks all combinations concurrently, because a request to a keyspace that is being opened waits ten seconds before
 /// it is rejected.
-async fn every_cell(node: &Node, ways: &[Way]) {
+async fn check_all_states(node: &RoutingFixture, ways: &[RoutingMethod]) {
     let rows = ways.iter().flat_map(|way| STATES.map(|state| (*way, state)));
-    join_all(rows.map(|(way, (name, right))| row(node.caller(way, name), way, name, right))).await;
+    join_all(rows.map(|(way, (name, right))| check_all_protocols(node.caller(way, name), way, name, right))).await;
 }
 
-async fn row(caller: Caller, way: Way, name: &str, right: Right) {
+async fn check_all_protocols(caller: RawClient, way: RoutingMethod, name: &str, right: Expected) {
     let cells = PROTOCOLS.map(|protocol| {
         let right = match (way, protocol) {
-            (Way::HostName | Way::TlsName | Way::Port, _) => right,
+            (RoutingMethod::HostName | RoutingMethod::TlsName | RoutingMethod::Port, _) => right,
             // The admin port supports only HTTP/1.1, and serves no etcd API.
-            (_, Protocol::Range | Protocol::Status | Protocol::Json(Http::Two) | Protocol::Page(Http::Two)) => {
-                Right::Refused(400, Code::Unavailable, "this is the port for operators")
+            (_, Protocol::Range | Protocol::Status | Protocol::Json(HttpVersion::Two) | Protocol::Page(HttpVersion::Two)) => {
+                Expected::Refused(400, Code::Unavailable, "this is the port for operators")
             }
             // The admin port accepts any host name, so an unknown one selects `default`.
-            (Way::HostOfOperators, Protocol::Page(_)) if name == "unknown" => Right::Served(DEFAULT),
+            (RoutingMethod::AdminHost, Protocol::Page(_)) if name == "unknown" => Expected::Served(DEFAULT_REVISION),
             (_, Protocol::Page(_)) => right,
-            (Way::Path, _) if name != "orders" => right,
-            _ => Right::Refused(404, Code::NotFound, "the API is at listen.clients"),
+            (RoutingMethod::Path, _) if name != "orders" => right,
+            _ => Expected::Refused(404, Code::NotFound, "the API is at listen.clients"),
         };
         expect(&caller, protocol, right)
     });
     let health = async {
-        if let Right::Refused(status, ..) = right
-            && way != Way::HostOfOperators
+        if let Expected::Refused(status, ..) = right
+            && way != RoutingMethod::AdminHost
         {
-            let (got, body) = caller.fetch(Http::One, "/health", "").await.expect("an answer");
+            let (got, body) = caller.fetch(HttpVersion::One, "/health", "").await.expect("an answer");
             assert!(
                 got == status && body.contains(r#""health":"false""#),
                 "{way:?} {name}: {got} {body}"
@@ -219,13 +219,13 @@ async fn row(caller: Caller, way: Way, name: &str, right: Right) {
 }
 
 /// Checks that each path responds in a keyspace as it does in `default`.
-async fn every_path(node: &Node, ways: &[Way]) {
+async fn check_all_paths(node: &RoutingFixture, ways: &[RoutingMethod]) {
     let table = include_str!("../../../api/src/edge/gateway/paths.rs").lines();
     let calls = table.filter_map(|line| Some(line.trim().strip_prefix("(\"")?.split_once('"')?.0));
     let mut calls: Vec<String> = calls.map(|call| format!("/v3/{call}")).collect();
     assert!(calls.len() > 50, "{calls:?}");
     calls.extend(["/v3beta/kv/range", "/v3alpha/kv/range"].map(str::to_owned));
-    let default = node.caller(Way::HostName, "default");
+    let default = node.caller(RoutingMethod::HostName, "default");
     for path in &calls {
         // These requests change nothing, because the lease, key and revision do not exist.
         let json = if path.ends_with("/compaction") {
@@ -233,17 +233,17 @@ async fn every_path(node: &Node, ways: &[Way]) {
         } else {
             r#"{"key":"eA==","lease":"7"}"#
         };
-        let (usual, _) = default.fetch(Http::One, path, json).await.expect("an answer");
-        for (way, http) in ways.iter().flat_map(|way| [(*way, Http::One), (*way, Http::Two)]) {
+        let (usual, _) = default.fetch(HttpVersion::One, path, json).await.expect("an answer");
+        for (way, http) in ways.iter().flat_map(|way| [(*way, HttpVersion::One), (*way, HttpVersion::Two)]) {
             // The previous snapshot request may still count towards the concurrency limit.
-            let (status, body) = soon(&node.cluster, async || {
+            let (status, body) = retry_until_ok(&node.cluster, async || {
                 match node.caller(way, "orders").fetch(http, path, json).await? {
                     (429, body) => Err(Status::resource_exhausted(body)),
                     answer => Ok(answer),
                 }
             })
             .await;
-            let is_own = revision(&body).is_none_or(|revision| revision == ORDERS);
+            let is_own = revision(&body).is_none_or(|revision| revision == ORDERS_REVISION);
             assert!(
                 status == usual && is_own,
                 "{way:?} {http:?} {path}: {status} instead of {usual}: {body}"
@@ -259,11 +259,11 @@ async fn every_path(node: &Node, ways: &[Way]) {
         "/version",
         "/metrics",
     ];
-    for way in ways.iter().chain(&[Way::Path, Way::HostOfOperators]) {
+    for way in ways.iter().chain(&[RoutingMethod::Path, RoutingMethod::AdminHost]) {
         for path in pages {
             let (status, body) = node
                 .caller(*way, "orders")
-                .fetch(Http::One, path, "")
+                .fetch(HttpVersion::One, path, "")
                 .await
                 .expect("an answer");
             assert_eq!(status, 200, "{way:?} {path}: {body}");
@@ -271,17 +271,17 @@ async fn every_path(node: &Node, ways: &[Way]) {
     }
 }
 
-async fn pages_of_operators(node: &Node) {
-    for (name, right) in [("orders", ORDERS), ("default", DEFAULT)] {
+async fn check_admin_pages(node: &RoutingFixture) {
+    for (name, right) in [("orders", ORDERS_REVISION), ("default", DEFAULT_REVISION)] {
         let (_, body) = node
-            .caller(Way::Path, name)
-            .fetch(Http::One, "/v1/status", "")
+            .caller(RoutingMethod::Path, name)
+            .fetch(HttpVersion::One, "/v1/status", "")
             .await
             .expect("an answer");
         assert_eq!(revision(&body), Some(right), "{body}");
     }
-    let by_host = node.caller(Way::HostOfOperators, "orders");
-    let (status, body) = by_host.fetch(Http::One, "/v1/status", "").await.expect("an answer");
+    let by_host = node.caller(RoutingMethod::AdminHost, "orders");
+    let (status, body) = by_host.fetch(HttpVersion::One, "/v1/status", "").await.expect("an answer");
     assert!(status == 421 && body.contains("--keyspace orders"), "{status} {body}");
 }
 
@@ -299,7 +299,7 @@ async fn range_with(port: u16, authority: &str, kind: &str) -> [Option<i64>; 2] 
         field(31, kind),
     ]
     .concat();
-    let mut socket = Caller::new(port, "").connect().await.expect("it listens");
+    let mut socket = RawClient::new(port, "").connect().await.expect("it listens");
     let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(4, 0, 0, b"")].concat();
     socket.write_all(&preface).await.expect("written");
     let mut revisions = [None; 2];
@@ -307,7 +307,7 @@ async fn range_with(port: u16, authority: &str, kind: &str) -> [Option<i64>; 2] 
         .into_iter()
         .zip(&mut revisions)
     {
-        let request = [frame(1, 4, stream, fields), frame(0, 1, stream, RANGE)].concat();
+        let request = [frame(1, 4, stream, fields), frame(0, 1, stream, RANGE_BODY)].concat();
         socket.write_all(&request).await.expect("written");
         loop {
             let mut head = [0; 9];
@@ -329,17 +329,17 @@ async fn range_with(port: u16, authority: &str, kind: &str) -> [Option<i64>; 2] 
     revisions
 }
 
-async fn hosts_as_clients_write_them(node: &Node) {
+async fn check_host_formats(node: &RoutingFixture) {
     let port = node.cluster.members[0].clients;
     for (host, right) in [
-        ("ORDERS.Synod.Example.:2379", Some(ORDERS)),
-        ("orders.synod.example:2379/", Some(ORDERS)),
-        ("orders.synod.example:2379%2F", Some(ORDERS)),
+        ("ORDERS.Synod.Example.:2379", Some(ORDERS_REVISION)),
+        ("orders.synod.example:2379/", Some(ORDERS_REVISION)),
+        ("orders.synod.example:2379%2F", Some(ORDERS_REVISION)),
         (
             "#initially=[http://users.synod.example:2379;users.synod.example:2380]",
-            Some(USERS),
+            Some(USERS_REVISION),
         ),
-        ("http://n1.synod.example:2379/", Some(DEFAULT)),
+        ("http://n1.synod.example:2379/", Some(DEFAULT_REVISION)),
         ("#initially=[orders.synod.example:2379;users.synod.example:2379]", None),
         ("unknown.synod.example:2379/", None),
         ("127.0.0.1:2379/keyspaces/orders", None),
@@ -349,28 +349,28 @@ async fn hosts_as_clients_write_them(node: &Node) {
         for kind in ["application/grpc", "application/grpc+other"] {
             assert_eq!(range_with(port, host, kind).await, [right; 2], "{host} {kind}");
         }
-        let outcome = Caller::new(port, host)
-            .ask(Protocol::Json(Http::One))
+        let outcome = RawClient::new(port, host)
+            .probe(Protocol::Json(HttpVersion::One))
             .await
             .expect("an answer");
-        let is_refused = matches!(outcome, Outcome::Refused(400 | 404 | 421, Some(_), _));
+        let is_refused = matches!(outcome, CallOutcome::Refused(400 | 404 | 421, Some(_), _));
         assert!(
-            right.map_or(is_refused, |right| outcome == Outcome::Served(right)),
+            right.map_or(is_refused, |right| outcome == CallOutcome::Served(right)),
             "{host}: {outcome:?}"
         );
     }
 }
 
 /// Checks requests that name a different keyspace than their port or their TLS handshake.
-async fn two_names(node: &Node) {
+async fn check_conflicting_names(node: &RoutingFixture) {
     let (common, own) = (node.cluster.members[0].clients, node.ports[0]);
     let (orders, users, n1) = ("orders.synod.example", "users.synod.example", "n1.synod.example");
     let mut cases = vec![
         (own, "127.0.0.1", users, MISDIRECTED),
         (own, "127.0.0.1", "default.synod.example", MISDIRECTED),
-        (own, orders, orders, Right::Served(ORDERS)),
-        (own, n1, n1, Right::Served(ORDERS)),
-        (common, n1, n1, Right::Served(DEFAULT)),
+        (own, orders, orders, Expected::Served(ORDERS_REVISION)),
+        (own, n1, n1, Expected::Served(ORDERS_REVISION)),
+        (common, n1, n1, Expected::Served(DEFAULT_REVISION)),
     ];
     if node.tls.is_some() {
         cases.extend([
@@ -391,20 +391,20 @@ async fn two_names(node: &Node) {
 
 /// Checks that a browser's origin is accepted only for the cluster's own host names. Any other name may belong to a
 /// foreign site that uses DNS rebinding.
-async fn origins(node: &Node) {
+async fn check_origins(node: &RoutingFixture) {
     for (host, right) in [
         ("orders.synod.example", 101),
         ("n1.synod.example", 101),
         ("example.org", 403),
     ] {
         let headers = format!("Origin: http://{host}\r\nUser-Agent: Mozilla/5.0\r\n");
-        let opened = Caller::new(node.cluster.members[0].clients, host).watch(&headers).await;
+        let opened = RawClient::new(node.cluster.members[0].clients, host).watch(&headers).await;
         assert_eq!(opened.expect("an answer").0, right, "{host}");
     }
 }
 
 /// Checks that a keyspace cannot take a node's host name, nor a node that of a keyspace.
-async fn namesakes(node: &Node) {
+async fn check_name_collisions(node: &RoutingFixture) {
     for (command, host) in [
         (["keyspace", "create", "n1", "--home", "region-1"], "n1.synod.example"),
         (
@@ -420,28 +420,28 @@ async fn namesakes(node: &Node) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_request_is_served_by_the_keyspace_that_it_names_or_refused_in_the_form_of_its_protocol() {
-    let mut node = Node::start().await;
-    every_cell(&node, &[Way::HostName, Way::Port, Way::Path, Way::HostOfOperators]).await;
-    every_path(&node, &[Way::HostName, Way::Port]).await;
-    pages_of_operators(&node).await;
-    hosts_as_clients_write_them(&node).await;
-    two_names(&node).await;
-    origins(&node).await;
-    namesakes(&node).await;
+    let mut node = RoutingFixture::start().await;
+    check_all_states(&node, &[RoutingMethod::HostName, RoutingMethod::Port, RoutingMethod::Path, RoutingMethod::AdminHost]).await;
+    check_all_paths(&node, &[RoutingMethod::HostName, RoutingMethod::Port]).await;
+    check_admin_pages(&node).await;
+    check_host_formats(&node).await;
+    check_conflicting_names(&node).await;
+    check_origins(&node).await;
+    check_name_collisions(&node).await;
 
     let tls = with_tls(&node.cluster);
     node.cluster.members[0].arguments.extend(tls);
-    node.tls = Some(trusting(node.cluster.folder.path(), None));
+    node.tls = Some(tls_client_config(node.cluster.directory.path(), None));
     node.restart().await;
-    every_cell(&node, &[Way::HostName, Way::TlsName, Way::Port]).await;
-    every_path(&node, &[Way::TlsName, Way::Port]).await;
-    two_names(&node).await;
-    let plain = Caller::new(node.cluster.members[0].clients, "orders.synod.example");
+    check_all_states(&node, &[RoutingMethod::HostName, RoutingMethod::TlsName, RoutingMethod::Port]).await;
+    check_all_paths(&node, &[RoutingMethod::TlsName, RoutingMethod::Port]).await;
+    check_conflicting_names(&node).await;
+    let plain = RawClient::new(node.cluster.members[0].clients, "orders.synod.example");
     for protocol in PROTOCOLS {
         expect(
             &plain,
             protocol,
-            Right::Refused(400, Code::Unavailable, "speaks TLS only"),
+            Expected::Refused(400, Code::Unavailable, "speaks TLS only"),
         )
         .await;
     }

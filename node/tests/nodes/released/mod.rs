@@ -24,15 +24,15 @@ use serde_json::Value;
 use status::KeyspaceStatus;
 use tonic::transport::Endpoint;
 
-use crate::backup::{facts, keys, synod};
-use crate::support::operator::done;
+use crate::backup::{json_output, keys, synod};
+use crate::support::operator::run_ok;
 use crate::support::{Cluster, Member, free_port, put};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
-pub(crate) fn unpack(release: &str, folder: &Path) {
+pub(crate) fn unpack(release: &str, directory: &Path) {
     let archive = format!("{}/tests/nodes/released/{release}.tar.xz", env!("CARGO_MANIFEST_DIR"));
-    let unpacked = Command::new("tar").args(["-xJf", &archive, "-C"]).arg(folder).status();
+    let unpacked = Command::new("tar").args(["-xJf", &archive, "-C"]).arg(directory).status();
     let unpacked = unpacked.expect("tar runs");
     assert!(
         unpacked.success(),
@@ -56,7 +56,7 @@ fn from_base64(text: &str) -> Vec<u8> {
 }
 
 /// Reads the revision and the keys of a recorded response.
-fn recorded(file: &Path) -> (i64, Keys) {
+fn read_recorded_response(file: &Path) -> (i64, Keys) {
     let text = std::fs::read_to_string(file).expect("it is in the archive");
     let answer: Value = serde_json::from_str(&text).expect("JSON");
     let number = |kv: &Value, name: &str| kv[name].as_i64().unwrap_or(0);
@@ -74,7 +74,7 @@ fn recorded(file: &Path) -> (i64, Keys) {
 }
 
 /// Replaces long values by their SHA-256, as in the recorded responses.
-fn shortened(mut keys: Keys) -> Keys {
+fn hash_long_values(mut keys: Keys) -> Keys {
     for (value, ..) in keys.values_mut().filter(|(value, ..)| value.len() > 1000) {
         let hash = ring::digest::digest(&ring::digest::SHA256, value);
         *value = hash
@@ -92,8 +92,8 @@ fn open(release: &str, name: &str) -> (Cluster, PathBuf) {
 }
 
 fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
-    unpack(release, cluster.folder.path());
-    let released = cluster.folder.path().join(release);
+    unpack(release, cluster.directory.path());
+    let released = cluster.directory.path().join(release);
     // The members' addresses in the log are out of date, so override them.
     let ports: Vec<(u64, u16)> = cluster
         .members
@@ -117,9 +117,9 @@ fn open_as(release: &str, mut cluster: Cluster) -> (Cluster, PathBuf) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn leases_and_users_of_a_release_are_there() {
-    has_leases_and_users("08cf655", [0x359d_c48a_8851_fcbc, 0x6849_16c2_19cc_3fac]).await;
-    has_leases_and_users("3a7ed714", [0x175b_186f_5873_0151, 0x6747_3a92_26df_bb2c]).await;
-    has_leases_and_users("82ca8084", [0x0470_f224_aa35_255e, 0x6f18_4bb6_f5f8_c2be]).await;
+    assert_leases_and_users("08cf655", [0x359d_c48a_8851_fcbc, 0x6849_16c2_19cc_3fac]).await;
+    assert_leases_and_users("3a7ed714", [0x175b_186f_5873_0151, 0x6747_3a92_26df_bb2c]).await;
+    assert_leases_and_users("82ca8084", [0x0470_f224_aa35_255e, 0x6f18_4bb6_f5f8_c2be]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -131,11 +131,11 @@ async fn the_keyspaces_of_a_release_are_there() {
     }
     let (mut cluster, released) = open_as("3a7ed714-keyspaces", cluster);
     cluster.leader().await;
-    let (revision, all) = recorded(&released.join("orders.json"));
+    let (revision, all) = read_recorded_response(&released.join("orders.json"));
     assert_eq!((revision, all.len()), (8, 4), "the archive is unchanged");
     // This command waits for the keyspace's leader.
-    done(&cluster, &["keyspace", "move", "orders", "--home", "r2"]).await;
-    done(&cluster, &["keyspace", "undelete", "gone"]).await;
+    run_ok(&cluster, &["keyspace", "move", "orders", "--home", "r2"]).await;
+    run_ok(&cluster, &["keyspace", "undelete", "gone"]).await;
     for (member, port) in cluster.members.iter_mut().zip(ports) {
         member.clients = port;
         assert_eq!(keys(member, 0).await, all, "node {}", member.node);
@@ -158,17 +158,17 @@ async fn keyspaces_of_a_release_keep_their_large_values_rate_limit_and_read_mode
     let (mut cluster, released) = open_as("82ca8084", cluster);
     cluster.leader().await;
     for (keyspace, name) in NAMES.into_iter().enumerate() {
-        let (_, expected) = recorded(&released.join(format!("{name}.json")));
+        let (_, expected) = read_recorded_response(&released.join(format!("{name}.json")));
         assert!(!expected.is_empty(), "the archive has the keys of {name}");
         for (index, ports) in ports.iter().enumerate() {
             cluster.members[index].clients = ports[keyspace];
             let member = &cluster.members[index];
             let what = format!("node {} serves {name}", member.node);
             cluster.until(&what, async || try_read(member).await).await;
-            assert_eq!(shortened(keys(member, 0).await), expected, "{what}");
+            assert_eq!(hash_long_values(keys(member, 0).await), expected, "{what}");
         }
     }
-    let listed = done(&cluster, &["keyspace", "list", "-o", "json"]).await;
+    let listed = run_ok(&cluster, &["keyspace", "list", "-o", "json"]).await;
     let listed: Vec<KeyspaceStatus> = serde_json::from_str(&listed).expect("a list of keyspaces");
     let find = |name: &str| {
         listed
@@ -190,13 +190,13 @@ async fn try_read(member: &Member) -> Option<()> {
     member.client().await?.range(request).await.ok().map(drop)
 }
 
-async fn has_leases_and_users(release: &str, granted: [i64; 2]) {
+async fn assert_leases_and_users(release: &str, granted: [i64; 2]) {
     let (cluster, released) = open(release, "kept");
     let leader = cluster.leader().await;
-    let (revision, all) = recorded(&released.join("all.json"));
+    let (revision, all) = read_recorded_response(&released.join("all.json"));
     assert_eq!((revision, all.len()), (56, 23), "the archive is unchanged");
     for member in &cluster.members {
-        assert_eq!(shortened(keys(member, 0).await), all, "node {}", member.node);
+        assert_eq!(hash_long_values(keys(member, 0).await), all, "node {}", member.node);
     }
     let endpoint = format!("http://127.0.0.1:{}", cluster.members[leader].clients);
     let channel = Endpoint::from_shared(endpoint).expect("an address");
@@ -218,20 +218,20 @@ async fn has_leases_and_users(release: &str, granted: [i64; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_data_folders_of_a_release_open_with_all_that_they_hold() {
+async fn the_data_directories_of_a_release_open_with_all_that_they_hold() {
     let (cluster, released) = open("b2ec926", "demo");
     let leader = cluster.leader().await;
-    let (revision, all) = recorded(&released.join("all.json"));
-    let (_, then) = recorded(&released.join("revision-80.json"));
+    let (revision, all) = read_recorded_response(&released.join("all.json"));
+    let (_, then) = read_recorded_response(&released.join("revision-80.json"));
     assert_eq!(
         (revision, all.len(), then.len()),
         (93, 72, 61),
         "the archive is unchanged"
     );
     for member in &cluster.members {
-        assert_eq!(shortened(keys(member, 0).await), all, "node {}", member.node);
+        assert_eq!(hash_long_values(keys(member, 0).await), all, "node {}", member.node);
         assert_eq!(
-            shortened(keys(member, 80).await),
+            hash_long_values(keys(member, 80).await),
             then,
             "node {} at revision 80",
             member.node
@@ -252,11 +252,11 @@ async fn the_data_folders_of_a_release_open_with_all_that_they_hold() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_backup_of_a_release_is_restored() {
     let mut cluster = Cluster::prepare_as("restored", 1, "majority");
-    unpack("b2ec926", cluster.folder.path());
-    let released = cluster.folder.path().join("b2ec926");
+    unpack("b2ec926", cluster.directory.path());
+    let released = cluster.directory.path().join("b2ec926");
     let file = released.join("s.snap").display().to_string();
     let settings = cluster.members[0].settings().display().to_string();
-    let restored = facts(&synod(&[
+    let restored = json_output(&synod(&[
         "snapshot",
         "restore",
         &file,
@@ -271,12 +271,12 @@ async fn a_backup_of_a_release_is_restored() {
     );
     cluster.members[0].start(false);
     cluster.leader().await;
-    let (revision, mut all) = recorded(&released.join("all.json"));
+    let (revision, mut all) = read_recorded_response(&released.join("all.json"));
     let saved = restored["revision"].as_i64().expect("a number");
     assert!((80..=revision).contains(&saved), "{saved}");
     // The backup was saved before the last writes.
     all.retain(|_, (_, _, changed, _)| *changed <= saved);
-    assert_eq!(shortened(keys(&cluster.members[0], 0).await), all);
-    let (_, then) = recorded(&released.join("revision-80.json"));
-    assert_eq!(shortened(keys(&cluster.members[0], 80).await), then);
+    assert_eq!(hash_long_values(keys(&cluster.members[0], 0).await), all);
+    let (_, then) = read_recorded_response(&released.join("revision-80.json"));
+    assert_eq!(hash_long_values(keys(&cluster.members[0], 80).await), then);
 }

@@ -7,14 +7,14 @@ use relay::Bandwidth;
 use status::{Abstention, NodeStatus};
 use tonic::Code;
 
-use super::{SELF_JOIN, eventually, status_in, votes_everywhere};
+use super::{SELF_JOIN_SETTINGS, eventually, status_in, await_voter};
 use crate::catch_up::{SETTINGS as SMALL_JOURNALS, fill};
-use crate::keyspaces::put_soon;
-use crate::support::operator::{done, move_leader, refused, until};
+use crate::keyspaces::put_with_retry;
+use crate::support::operator::{run_ok, move_leader, run_failing, run_until};
 use crate::support::{Cluster, Member, free_port, put};
 
 /// Starts a node without its data directory, and waits until it reports this reason why it is not admitted.
-async fn is_refused_on_an_empty_disk(cluster: &mut Cluster, index: usize, reason: &str) {
+async fn assert_empty_disk_rejected(cluster: &mut Cluster, index: usize, reason: &str) {
     let member = &mut cluster.members[index];
     std::fs::rename(member.data(), member.data().with_extension("unmounted")).expect("it has run");
     member.start(false);
@@ -30,10 +30,10 @@ fn mount_volume_again(member: &mut Member) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
-    let mut cluster = Cluster::prepare_with(5, "counts 4/2", &[], SELF_JOIN);
+    let mut cluster = Cluster::prepare_with(5, "counts 4/2", &[], SELF_JOIN_SETTINGS);
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    until(
+    run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1", "--system=majority"],
         "is led from",
@@ -45,14 +45,14 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     move_leader(&cluster, 1).await;
     cluster.members[3].stop();
 
-    is_refused_on_an_empty_disk(&mut cluster, 3, "default has no quorum of phase 1 without n4, n5").await;
-    put_soon(&cluster, cluster.members[0].clients, put("k", "still written")).await;
+    assert_empty_disk_rejected(&mut cluster, 3, "default has no quorum of phase 1 without n4, n5").await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "still written")).await;
     assert_eq!(status_in(&cluster.members[0], "").await.epoch, 1);
 
     // An administrator may take that risk, and the status then reports that writes are blocked.
     cluster.members[3].kill();
-    done(&cluster, &["member", "replace", "n4", "--out=n4.join.toml"]).await;
-    let said = until(&cluster, &["status"], "WRITES DO NOT WORK").await;
+    run_ok(&cluster, &["member", "replace", "n4", "--out=n4.join.toml"]).await;
+    let said = run_until(&cluster, &["status"], "WRITES DO NOT WORK").await;
     assert!(
         said.contains("`synod member join` writes the join document): n4"),
         "{said}"
@@ -67,17 +67,17 @@ async fn an_empty_disk_is_not_admitted_if_the_log_would_wait_for_its_promise() {
     // identity.
     let data = cluster.members[3].data();
     std::fs::create_dir_all(data.join("making")).expect("a directory");
-    std::fs::rename(cluster.folder.path().join("n4.join.toml"), data.join("join.toml")).expect("it was written");
+    std::fs::rename(cluster.directory.path().join("n4.join.toml"), data.join("join.toml")).expect("it was written");
     cluster.members[3].start(false);
-    put_soon(&cluster, cluster.members[0].clients, put("k", "written again")).await;
-    votes_everywhere(&cluster, 4, 2).await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "written again")).await;
+    await_voter(&cluster, 4, 2).await;
     assert_eq!(status_in(&cluster.members[0], "").await.epoch, 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
-    let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SMALL_JOURNALS}{SELF_JOIN}"));
-    let relay = cluster.spread(&[], |_, _| Duration::from_millis(1));
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], &format!("{SMALL_JOURNALS}{SELF_JOIN_SETTINGS}"));
+    let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(1));
     for member in &mut cluster.members {
         member.arguments.push("--set=alpha=8".to_owned());
         member.start(true);
@@ -114,9 +114,9 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     })
     .await;
 
-    let said = refused(&cluster, &["absence", "ask", "n2"]).await;
+    let said = run_failing(&cluster, &["absence", "ask", "n2"]).await;
     assert!(said.contains("without it while n3 is away"), "{said}");
-    until(&cluster, &["status"], "no further node may be lost; catching up: n3").await;
+    run_until(&cluster, &["status"], "no further node may be lost; catching up: n3").await;
     let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
     assert!(
         metrics.contains("synod_quorum_slack{phase=\"2\",scope=\"node\"} 0"),
@@ -135,10 +135,10 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
 
     // The leader still answers reads, which n3 confirms.
     cluster.members[1].stop();
-    is_refused_on_an_empty_disk(&mut cluster, 1, "default has no quorum of phase 2 without n2, n3").await;
-    until(&cluster, &["status"], "WRITES DO NOT WORK").await;
+    assert_empty_disk_rejected(&mut cluster, 1, "default has no quorum of phase 2 without n2, n3").await;
+    run_until(&cluster, &["status"], "WRITES DO NOT WORK").await;
     mount_volume_again(&mut cluster.members[1]);
-    put_soon(&cluster, cluster.members[0].clients, put("k", "v")).await;
+    put_with_retry(&cluster, cluster.members[0].clients, put("k", "v")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,24 +152,24 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
         member.start(true);
     }
     cluster.leader().await;
-    until(
+    run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1", "--system=majority"],
         "is led from",
     )
     .await;
-    put_soon(&cluster, ports[4], put("k", "v")).await;
+    put_with_retry(&cluster, ports[4], put("k", "v")).await;
 
     // These changes are rejected, because the keyspace would immediately revert them to follow the cluster.
     for change in [&["member", "remove", "n5"], &["member", "demote", "n5"]] {
-        let said = refused(&cluster, &[&change[..], &["--keyspace=orders"]].concat()).await;
+        let said = run_failing(&cluster, &[&change[..], &["--keyspace=orders"]].concat()).await;
         assert!(said.contains("Make the change without --keyspace"), "{said}");
     }
 
     cluster.members[4].stop();
     std::fs::remove_dir_all(cluster.members[4].data().join("keyspaces/1")).expect("it has served the keyspace");
     cluster.members[4].start(false);
-    until(&cluster, &["status", "--keyspace=orders"], "NOT SERVED by n5").await;
+    run_until(&cluster, &["status", "--keyspace=orders"], "NOT SERVED by n5").await;
 
     let endpoint = tonic::transport::Channel::from_shared(format!("http://127.0.0.1:{}", ports[4])).expect("a URL");
     let mut client = proto::etcdserverpb::kv_client::KvClient::new(endpoint.connect_lazy());
@@ -192,7 +192,7 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     }
 
     let at_fifth = format!("--endpoint=127.0.0.1:{}", cluster.members[4].http);
-    until(
+    run_until(
         &cluster,
         &["absence", "ask", "n2", "--for=2h", &at_fifth],
         "n2 may be away",
@@ -201,8 +201,8 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
 
     // A drain renews that maintenance permit, and must not shorten it.
     let settings = format!("--settings={}", cluster.members[1].settings().display());
-    until(&cluster, &["drain", "--linger=0s", "--leave=1m", &settings], "drained").await;
-    let listed: serde_json::Value = serde_json::from_str(&done(&cluster, &["absence", "--json"]).await).expect("JSON");
+    run_until(&cluster, &["drain", "--linger=0s", "--leave=1m", &settings], "drained").await;
+    let listed: serde_json::Value = serde_json::from_str(&run_ok(&cluster, &["absence", "--json"]).await).expect("JSON");
     let leave = &listed["leaves"][0];
     assert!(
         leave["kind"] == "taken" && leave["seconds_left"].as_u64() > Some(3600),

@@ -3,24 +3,24 @@
 use proto::etcdserverpb::RangeRequest;
 use rustix::process::Signal;
 
-use super::{SELF_JOIN, eventually, status_in, votes_everywhere};
-use crate::keyspaces::put_soon;
-use crate::support::operator::{done, refused, until};
+use super::{SELF_JOIN_SETTINGS, eventually, status_in, await_voter};
+use crate::keyspaces::put_with_retry;
+use crate::support::operator::{run_ok, run_failing, run_until};
 use crate::support::{Cluster, Member, free_port, put};
 
 /// Starts three nodes with the keyspace `orders`, and waits until all of them vote in both logs.
 async fn running_cluster() -> Cluster {
-    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN);
+    let mut cluster = Cluster::prepare_with(3, "majority", &[], SELF_JOIN_SETTINGS);
     cluster.members.iter_mut().for_each(|member| member.start(true));
-    put_soon(&cluster, cluster.members[2].clients, put("k", "v")).await;
-    until(
+    put_with_retry(&cluster, cluster.members[2].clients, put("k", "v")).await;
+    run_until(
         &cluster,
         &["keyspace", "create", "orders", "--home=region-1"],
         "is led from",
     )
     .await;
     for node in 1..=3 {
-        votes_everywhere(&cluster, node, 1).await;
+        await_voter(&cluster, node, 1).await;
     }
     cluster
 }
@@ -35,22 +35,22 @@ fn signal_first_two(cluster: &Cluster, signal: Signal) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_disk_waits_for_silent_peers_and_shows_no_store() {
+async fn an_empty_disk_waits_for_unresponsive_peers_and_serves_no_data() {
     let mut cluster = running_cluster().await;
     wipe(&mut cluster.members[2]);
     signal_first_two(&cluster, Signal::STOP);
     cluster.members[2].start(true);
     let third = &cluster.members[2];
     eventually(&cluster, "a round of calls without an answer", async || {
-        third.data().exists() || third.logged().contains("node 2: it does not answer")
+        third.data().exists() || third.read_log().contains("node 2: it does not answer")
     })
     .await;
     assert!(!third.data().exists(), "it has bootstrapped again");
     signal_first_two(&cluster, Signal::CONT);
-    votes_everywhere(&cluster, 3, 2).await;
+    await_voter(&cluster, 3, 2).await;
 
     wipe(&mut cluster.members[2]);
-    done(&cluster, &["member", "replace", "n3", "--out=n3.join.toml"]).await;
+    run_ok(&cluster, &["member", "replace", "n3", "--out=n3.join.toml"]).await;
     signal_first_two(&cluster, Signal::STOP);
     cluster.members[2].join("n3.join.toml");
     let third = &cluster.members[2];
@@ -66,9 +66,9 @@ async fn an_empty_disk_waits_for_silent_peers_and_shows_no_store() {
     let refusal = client.range(read).await.expect_err("it has no state");
     assert!(refusal.message().contains("no state to show"), "{refusal}");
     let endpoints = format!("--endpoints=127.0.0.1:{}", third.clients);
-    refused(&cluster, &["snapshot", "save", "empty.snap", &endpoints]).await;
+    run_failing(&cluster, &["snapshot", "save", "empty.snap", &endpoints]).await;
     signal_first_two(&cluster, Signal::CONT);
-    assert_eq!(cluster.agreement().await.len(), 1);
+    assert_eq!(cluster.await_agreement().await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +76,7 @@ async fn a_replaced_process_that_wakes_up_disconnects() {
     let mut cluster = running_cluster().await;
     cluster.members[2].signal(Signal::STOP);
     // Start the same node as if on another machine, with other ports and an empty disk.
-    cluster.newcomer(4);
+    cluster.add_joining_node(4);
     let settings = std::fs::read_to_string(cluster.members[2].settings()).expect("they were written");
     let successor = &mut cluster.members[3];
     std::fs::write(successor.settings(), settings).expect("written");
@@ -88,7 +88,7 @@ async fn a_replaced_process_that_wakes_up_disconnects() {
         format!("--set=listen.http=127.0.0.1:{http}"),
     ];
     successor.start(false);
-    put_soon(&cluster, clients, put("k", "at the successor")).await;
+    put_with_retry(&cluster, clients, put("k", "at the successor")).await;
 
     cluster.members[2].signal(Signal::CONT);
     let old_port = cluster.members[2].peers;
@@ -104,19 +104,19 @@ async fn a_replaced_process_that_wakes_up_disconnects() {
     })
     .await;
     assert!(cluster.members[2].is_alive(), "its supervisor would start it again");
-    put_soon(&cluster, clients, put("k", "still at the successor")).await;
+    put_with_retry(&cluster, clients, put("k", "still at the successor")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_demotion_outlasts_a_lost_disk_and_a_member_that_was_removed_votes_again() {
     let mut cluster = running_cluster().await;
     let accept = ["--accept-risk=one-node-stops"];
-    done(&cluster, &[&["member", "remove", "n3"], &accept[..]].concat()).await;
+    run_ok(&cluster, &[&["member", "remove", "n3"], &accept[..]].concat()).await;
     wipe(&mut cluster.members[2]);
     cluster.members[2].start(false);
-    votes_everywhere(&cluster, 3, 2).await;
+    await_voter(&cluster, 3, 2).await;
 
-    done(&cluster, &[&["member", "demote", "n3"], &accept[..]].concat()).await;
+    run_ok(&cluster, &[&["member", "demote", "n3"], &accept[..]].concat()).await;
     let incarnation = |status: status::NodeStatus| status.member(3).map(|member| member.incarnation);
     let before = incarnation(status_in(&cluster.members[0], "").await);
     wipe(&mut cluster.members[2]);

@@ -7,9 +7,9 @@ use proto::etcdserverpb::request_op::Request as Op;
 use proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, LeaseGrantRequest, RequestOp, TxnRequest};
 
 use super::requests::{delete, key, put};
-use super::steps::Script;
+use super::steps::StepRecorder;
 
-impl Script {
+impl StepRecorder {
     pub(super) async fn alarms(&mut self) {
         self.write("a put before any alarm").await;
         for kind in [AlarmType::Nospace, AlarmType::Corrupt] {
@@ -26,7 +26,7 @@ impl Script {
                 .await;
             self.write(&format!("a put under {name}")).await;
             let read = self.kv.range(key("alarmed")).await;
-            self.note(
+            self.record(
                 &format!("a read under {name}"),
                 read.map(|answer| format!("{} keys", answer.into_inner().count)),
             );
@@ -40,25 +40,25 @@ impl Script {
                     ..TxnRequest::default()
                 };
                 let done = self.kv.txn(txn).await;
-                self.note(
+                self.record(
                     &format!("a transaction that {step} under {name}"),
                     done.map(|_| "done".to_owned()),
                 );
             }
             let deleted = self.kv.delete_range(delete("alarmed", "")).await;
-            self.note(
+            self.record(
                 &format!("a deletion under {name}"),
                 deleted.map(|answer| format!("{} deleted", answer.into_inner().deleted)),
             );
             let lease = LeaseGrantRequest { ttl: 100, id: 4711 };
             let granted = LeaseClient::new(self.channel.clone()).lease_grant(lease).await;
-            self.note(&format!("a lease under {name}"), granted.map(|_| "granted".to_owned()));
+            self.record(&format!("a lease under {name}"), granted.map(|_| "granted".to_owned()));
             let compaction = CompactionRequest {
                 revision: i64::MAX,
                 physical: false,
             };
             let compacted = self.kv.compact(compaction).await;
-            self.note(
+            self.record(
                 &format!("a compaction in the future under {name}"),
                 compacted.map(|_| "done".to_owned()),
             );
@@ -75,7 +75,7 @@ impl Script {
 
     async fn write(&mut self, step: &str) {
         let done = self.kv.put(put("alarmed", "1")).await;
-        self.note(step, done.map(|_| "done".to_owned()));
+        self.record(step, done.map(|_| "done".to_owned()));
     }
 
     async fn alarm(&mut self, step: &str, action: AlarmAction, alarm: AlarmType, member_id: u64) {
@@ -91,6 +91,6 @@ impl Script {
             alarms.sort_by_key(|alarm| alarm.member_id);
             format!("{alarms:?}")
         });
-        self.note(step, alarms);
+        self.record(step, alarms);
     }
 }

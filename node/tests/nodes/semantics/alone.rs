@@ -28,23 +28,23 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// A node without consensus.
-pub(crate) struct Node {
+pub(crate) struct StandaloneNode {
     pub(crate) endpoint: String,
-    /// Blocks reads of ranges that begin with [`HELD`].
-    pub(crate) gate: Arc<Gate>,
-    elsewhere: Elsewhere,
+    /// Blocks reads of ranges that begin with [`BLOCKING_PREFIX`].
+    pub(crate) gate: Arc<ReadGate>,
+    remote_commands: RemoteCommands,
     stop: watch::Sender<bool>,
     server: JoinHandle<()>,
     _dispatcher: WatchDispatcher,
 }
 
-impl Node {
-    pub(crate) async fn start() -> Node {
-        Node::start_as(NodeStatus::default()).await
+impl StandaloneNode {
+    pub(crate) async fn start() -> StandaloneNode {
+        StandaloneNode::start_with_status(NodeStatus::default()).await
     }
 
     /// Starts a node whose status is based on `known`.
-    pub(crate) async fn start_as(known: NodeStatus) -> Node {
+    pub(crate) async fn start_with_status(known: NodeStatus) -> StandaloneNode {
         let machine = StateMachine::open(MemoryTables::new(), 1 << 20).expect("memory does not fail");
         let reader = machine.reader();
         let member = Member {
@@ -80,15 +80,15 @@ impl Node {
         let identity = MemberIdentity { cluster: 7, member: 1 };
         let registry = prometheus::Registry::new();
         let metrics = ApiMetrics::new(&registry);
-        let patience = Duration::from_secs(7);
-        let gate = Arc::<Gate>::default();
-        let elsewhere = Elsewhere::default();
+        let timeout = Duration::from_secs(7);
+        let gate = Arc::<ReadGate>::default();
+        let remote_commands = RemoteCommands::default();
         let (stop, stopped) = watch::channel(false);
         let counted = LeaseMetrics::new(&registry);
         let keeper = Arc::new(LeaseTable::new(clock, 0, machine.leases(), counted.clone()));
         let intervals = WatchIntervals {
             progress: Duration::from_secs(600),
-            leaderless: patience,
+            leaderless: timeout,
         };
         let fail = |error: &TablesError| panic!("memory does not fail: {error}");
         let hub = machine.hub(WatchLimits::default());
@@ -96,34 +96,34 @@ impl Node {
         let dispatcher = watches
             .start_dispatcher(hub, WatchMetrics::new(&registry), fail)
             .expect("the thread starts");
-        let log = Log {
+        let log = InstantLog {
             machine,
             slot: Slot::ZERO,
             keeper: keeper.clone(),
-            elsewhere: elsewhere.clone(),
+            remote_commands: remote_commands.clone(),
         };
         tokio::spawn(serve(inbox, log, keeper.clone(), clock));
         tokio::spawn(leases::expire(
             keeper.clone(),
             requests.clone(),
-            patience,
+            timeout,
             stopped.clone(),
         ));
         let leases = LeaseHandle {
             table: keeper,
-            client: leases::LeaseClient::open(requests.clone(), patience, counted),
+            client: leases::LeaseClient::open(requests.clone(), timeout, counted),
             min_ttl: leases::min_ttl(Duration::from_secs(1)),
             stopping: stopped.clone(),
         };
         let api = Api::new(
             requests,
-            Arc::new(State {
+            Arc::new(InMemoryState {
                 reader,
                 gate: gate.clone(),
             }),
             identity,
             RequestLimits::default(),
-            patience,
+            timeout,
             metrics,
             leases,
         )
@@ -131,10 +131,10 @@ impl Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has ports");
         let endpoint = format!("http://{}", listener.local_addr().expect("it is bound"));
         let server = tokio::spawn(api::serve(api, listener, stopped));
-        Node {
+        StandaloneNode {
             endpoint,
             gate,
-            elsewhere,
+            remote_commands,
             stop,
             server,
             _dispatcher: dispatcher,
@@ -143,8 +143,8 @@ impl Node {
 
     /// Simulates a command that was chosen through another node. This node applies it only when it must: for a read
     /// barrier, or before its own next command.
-    pub(crate) fn choose_elsewhere(&self, command: machine::Command) {
-        self.elsewhere.lock().expect("no panic under this lock").push(command);
+    pub(crate) fn choose_remotely(&self, command: machine::Command) {
+        self.remote_commands.lock().expect("no panic under this lock").push(command);
     }
 
     pub(crate) async fn stop(self) {
@@ -159,17 +159,17 @@ const BALLOT: Ballot = Ballot {
     leader: NodeId(1),
 };
 
-type Elsewhere = Arc<Mutex<Vec<machine::Command>>>;
+type RemoteCommands = Arc<Mutex<Vec<machine::Command>>>;
 
 /// A log that chooses and applies each command immediately.
-struct Log {
+struct InstantLog {
     machine: StateMachine<MemoryTables>,
     slot: Slot,
     keeper: Arc<LeaseTable>,
-    elsewhere: Elsewhere,
+    remote_commands: RemoteCommands,
 }
 
-impl Log {
+impl InstantLog {
     /// Chooses a command in the next slot, and applies it.
     fn choose(&mut self, origin: u64, sequence: u64, payload: Bytes) -> Option<CommandResult> {
         self.slot = self.slot.next();
@@ -190,7 +190,7 @@ impl Log {
 
     /// Applies the commands that were chosen through other nodes.
     fn catch_up(&mut self) {
-        let chosen = std::mem::take(&mut *self.elsewhere.lock().expect("no panic under this lock"));
+        let chosen = std::mem::take(&mut *self.remote_commands.lock().expect("no panic under this lock"));
         for command in chosen {
             let allowed = machine::Command::Guarded(GuardedCommand {
                 auth: self.machine.reader().auth().revision,
@@ -203,7 +203,7 @@ impl Log {
     }
 }
 
-async fn serve(mut inbox: RequestInbox, mut log: Log, keeper: Arc<LeaseTable>, clock: Clock) {
+async fn serve(mut inbox: RequestInbox, mut log: InstantLog, keeper: Arc<LeaseTable>, clock: Clock) {
     while let Some(input) = inbox.inputs.recv().await {
         match input {
             Input::Propose { id, payload, .. } => {
@@ -241,22 +241,22 @@ async fn serve(mut inbox: RequestInbox, mut log: Log, keeper: Arc<LeaseTable>, c
 }
 
 /// A read of a range with this key prefix blocks until the [`ReadGate`] opens.
-pub(crate) const HELD: &str = "held";
+pub(crate) const BLOCKING_PREFIX: &str = "held";
 
 /// Lets a test control the duration of reads.
 #[derive(Default)]
-pub(crate) struct Gate {
-    inner: Mutex<Held>,
+pub(crate) struct ReadGate {
+    inner: Mutex<GateState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct Held {
+struct GateState {
     open: bool,
     reads: usize,
 }
 
-impl Gate {
+impl ReadGate {
     /// Waits until `reads` reads are blocked.
     pub(crate) fn wait_for(&self, reads: usize) {
         let held = self.inner.lock().expect("no panic under this lock");
@@ -271,7 +271,7 @@ impl Gate {
 
     /// Simulates a long scan, and returns whether it completed.
     fn pass(&self, range: &Range, wanted: StillWanted<'_>) -> Result<bool, StateReadError> {
-        if range.range_end.is_empty() || !range.key.starts_with(HELD.as_bytes()) {
+        if range.range_end.is_empty() || !range.key.starts_with(BLOCKING_PREFIX.as_bytes()) {
             return Ok(true);
         }
         if !wanted() {
@@ -290,9 +290,9 @@ impl Gate {
     }
 }
 
-struct State {
+struct InMemoryState {
     reader: Reader<MemoryTables>,
-    gate: Arc<Gate>,
+    gate: Arc<ReadGate>,
 }
 
 fn found<T>(read: Result<T, ReadError>) -> Result<Option<T>, StateReadError> {
@@ -304,7 +304,7 @@ fn found<T>(read: Result<T, ReadError>) -> Result<Option<T>, StateReadError> {
     }
 }
 
-impl AppliedState for State {
+impl AppliedState for InMemoryState {
     fn revision(&self) -> Revision {
         self.reader.revision()
     }
@@ -370,7 +370,7 @@ impl AppliedState for State {
         Ok(())
     }
 
-    fn folder(&self) -> &Path {
+    fn directory(&self) -> &Path {
         Path::new(env!("CARGO_TARGET_TMPDIR"))
     }
 

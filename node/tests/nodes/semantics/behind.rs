@@ -19,60 +19,60 @@ use storage::machine::{Command, Put};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use super::alone::Node;
+use super::alone::StandaloneNode;
 use super::requests::{key, op, put, span, txn};
-use super::switched_on::{channel, switch_on};
-use super::users::from;
+use super::switched_on::{channel, enable_auth};
+use super::users::with_token;
 
 /// A lease that only Ann may use while one of her keys is attached to it.
 pub(super) const LEASE: i64 = 7;
 
 /// A node with authentication enabled. Ann may access the keys with the prefix `a/`, and Eve those with `e/`.
-pub(super) struct Scene {
-    pub(super) node: Node,
+pub(super) struct AuthFixture {
+    pub(super) node: StandaloneNode,
     pub(super) channel: Channel,
     pub(super) root: String,
     pub(super) ann: String,
     eve: String,
 }
 
-impl Scene {
-    pub(super) async fn begin() -> Scene {
-        let node = Node::start().await;
+impl AuthFixture {
+    pub(super) async fn start() -> AuthFixture {
+        let node = StandaloneNode::start().await;
         let channel = channel(&node).await;
-        let root = switch_on(channel.clone()).await;
-        let mut fixture = Scene {
+        let root = enable_auth(channel.clone()).await;
+        let mut fixture = AuthFixture {
             node,
             channel,
             root,
             ann: String::new(),
             eve: String::new(),
         };
-        fixture.ann = fixture.owner("ann", "a").await;
-        fixture.eve = fixture.owner("eve", "e").await;
+        fixture.ann = fixture.add_prefix_owner("ann", "a").await;
+        fixture.eve = fixture.add_prefix_owner("eve", "e").await;
         let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
         let mut leases = LeaseClient::new(fixture.channel.clone());
-        leases.lease_grant(from(&fixture.ann, grant)).await.expect("granted");
+        leases.lease_grant(with_token(&fixture.ann, grant)).await.expect("granted");
         // After this call the leader's term is in the log, so the node catches up only when a client's request requires
         // it.
-        fixture.left(&fixture.ann).await.expect("it exists");
+        fixture.time_to_live(&fixture.ann).await.expect("it exists");
         fixture
     }
 
     /// Adds a user with the given role, and returns the user's token.
-    pub(super) async fn user(&self, name: &str, role: &str) -> String {
+    pub(super) async fn add_user(&self, name: &str, role: &str) -> String {
         let mut auth = AuthClient::new(self.channel.clone());
-        let user = AuthUserAddRequest {
+        let add_user = AuthUserAddRequest {
             name: name.to_owned(),
             password: "pw".to_owned(),
             ..AuthUserAddRequest::default()
         };
-        auth.user_add(from(&self.root, user)).await.expect("a user");
+        auth.user_add(with_token(&self.root, add_user)).await.expect("a user");
         let grant = AuthUserGrantRoleRequest {
             user: name.to_owned(),
             role: role.to_owned(),
         };
-        auth.user_grant_role(from(&self.root, grant)).await.expect("granted");
+        auth.user_grant_role(with_token(&self.root, grant)).await.expect("granted");
         let login = AuthenticateRequest {
             name: name.to_owned(),
             password: "pw".to_owned(),
@@ -81,10 +81,10 @@ impl Scene {
     }
 
     /// Adds a user that may read and write the keys below a prefix, and returns the user's token.
-    async fn owner(&self, name: &str, prefix: &str) -> String {
+    async fn add_prefix_owner(&self, name: &str, prefix: &str) -> String {
         let mut auth = AuthClient::new(self.channel.clone());
         let role = AuthRoleAddRequest { name: name.to_owned() };
-        auth.role_add(from(&self.root, role)).await.expect("a role");
+        auth.role_add(with_token(&self.root, role)).await.expect("a role");
         let permission = AuthRoleGrantPermissionRequest {
             name: name.to_owned(),
             perm: Some(Permission {
@@ -93,48 +93,48 @@ impl Scene {
                 range_end: format!("{prefix}0").into(),
             }),
         };
-        auth.role_grant_permission(from(&self.root, permission))
+        auth.role_grant_permission(with_token(&self.root, permission))
             .await
             .expect("granted");
-        self.user(name, name).await
+        self.add_user(name, name).await
     }
 
     /// Returns the token of a user whose root role was just revoked through another node.
-    async fn dismissed(&self, name: &str) -> String {
-        let token = self.user(name, "root").await;
-        let (user, role) = (name.to_owned(), "root".to_owned());
+    async fn former_root_token(&self, name: &str) -> String {
+        let token = self.add_user(name, "root").await;
+        let (add_user, role) = (name.to_owned(), "root".to_owned());
         self.node
-            .choose_elsewhere(Command::Auth(AuthChange::RevokeRole { user, role }));
+            .choose_remotely(Command::Auth(AuthChange::RevokeRole { user: add_user, role }));
         token
     }
 
     /// Revokes a role's permission on a prefix through another node.
-    pub(super) fn take_away(&self, role: &str, prefix: &str) {
+    pub(super) fn revoke_remotely(&self, role: &str, prefix: &str) {
         let keys = KeyRange {
             key: format!("{prefix}/").into(),
             range_end: format!("{prefix}0").into(),
         };
         let role = role.to_owned();
         self.node
-            .choose_elsewhere(Command::Auth(AuthChange::RevokePermission { role, keys }));
+            .choose_remotely(Command::Auth(AuthChange::RevokePermission { role, keys }));
     }
 
     /// Writes one of Ann's keys through another node.
-    fn write_elsewhere(&self, key: &'static str, lease: i64) {
-        self.node.choose_elsewhere(Command::Put(Put {
+    fn write_remotely(&self, key: &'static str, lease: i64) {
+        self.node.choose_remotely(Command::Put(Put {
             key: Bytes::from_static(key.as_bytes()),
             lease,
             ..Put::default()
         }));
     }
 
-    async fn left(&self, token: &str) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
-        let left = LeaseTimeToLiveRequest { id: LEASE, keys: true };
+    async fn time_to_live(&self, token: &str) -> Result<Response<LeaseTimeToLiveResponse>, Status> {
+        let time_to_live = LeaseTimeToLiveRequest { id: LEASE, keys: true };
         let mut leases = LeaseClient::new(self.channel.clone());
-        leases.lease_time_to_live(from(token, left)).await
+        leases.lease_time_to_live(with_token(token, time_to_live)).await
     }
 
-    pub(super) async fn end(self) {
+    pub(super) async fn stop(self) {
         drop(self.channel);
         self.node.stop().await;
     }
@@ -152,43 +152,43 @@ pub(super) fn refused<T>(what: &str, answer: Result<T, Status>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_is_not_revoked_by_a_user_that_may_not_write_all_of_its_present_keys() {
-    let fixture = Scene::begin().await;
-    fixture.write_elsewhere("a/1", LEASE);
+    let fixture = AuthFixture::start().await;
+    fixture.write_remotely("a/1", LEASE);
     let revoke = || LeaseRevokeRequest { id: LEASE };
     let mut leases = LeaseClient::new(fixture.channel.clone());
-    refused("a revocation", leases.lease_revoke(from(&fixture.eve, revoke())).await);
+    refused("a revocation", leases.lease_revoke(with_token(&fixture.eve, revoke())).await);
     let mut kv = KvClient::new(fixture.channel.clone());
-    let found = kv.range(from(&fixture.ann, key("a/1"))).await.expect("it is hers");
+    let found = kv.range(with_token(&fixture.ann, key("a/1"))).await.expect("it is hers");
     assert_eq!(found.into_inner().count, 1);
     leases
-        .lease_revoke(from(&fixture.ann, revoke()))
+        .lease_revoke(with_token(&fixture.ann, revoke()))
         .await
         .expect("all keys are hers");
-    let found = kv.range(from(&fixture.ann, key("a/1"))).await.expect("it is hers");
+    let found = kv.range(with_token(&fixture.ann, key("a/1"))).await.expect("it is hers");
     assert_eq!(found.into_inner().count, 0);
     drop((leases, kv));
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lease_is_listed_and_kept_alive_only_for_users_with_permissions_on_its_keys() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let leases = LeaseClient::new(fixture.channel.clone());
     let list = async |token: &str| {
-        let listed = leases.clone().lease_leases(from(token, LeaseLeasesRequest {})).await?;
+        let listed = leases.clone().lease_leases(with_token(token, LeaseLeasesRequest {})).await?;
         Ok::<Vec<_>, Status>(listed.into_inner().leases.iter().map(|lease| lease.id).collect())
     };
     let keep_alive = async |token: &str| {
         let once = tokio_stream::once(LeaseKeepAliveRequest { id: LEASE });
-        let answers = leases.clone().lease_keep_alive(from(token, once)).await?;
+        let answers = leases.clone().lease_keep_alive(with_token(token, once)).await?;
         Ok::<_, Status>(answers.into_inner().message().await?.expect("an answer").ttl)
     };
     for (id, ttl) in [(1, 900), (9, 300)] {
-        let grant = from(&fixture.eve, LeaseGrantRequest { ttl, id });
+        let grant = with_token(&fixture.eve, LeaseGrantRequest { ttl, id });
         leases.clone().lease_grant(grant).await.expect("granted");
     }
     assert_eq!(keep_alive(&fixture.eve).await.expect("it has no keys"), 600);
-    fixture.write_elsewhere("a/1", LEASE);
+    fixture.write_remotely("a/1", LEASE);
     refused("a list", list(&fixture.eve).await);
     refused("a keep-alive", keep_alive(&fixture.eve).await);
     for token in [&fixture.ann, &fixture.root] {
@@ -204,7 +204,7 @@ async fn a_lease_is_listed_and_kept_alive_only_for_users_with_permissions_on_its
         let (role, keys) = ("eve".to_owned(), keys.clone());
         fixture
             .node
-            .choose_elsewhere(Command::Auth(AuthChange::GrantPermission { role, keys, access }));
+            .choose_remotely(Command::Auth(AuthChange::GrantPermission { role, keys, access }));
     };
     permission(Access::Read);
     list(&fixture.eve).await.expect("she may read");
@@ -212,26 +212,26 @@ async fn a_lease_is_listed_and_kept_alive_only_for_users_with_permissions_on_its
     permission(Access::ReadWrite);
     keep_alive(&fixture.eve).await.expect("she may write");
     drop(leases);
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
-    let fixture = Scene::begin().await;
-    fixture.write_elsewhere("a/1", LEASE);
+    let fixture = AuthFixture::start().await;
+    fixture.write_remotely("a/1", LEASE);
     let eve = &fixture.eve;
     let mut kv = KvClient::new(fixture.channel.clone());
     let attached = PutRequest {
         lease: LEASE,
         ..put("e/1", "")
     };
-    refused("a put", kv.put(from(eve, attached.clone())).await);
+    refused("a put", kv.put(with_token(eve, attached.clone())).await);
     let nested = txn(vec![], vec![], vec![op(txn(vec![], vec![op(attached)], vec![]))]);
-    refused("a transaction", kv.txn(from(eve, nested)).await);
+    refused("a transaction", kv.txn(with_token(eve, nested)).await);
 
     let name = || Bytes::from_static(b"e/jobs");
     let mut lock = LockClient::new(fixture.channel.clone());
-    let locked = lock.lock(from(
+    let locked = lock.lock(with_token(
         eve,
         LockRequest {
             name: name(),
@@ -245,9 +245,9 @@ async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
         lease,
         value: Bytes::new(),
     };
-    refused("a campaign", election.campaign(from(eve, campaign(LEASE))).await);
+    refused("a campaign", election.campaign(with_token(eve, campaign(LEASE))).await);
     let won = election
-        .campaign(from(eve, campaign(0)))
+        .campaign(with_token(eve, campaign(0)))
         .await
         .expect("a lease of her own");
     let leader = won.into_inner().leader.expect("she leads");
@@ -258,21 +258,21 @@ async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
         }),
         value: Bytes::new(),
     };
-    refused("a proclamation", election.proclaim(from(eve, proclaim(LEASE))).await);
-    let own = election.proclaim(from(eve, proclaim(leader.lease))).await;
+    refused("a proclamation", election.proclaim(with_token(eve, proclaim(LEASE))).await);
+    let own = election.proclaim(with_token(eve, proclaim(leader.lease))).await;
     own.expect("what she proclaims goes with her own lease");
     drop((kv, lock, election));
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let mut kv = KvClient::new(fixture.channel.clone());
     let take_away = |role: &str, prefix: &str| {
         fixture
             .node
-            .choose_elsewhere(Command::Auth(AuthChange::RevokePermission {
+            .choose_remotely(Command::Auth(AuthChange::RevokePermission {
                 role: role.to_owned(),
                 keys: KeyRange {
                     key: format!("{prefix}/").into(),
@@ -282,17 +282,17 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
     };
     take_away("eve", "e");
     let read = txn(vec![], vec![op(span("e/", "e0"))], vec![]);
-    refused("a transaction that only reads", kv.txn(from(&fixture.eve, read)).await);
-    fixture.write_elsewhere("a/1", LEASE);
-    refused("the keys of a lease", fixture.left(&fixture.eve).await);
-    let responses = fixture.left(&fixture.ann).await.expect("it is hers").into_inner();
+    refused("a transaction that only reads", kv.txn(with_token(&fixture.eve, read)).await);
+    fixture.write_remotely("a/1", LEASE);
+    refused("the keys of a lease", fixture.time_to_live(&fixture.eve).await);
+    let responses = fixture.time_to_live(&fixture.ann).await.expect("it is hers").into_inner();
     assert_eq!(responses.keys, ["a/1"]);
-    fixture.take_away("ann", "a");
-    refused("a read", kv.range(from(&fixture.ann, key("a/1"))).await);
+    fixture.revoke_remotely("ann", "a");
+    refused("a read", kv.range(with_token(&fixture.ann, key("a/1"))).await);
     // A permission that was just granted takes effect immediately.
     fixture
         .node
-        .choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
+        .choose_remotely(Command::Auth(AuthChange::GrantPermission {
             role: "eve".to_owned(),
             keys: KeyRange {
                 key: Bytes::from_static(b"a/1"),
@@ -300,14 +300,14 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
             },
             access: Access::Read,
         }));
-    kv.range(from(&fixture.eve, key("a/1"))).await.expect("she may by now");
+    kv.range(with_token(&fixture.eve, key("a/1"))).await.expect("she may by now");
     drop(kv);
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let (wants, wanted) = tokio::sync::mpsc::channel(2);
     let watch = |prefix: &str| WatchRequest {
         request_union: Some(watch_request::RequestUnion::CreateRequest(WatchCreateRequest {
@@ -319,7 +319,7 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     wants.send(watch("e")).await.expect("sent");
     let mut watches = WatchClient::new(fixture.channel.clone());
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
+    let responses = watches.watch(with_token(&fixture.eve, wanted)).await.expect("it begins");
     let mut responses = responses.into_inner();
     assert!(
         responses
@@ -331,13 +331,13 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     );
 
     let mut kv = KvClient::new(fixture.channel.clone());
-    kv.put(from(&fixture.root, put("e/1", ""))).await.expect("written");
+    kv.put(with_token(&fixture.root, put("e/1", ""))).await.expect("written");
     assert_eq!(
         responses.message().await.expect("an event").expect("hers").events.len(),
         1
     );
-    fixture.take_away("eve", "e");
-    kv.put(from(&fixture.root, put("e/2", ""))).await.expect("written");
+    fixture.revoke_remotely("eve", "e");
+    kv.put(with_token(&fixture.root, put("e/2", ""))).await.expect("written");
     let ended = responses.message().await.expect_err("it is not hers");
     // After this error, etcd clients open a new stream, on which the forbidden watches are denied.
     assert_eq!(ended.code(), Code::Unavailable, "{ended}");
@@ -345,7 +345,7 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     let (again, wanted) = tokio::sync::mpsc::channel(2);
     again.send(watch("e")).await.expect("sent");
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
+    let responses = watches.watch(with_token(&fixture.eve, wanted)).await.expect("it begins");
     let refused = responses
         .into_inner()
         .message()
@@ -357,20 +357,20 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
         "{refused:?}"
     );
     drop((wants, again, watches, kv));
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 /// A client that switches nodes may rely on revisions and permissions that it saw on any of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let mut kv = KvClient::new(fixture.channel.clone());
     let now = kv
-        .range(from(&fixture.ann, key("a/1")))
+        .range(with_token(&fixture.ann, key("a/1")))
         .await
         .expect("it is hers")
         .into_inner();
-    fixture.write_elsewhere("a/1", 0);
+    fixture.write_remotely("a/1", 0);
     let at_once = |revision| RangeRequest {
         serializable: true,
         revision,
@@ -378,19 +378,19 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
     };
     let next = now.header.expect("a header").revision + 1;
     let found = kv
-        .range(from(&fixture.ann, at_once(next)))
+        .range(with_token(&fixture.ann, at_once(next)))
         .await
         .expect("it was written");
     assert_eq!(found.into_inner().count, 1);
     let early = kv
-        .range(from(&fixture.ann, at_once(next + 1)))
+        .range(with_token(&fixture.ann, at_once(next + 1)))
         .await
         .expect_err("nothing more");
     assert!(early.message().contains("future revision"), "{early}");
 
     fixture
         .node
-        .choose_elsewhere(Command::Auth(AuthChange::GrantPermission {
+        .choose_remotely(Command::Auth(AuthChange::GrantPermission {
             role: "eve".to_owned(),
             keys: KeyRange {
                 key: Bytes::from_static(b"a/"),
@@ -407,7 +407,7 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
     wants.send(WatchRequest { request_union }).await.expect("sent");
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
     let responses = WatchClient::new(fixture.channel.clone())
-        .watch(from(&fixture.eve, wanted))
+        .watch(with_token(&fixture.eve, wanted))
         .await;
     let mut responses = responses.expect("it begins").into_inner();
     let begun = responses.message().await.expect("an answer").expect("the first");
@@ -416,15 +416,15 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
     // Reading an election's leader needs no write permission.
     let mut election = ElectionClient::new(fixture.channel.clone());
     let name = Bytes::from_static(b"a/boss");
-    let leader = election.leader(from(&fixture.eve, LeaderRequest { name })).await;
+    let leader = election.leader(with_token(&fixture.eve, LeaderRequest { name })).await;
     assert_eq!(leader.expect_err("there is none").message(), "election: no leader");
     drop((kv, election, wants, responses));
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watch_responses_keep_the_request_order_including_denials() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let (wants, wanted) = tokio::sync::mpsc::channel(4);
     let prefixes = ["e", "a", "e", "a"];
     for prefix in prefixes {
@@ -440,43 +440,43 @@ async fn watch_responses_keep_the_request_order_including_denials() {
     }
     let mut watches = WatchClient::new(fixture.channel.clone());
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let responses = watches.watch(from(&fixture.eve, wanted)).await.expect("it begins");
+    let responses = watches.watch(with_token(&fixture.eve, wanted)).await.expect("it begins");
     let mut responses = responses.into_inner();
     for prefix in prefixes {
         let answer = responses.message().await.expect("an answer").expect("to each");
         assert_eq!((answer.created, answer.canceled), (true, prefix == "a"), "{answer:?}");
     }
     drop((wants, watches));
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 /// None of these calls goes through the log, where the state machine would check the permissions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_the_cluster() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let mut maintenance = MaintenanceClient::new(fixture.channel.clone());
     let mut cluster = ClusterClient::new(fixture.channel.clone());
-    let token = fixture.dismissed("one").await;
+    let token = fixture.former_root_token("one").await;
     refused(
         "a snapshot",
-        maintenance.snapshot(from(&token, SnapshotRequest {})).await,
+        maintenance.snapshot(with_token(&token, SnapshotRequest {})).await,
     );
-    let token = fixture.dismissed("two").await;
-    refused("a hash", maintenance.hash(from(&token, HashRequest {})).await);
-    let token = fixture.dismissed("three").await;
+    let token = fixture.former_root_token("two").await;
+    refused("a hash", maintenance.hash(with_token(&token, HashRequest {})).await);
+    let token = fixture.former_root_token("three").await;
     let hash = HashKvRequest { revision: 0 };
-    refused("a hash of the keys", maintenance.hash_kv(from(&token, hash)).await);
-    let token = fixture.dismissed("four").await;
+    refused("a hash of the keys", maintenance.hash_kv(with_token(&token, hash)).await);
+    let token = fixture.former_root_token("four").await;
     let moves = MoveLeaderRequest { target_id: 2 };
-    refused("another leader", maintenance.move_leader(from(&token, moves)).await);
-    let token = fixture.dismissed("five").await;
+    refused("another leader", maintenance.move_leader(with_token(&token, moves)).await);
+    let token = fixture.former_root_token("five").await;
     let add = MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:7401?region=there".to_owned()],
         is_learner: true,
     };
-    refused("a member more", cluster.member_add(from(&token, add)).await);
+    refused("a member more", cluster.member_add(with_token(&token, add)).await);
     let mut pieces = maintenance
-        .snapshot(from(&fixture.root, SnapshotRequest {}))
+        .snapshot(with_token(&fixture.root, SnapshotRequest {}))
         .await
         .expect("root is root")
         .into_inner();
@@ -486,5 +486,5 @@ async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_th
     }
     assert!(bytes > 0);
     drop((maintenance, cluster));
-    fixture.end().await;
+    fixture.stop().await;
 }

@@ -6,17 +6,17 @@ use tonic::transport::Channel;
 
 use super::answers::show_header;
 use super::requests::{delete, key, op, put, span, txn};
-use super::steps::Script;
+use super::steps::StepRecorder;
 
 fn at(range: RangeRequest, revision: i64) -> RangeRequest {
     RangeRequest { revision, ..range }
 }
 
-impl Script {
+impl StepRecorder {
     async fn compact(&mut self, name: &str, revision: i64, physical: bool) {
         let answer = self.kv.compact(CompactionRequest { revision, physical }).await;
         let answer = answer.map(|answer| show_header(&answer.into_inner().header));
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     /// Records a `HashKV` call without the hash itself, which differs between implementations.
@@ -32,7 +32,7 @@ impl Script {
                 answer.compact_revision
             )
         });
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     pub(crate) async fn compactions(&mut self, channel: Channel) {
@@ -84,7 +84,7 @@ impl Script {
         self.put("c begins anew", put("c", "3")).await;
         self.range("as a new key", key("c")).await;
         let defragmented = MaintenanceClient::new(channel).defragment(DefragmentRequest {}).await;
-        self.note(
+        self.record(
             "a defragmentation",
             defragmented.map(|answer| show_header(&answer.into_inner().header)),
         );

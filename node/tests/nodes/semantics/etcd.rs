@@ -11,36 +11,36 @@ use tonic::transport::Channel;
 use crate::support::free_port;
 
 const BINARY: &str = "/usr/bin/etcd";
-const PATIENCE: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An etcd process, which is killed when this is dropped.
-pub(crate) struct Etcd {
+pub(crate) struct EtcdProcess {
     pub(crate) endpoint: String,
     child: Child,
-    _folder: Option<tempfile::TempDir>,
+    _directory: Option<tempfile::TempDir>,
 }
 
-impl Etcd {
+impl EtcdProcess {
     /// Starts etcd with an empty data directory. Returns `None` if etcd is not installed.
-    pub(crate) async fn start() -> Option<Etcd> {
+    pub(crate) async fn start() -> Option<EtcdProcess> {
         if !Path::new(BINARY).exists() {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let mut etcd = Etcd::start_in(folder.path()).await;
-        etcd._folder = Some(folder);
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let mut etcd = EtcdProcess::start_in(directory.path()).await;
+        etcd._directory = Some(directory);
         Some(etcd)
     }
 
     /// Starts etcd with the given data directory, which may already contain data.
-    pub(crate) async fn start_in(folder: &Path) -> Etcd {
+    pub(crate) async fn start_in(directory: &Path) -> EtcdProcess {
         let (client, peer) = (
             format!("http://127.0.0.1:{}", free_port()),
             format!("http://127.0.0.1:{}", free_port()),
         );
         let child = Command::new(BINARY)
             .args(["--name", "a", "--data-dir"])
-            .arg(folder)
+            .arg(directory)
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &format!("a={peer}")])
@@ -49,10 +49,10 @@ impl Etcd {
             .stderr(Stdio::null())
             .spawn()
             .expect("etcd starts");
-        let etcd = Etcd {
+        let etcd = EtcdProcess {
             endpoint: client,
             child,
-            _folder: None,
+            _directory: None,
         };
         let begin = Instant::now();
         loop {
@@ -71,13 +71,13 @@ impl Etcd {
             {
                 return etcd;
             }
-            assert!(begin.elapsed() < PATIENCE, "etcd does not answer within {PATIENCE:?}");
+            assert!(begin.elapsed() < STARTUP_TIMEOUT, "etcd does not answer within {STARTUP_TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 }
 
-impl Drop for Etcd {
+impl Drop for EtcdProcess {
     fn drop(&mut self) {
         // The process may already have exited.
         let _ = self.child.kill();

@@ -5,12 +5,12 @@ use tonic::Code;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::transport::Endpoint;
 
-use super::alone::Node;
+use super::alone::StandaloneNode;
 use super::requests::{key, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compressed_request_is_served_and_has_the_usual_size_limit() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let channel = endpoint.connect().await.expect("the server listens");
     let mut kv = KvClient::new(channel).send_compressed(Gzip).accept_compressed(Gzip);

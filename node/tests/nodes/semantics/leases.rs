@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 
 use super::answers::{show_header, show_kv};
 use super::requests::{key, op, put, span, txn};
-use super::steps::Script;
+use super::steps::StepRecorder;
 
 fn leased(key: &str, lease: i64) -> PutRequest {
     PutRequest { lease, ..put(key, "v") }
@@ -33,7 +33,7 @@ fn lease_is(key: &str, lease: i64) -> Compare {
     }
 }
 
-impl Script {
+impl StepRecorder {
     async fn grant(&mut self, name: &str, client: &mut LeaseClient<Channel>, id: i64, ttl: i64) {
         let answer = client.lease_grant(LeaseGrantRequest { ttl, id }).await;
         let answer = answer.map(|answer| {
@@ -41,12 +41,12 @@ impl Script {
             let header = show_header(&answer.header);
             format!("{header}id {}, ttl {}, error {:?}", answer.id, answer.ttl, answer.error)
         });
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     async fn revoke(&mut self, name: &str, client: &mut LeaseClient<Channel>, id: i64) {
         let answer = client.lease_revoke(LeaseRevokeRequest { id }).await;
-        self.note(name, answer.map(|answer| show_header(&answer.into_inner().header)));
+        self.record(name, answer.map(|answer| show_header(&answer.into_inner().header)));
     }
 
     /// Records a lease's time to live. The remaining time varies, so it is only checked to be nearly the full TTL. The
@@ -64,7 +64,7 @@ impl Script {
             let (id, granted, keys) = (answer.id, answer.granted_ttl, answer.keys);
             format!("{header}id {id}, granted {granted}, left {left}, keys {keys:?}")
         });
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     async fn keep_alive(&mut self, name: &str, client: &mut LeaseClient<Channel>, leases: &[i64]) {
@@ -85,7 +85,7 @@ impl Script {
             Ok::<_, Status>(text)
         };
         let answer = answer.await;
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     async fn list(&mut self, name: &str, client: &mut LeaseClient<Channel>) {
@@ -96,7 +96,7 @@ impl Script {
             leases.sort_unstable();
             format!("{}{leases:?}", show_header(&answer.header))
         });
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     pub(crate) async fn leases(&mut self, channel: Channel) {
@@ -181,11 +181,11 @@ impl Script {
             Ok(format!("{}{:?}", show_header(&answer.header), answer.key))
         };
         let answer = locks.lock(lock(0xa1)).await;
-        self.note("a lock", show(answer));
+        self.record("a lock", show(answer));
         let answer = locks.lock(lock(0xa1)).await;
-        self.note("a lock that is held by the same lease", show(answer));
+        self.record("a lock that is held by the same lease", show(answer));
         let answer = locks.lock(lock(0xdead)).await;
-        self.note("a lock with a lease that does not exist", show(answer));
+        self.record("a lock with a lease that does not exist", show(answer));
         // One client waits, and gets the lock when the other releases it.
         let mut waiting = locks.clone();
         let waits = tokio::spawn(async move { waiting.lock(lock(0xb2)).await });
@@ -198,15 +198,15 @@ impl Script {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         let unlocked = locks.unlock(UnlockRequest { key: "jobs/a1".into() }).await;
-        self.note(
+        self.record(
             "unlocked",
             unlocked.map(|answer| show_header(&answer.into_inner().header)),
         );
         let answer = waits.await.expect("no panic");
-        self.note("the lock of the client that waited", show(answer));
+        self.record("the lock of the client that waited", show(answer));
         self.range("the line for the lock", span("jobs/", "jobs0")).await;
         let unlocked = locks.unlock(UnlockRequest { key: "jobs/a1".into() }).await;
-        self.note(
+        self.record(
             "unlocked again",
             unlocked.map(|answer| show_header(&answer.into_inner().header)),
         );
@@ -222,14 +222,14 @@ impl Script {
             format!("{}{kv}", show_header(&answer.header))
         };
         let answer = client.leader(who.clone()).await;
-        self.note("no leader", answer.map(|answer| show(answer.into_inner())));
+        self.record("no leader", answer.map(|answer| show(answer.into_inner())));
         let campaign = |value: &'static str| CampaignRequest {
             name: "boss".into(),
             lease: 0xa1,
             value: value.into(),
         };
         let answer = client.campaign(campaign("me")).await;
-        self.note(
+        self.record(
             "a campaign",
             answer.map(|answer| {
                 let answer = answer.into_inner();
@@ -237,12 +237,12 @@ impl Script {
             }),
         );
         let answer = client.campaign(campaign("still me")).await;
-        self.note(
+        self.record(
             "a campaign of the leader",
             answer.map(|answer| format!("{:?}", answer.into_inner().leader)),
         );
         let answer = client.leader(who.clone()).await;
-        self.note("the leader", answer.map(|answer| show(answer.into_inner())));
+        self.record("the leader", answer.map(|answer| show(answer.into_inner())));
         let leader = |rev| LeaderKey {
             name: "boss".into(),
             key: "boss/a1".into(),
@@ -260,7 +260,7 @@ impl Script {
             .expect("it can be observed")
             .into_inner();
         let answer = observed.message().await;
-        self.note(
+        self.record(
             "the leader observed",
             answer.map(|answer| answer.map(show).unwrap_or_default()),
         );
@@ -269,17 +269,17 @@ impl Script {
             value: "me again".into(),
         };
         let answer = client.proclaim(proclaim(rev)).await;
-        self.note(
+        self.record(
             "a proclamation",
             answer.map(|answer| show_header(&answer.into_inner().header)),
         );
         let answer = observed.message().await;
-        self.note(
+        self.record(
             "the proclamation observed",
             answer.map(|answer| answer.map(show).unwrap_or_default()),
         );
         let answer = client.proclaim(proclaim(rev - 1)).await;
-        self.note(
+        self.record(
             "a proclamation of the former leader",
             answer.map(|answer| show_header(&answer.into_inner().header)),
         );
@@ -288,9 +288,9 @@ impl Script {
             value: "a value without a key".into(),
         };
         let answer = client.proclaim(nowhere).await;
-        self.note("a proclamation without a key", answer.map(|_| String::new()));
+        self.record("a proclamation without a key", answer.map(|_| String::new()));
         let answer = client.proclaim(ProclaimRequest::default()).await;
-        self.note(
+        self.record(
             "a proclamation without a leader",
             answer.map(|answer| show_header(&answer.into_inner().header)),
         );
@@ -299,11 +299,11 @@ impl Script {
                 leader: Some(leader(rev)),
             })
             .await;
-        self.note(
+        self.record(
             "a resignation",
             answer.map(|answer| show_header(&answer.into_inner().header)),
         );
         let answer = client.leader(who).await;
-        self.note("no leader again", answer.map(|answer| show(answer.into_inner())));
+        self.record("no leader again", answer.map(|answer| show(answer.into_inner())));
     }
 }

@@ -4,7 +4,7 @@ use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Endpoint;
 
-use super::alone::{HELD, Node};
+use super::alone::{BLOCKING_PREFIX, StandaloneNode};
 use super::requests::{key, put};
 
 /// Twice the number of reader threads, and more than the number of runtime threads.
@@ -12,7 +12,7 @@ const READS: usize = 16;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn puts_and_gets_overtake_long_reads() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let channel = endpoint.connect().await.expect("the server listens");
     let mut client = KvClient::new(channel.clone());
@@ -20,7 +20,7 @@ async fn puts_and_gets_overtake_long_reads() {
         .map(|limit| {
             let mut client = client.clone();
             let range = RangeRequest {
-                key: HELD.into(),
+                key: BLOCKING_PREFIX.into(),
                 range_end: "z".into(),
                 // A read with a small response can cost as much as one with a large response.
                 limit: limit as i64,

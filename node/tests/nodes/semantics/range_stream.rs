@@ -5,7 +5,7 @@ use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use super::alone::Node;
+use super::alone::StandaloneNode;
 use super::requests::{key, put, span};
 
 /// Reads a whole stream, and returns the number of chunks and their combined content.
@@ -26,7 +26,7 @@ async fn read_all(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(us
 /// Clients watch from the revision in the last chunk, so writes during the stream must have later revisions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_chunk_has_the_revision_at_which_the_keys_were_read() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
     let mut newest = 0;
@@ -61,7 +61,7 @@ async fn the_last_chunk_has_the_revision_at_which_the_keys_were_read() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_chunks_add_up_to_the_range_response() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     let mut kv = KvClient::new(endpoint.connect().await.expect("the server listens"));
     for number in (0..9).rev() {

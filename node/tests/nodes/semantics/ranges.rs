@@ -4,9 +4,9 @@ use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 
 use super::requests::{put, span};
-use super::steps::Script;
+use super::steps::StepRecorder;
 
-impl Script {
+impl StepRecorder {
     pub(super) async fn ranges(&mut self) {
         for name in ["r/1", "r/2", "r/3", "r/4", "r/5"] {
             self.put(name, put(name, &format!("value of {name}"))).await;

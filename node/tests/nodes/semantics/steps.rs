@@ -22,7 +22,7 @@ pub(crate) async fn run(endpoint: &str) -> String {
 /// Like [`run`], for an endpoint whose origin may select a keyspace.
 pub(crate) async fn run_at(endpoint: Endpoint) -> String {
     let channel = endpoint.connect().await.expect("it listens");
-    let mut script = Script {
+    let mut script = StepRecorder {
         kv: KvClient::new(channel.clone()),
         text: String::new(),
         channel: channel.clone(),
@@ -48,25 +48,25 @@ pub(crate) async fn run_at(endpoint: Endpoint) -> String {
     script.text
 }
 
-pub(crate) struct Script {
+pub(crate) struct StepRecorder {
     pub(crate) kv: KvClient<Channel>,
     text: String,
     pub(crate) channel: Channel,
 }
 
-impl Script {
+impl StepRecorder {
     pub(crate) async fn range(&mut self, name: &str, request: RangeRequest) {
         let answer = self
             .kv
             .range(request)
             .await
             .map(|answer| show_range(&answer.into_inner()));
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     pub(crate) async fn put(&mut self, name: &str, request: PutRequest) {
         let answer = self.kv.put(request).await.map(|answer| show_put(&answer.into_inner()));
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     pub(crate) async fn delete(&mut self, name: &str, request: DeleteRangeRequest) {
@@ -75,7 +75,7 @@ impl Script {
             .delete_range(request)
             .await
             .map(|answer| show_delete(&answer.into_inner()));
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
     pub(crate) async fn txn(&mut self, name: &str, request: TxnRequest) {
@@ -84,10 +84,10 @@ impl Script {
             .txn(request)
             .await
             .map(|answer| show_txn(&answer.into_inner(), 0));
-        self.note(name, answer);
+        self.record(name, answer);
     }
 
-    pub(crate) fn note(&mut self, name: &str, answer: Result<String, Status>) {
+    pub(crate) fn record(&mut self, name: &str, answer: Result<String, Status>) {
         let answer = answer.unwrap_or_else(|status| format!("error {:?}: {}", status.code(), status.message()));
         // Writing to a string does not fail.
         let _ = writeln!(self.text, "## {name}\n{}", answer.trim_end());
@@ -327,7 +327,7 @@ impl Script {
         )
         .await;
         let most = self.kv.txn(txn(vec![], puts(128), vec![])).await;
-        self.note(
+        self.record(
             "as many as allowed",
             most.map(|answer| format!("{} responses", answer.into_inner().responses.len())),
         );
@@ -345,13 +345,13 @@ impl Script {
             .range(key("big"))
             .await
             .map(|answer| answer.into_inner().kvs[0].value.len().to_string());
-        self.note("its length", read);
+        self.record("its length", read);
         self.delete("and gone", delete("big", "")).await;
     }
 
     async fn other_services(&mut self, channel: Channel) {
         let status = MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await;
-        self.note(
+        self.record(
             "the status",
             status.map(|answer| {
                 let answer = answer.into_inner();
@@ -370,7 +370,7 @@ impl Script {
         let members = ClusterClient::new(channel.clone())
             .member_list(MemberListRequest::default())
             .await;
-        self.note(
+        self.record(
             "the members",
             members.map(|answer| {
                 let answer = answer.into_inner();
@@ -383,7 +383,7 @@ impl Script {
             }),
         );
         let alarms = MaintenanceClient::new(channel).alarm(AlarmRequest::default()).await;
-        self.note(
+        self.record(
             "the alarms",
             alarms.map(|answer| {
                 let answer = answer.into_inner();

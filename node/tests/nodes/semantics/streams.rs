@@ -13,41 +13,41 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::alone::Node;
-use super::behind::{LEASE, Scene, refused};
+use super::alone::StandaloneNode;
+use super::behind::{LEASE, AuthFixture, refused};
 use super::requests::{key, put, span};
-use super::switched_on::{channel, switch_on};
-use super::users::from;
+use super::switched_on::{channel, enable_auth};
+use super::users::with_token;
 
 /// A client's keep-alive stream.
-struct KeepAlives {
-    questions: mpsc::Sender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+struct KeepAliveClient {
+    requests: mpsc::Sender<LeaseKeepAliveRequest>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
-impl KeepAlives {
+impl KeepAliveClient {
     /// Grants a new lease and opens a stream for it, without authentication.
-    async fn granted(channel: Channel) -> KeepAlives {
+    async fn grant_and_open(channel: Channel) -> KeepAliveClient {
         let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
         let lease = LeaseClient::new(channel.clone()).lease_grant(grant).await;
         lease.expect("granted");
-        KeepAlives::open(channel, "").await
+        KeepAliveClient::open(channel, "").await
     }
 
-    async fn open(channel: Channel, token: &str) -> KeepAlives {
-        let (questions, asked) = mpsc::channel(1);
-        let first = questions.try_send(LeaseKeepAliveRequest { id: LEASE });
+    async fn open(channel: Channel, token: &str) -> KeepAliveClient {
+        let (requests, asked) = mpsc::channel(1);
+        let first = requests.try_send(LeaseKeepAliveRequest { id: LEASE });
         first.expect("the channel is empty");
-        let request = from(token, ReceiverStream::new(asked));
-        let answers = LeaseClient::new(channel).lease_keep_alive(request).await;
-        let answers = answers.expect("it is opened").into_inner();
-        let mut stream = KeepAlives { questions, answers };
+        let request = with_token(token, ReceiverStream::new(asked));
+        let responses = LeaseClient::new(channel).lease_keep_alive(request).await;
+        let responses = responses.expect("it is opened").into_inner();
+        let mut stream = KeepAliveClient { requests, responses };
         assert_eq!(stream.next().await.expect("kept alive"), 600);
         stream
     }
 
-    async fn ask(&mut self) -> Result<i64, Status> {
-        self.questions
+    async fn keep_alive(&mut self) -> Result<i64, Status> {
+        self.requests
             .send(LeaseKeepAliveRequest { id: LEASE })
             .await
             .expect("it is open");
@@ -55,7 +55,7 @@ impl KeepAlives {
     }
 
     async fn next(&mut self) -> Result<i64, Status> {
-        self.answers
+        self.responses
             .message()
             .await
             .map(|answer| answer.expect("an answer").ttl)
@@ -64,36 +64,36 @@ impl KeepAlives {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_user_keeps_no_lease_alive() {
-    let fixture = Scene::begin().await;
-    let mut anns = KeepAlives::open(fixture.channel.clone(), &fixture.ann).await;
-    let bob = fixture.user("bob", "ann").await;
-    let mut bobs = KeepAlives::open(fixture.channel.clone(), &bob).await;
-    assert_eq!(anns.ask().await.expect("other users do not matter"), 600);
+    let fixture = AuthFixture::start().await;
+    let mut anns = KeepAliveClient::open(fixture.channel.clone(), &fixture.ann).await;
+    let bob = fixture.add_user("bob", "ann").await;
+    let mut bobs = KeepAliveClient::open(fixture.channel.clone(), &bob).await;
+    assert_eq!(anns.keep_alive().await.expect("other users do not matter"), 600);
     let mut auth = AuthClient::new(fixture.channel.clone());
     let gone = AuthUserDeleteRequest { name: "bob".to_owned() };
-    auth.user_delete(from(&fixture.root, gone)).await.expect("deleted");
-    assert_eq!(bobs.ask().await.expect_err("he is gone").code(), Code::Unauthenticated);
+    auth.user_delete(with_token(&fixture.root, gone)).await.expect("deleted");
+    assert_eq!(bobs.keep_alive().await.expect_err("he is gone").code(), Code::Unauthenticated);
     let change = AuthUserChangePasswordRequest {
         name: "ann".to_owned(),
         password: "another".to_owned(),
         ..AuthUserChangePasswordRequest::default()
     };
-    assert_eq!(anns.ask().await.expect("she is a user"), 600);
-    auth.user_change_password(from(&fixture.root, change))
+    assert_eq!(anns.keep_alive().await.expect("she is a user"), 600);
+    auth.user_change_password(with_token(&fixture.root, change))
         .await
         .expect("changed");
-    let error = anns.ask().await.expect_err("another person may have her old password");
+    let error = anns.keep_alive().await.expect_err("another person may have her old password");
     assert_eq!(error.message(), "etcdserver: invalid auth token");
     drop((anns, bobs, auth));
-    fixture.end().await;
+    fixture.stop().await;
 }
 
 /// Clients move their keep-alives to another node only after an error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_node_closes_keep_alive_streams_with_an_error() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let channel = channel(&node).await;
-    let mut kept = KeepAlives::granted(channel.clone()).await;
+    let mut kept = KeepAliveClient::grant_and_open(channel.clone()).await;
     let stopped = tokio::spawn(node.stop());
     let error = kept.next().await.expect_err("the node stops");
     assert_eq!(
@@ -106,17 +106,17 @@ async fn a_stopping_node_closes_keep_alive_streams_with_an_error() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn anonymous_streams_are_closed_when_authentication_is_enabled() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let channel = channel(&node).await;
-    let mut kept = KeepAlives::granted(channel.clone()).await;
+    let mut kept = KeepAliveClient::grant_and_open(channel.clone()).await;
     let mut kv = KvClient::new(channel.clone());
     fill(&mut kv, "").await;
     let mut range = kv.range_stream(span("a/", "a0")).await.expect("it begins").into_inner();
     range.message().await.expect("a piece").expect("of many");
-    switch_on(channel.clone()).await;
+    enable_auth(channel.clone()).await;
     let message = "etcdserver: user name is empty";
-    assert_eq!(kept.ask().await.expect_err("no user asks").message(), message);
-    assert_eq!(rest(range).await.expect_err("no user reads").message(), message);
+    assert_eq!(kept.keep_alive().await.expect_err("no user asks").message(), message);
+    assert_eq!(count_remaining(range).await.expect_err("no user reads").message(), message);
     drop((channel, kept, kv));
     node.stop().await;
 }
@@ -133,13 +133,13 @@ async fn fill(kv: &mut KvClient<Channel>, token: &str) {
             digits = digits.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
             value += &format!("{:08x}", digits >> 32);
         }
-        let written = kv.put(from(token, put(&format!("a/{number:02}"), &value))).await;
+        let written = kv.put(with_token(token, put(&format!("a/{number:02}"), &value))).await;
         written.expect("written");
     }
 }
 
 /// Reads a stream to its end, and returns the number of remaining messages.
-async fn rest<M>(stream: Streaming<M>) -> Result<usize, Status> {
+async fn count_remaining<M>(stream: Streaming<M>) -> Result<usize, Status> {
     let messages = stream.collect::<Vec<_>>().await;
     messages
         .into_iter()
@@ -149,28 +149,28 @@ async fn rest<M>(stream: Streaming<M>) -> Result<usize, Status> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_that_loses_permission_does_not_get_the_rest_of_a_range_or_a_snapshot() {
-    let fixture = Scene::begin().await;
+    let fixture = AuthFixture::start().await;
     let mut kv = KvClient::new(fixture.channel.clone());
     fill(&mut kv, &fixture.ann).await;
     let mut whole = kv
-        .range_stream(from(&fixture.ann, span("a/", "a0")))
+        .range_stream(with_token(&fixture.ann, span("a/", "a0")))
         .await
         .expect("hers")
         .into_inner();
     let first = whole.message().await.expect("a piece").expect("of many");
     assert_eq!(first.range_response.expect("keys").kvs.len(), 1);
-    assert_eq!(rest(whole).await.expect("they are hers"), KEYS - 1);
+    assert_eq!(count_remaining(whole).await.expect("they are hers"), KEYS - 1);
 
-    let dean = fixture.user("dean", "root").await;
+    let dean = fixture.add_user("dean", "root").await;
     let mut maintenance = MaintenanceClient::new(fixture.channel.clone());
     let mut snapshot = maintenance
-        .snapshot(from(&dean, SnapshotRequest {}))
+        .snapshot(with_token(&dean, SnapshotRequest {}))
         .await
         .expect("he is root")
         .into_inner();
     snapshot.message().await.expect("a piece").expect("of many");
     let mut range = kv
-        .range_stream(from(&fixture.ann, span("a/", "a0")))
+        .range_stream(with_token(&fixture.ann, span("a/", "a0")))
         .await
         .expect("hers")
         .into_inner();
@@ -178,12 +178,12 @@ async fn a_user_that_loses_permission_does_not_get_the_rest_of_a_range_or_a_snap
     let (user, role) = ("dean".to_owned(), "root".to_owned());
     fixture
         .node
-        .choose_elsewhere(Command::Auth(AuthChange::RevokeRole { user, role }));
-    fixture.take_away("ann", "a");
+        .choose_remotely(Command::Auth(AuthChange::RevokeRole { user, role }));
+    fixture.revoke_remotely("ann", "a");
     // This node has applied both by then.
-    refused("a read", kv.range(from(&fixture.ann, key("a/00"))).await);
-    refused("the rest of a range", rest(range).await);
-    refused("the rest of a snapshot", rest(snapshot).await);
+    refused("a read", kv.range(with_token(&fixture.ann, key("a/00"))).await);
+    refused("the rest of a range", count_remaining(range).await);
+    refused("the rest of a snapshot", count_remaining(snapshot).await);
     drop((kv, maintenance));
-    fixture.end().await;
+    fixture.stop().await;
 }

@@ -13,18 +13,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 
-use super::alone::{HELD, Node};
+use super::alone::{BLOCKING_PREFIX, StandaloneNode};
 use super::requests::{put, span};
-use super::users::from;
-use crate::support::PATIENCE;
+use super::users::with_token;
+use crate::support::TIMEOUT;
 
-pub(super) async fn channel(node: &Node) -> Channel {
+pub(super) async fn channel(node: &StandaloneNode) -> Channel {
     let endpoint = Endpoint::from_shared(node.endpoint.clone()).expect("an address");
     endpoint.connect().await.expect("the server listens")
 }
 
 /// Enables authentication, and returns root's token.
-pub(crate) async fn switch_on(channel: Channel) -> String {
+pub(crate) async fn enable_auth(channel: Channel) -> String {
     let mut auth = AuthClient::new(channel);
     let root = || "root".to_owned();
     let user = AuthUserAddRequest {
@@ -53,17 +53,17 @@ pub(crate) async fn switch_on(channel: Channel) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_anonymous_read_in_progress_fails_once_authentication_is_enabled() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let channel = channel(&node).await;
     let mut kv = KvClient::new(channel.clone());
-    kv.put(put(HELD, "for root")).await.expect("written");
-    let read = tokio::spawn(async move { kv.range(span(HELD, "z")).await });
+    kv.put(put(BLOCKING_PREFIX, "for root")).await.expect("written");
+    let read = tokio::spawn(async move { kv.range(span(BLOCKING_PREFIX, "z")).await });
     let gate = node.gate.clone();
     tokio::task::spawn_blocking(move || gate.wait_for(1))
         .await
         .expect("the read is blocked");
 
-    switch_on(channel).await;
+    enable_auth(channel).await;
     node.gate.open();
     let refused = read.await.expect("no panic").expect_err("the request has no user");
     assert_eq!(refused.message(), "etcdserver: revision of auth store is old");
@@ -72,25 +72,25 @@ async fn an_anonymous_read_in_progress_fails_once_authentication_is_enabled() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cancelled_lock_request_leaves_the_queue_with_authentication_enabled() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let channel = channel(&node).await;
-    let token = switch_on(channel.clone()).await;
+    let token = enable_auth(channel.clone()).await;
     let name = || LockRequest {
         name: "jobs".into(),
         lease: 0,
     };
     let mut lock = LockClient::new(channel.clone());
-    let held = lock.lock(from(&token, name())).await.expect("the first").into_inner();
+    let held = lock.lock(with_token(&token, name())).await.expect("the first").into_inner();
 
     let second = tokio::spawn({
         let (mut lock, token) = (lock.clone(), token.clone());
-        async move { lock.lock(from(&token, name())).await }
+        async move { lock.lock(with_token(&token, name())).await }
     });
     let wait_for_queue_length = async |count: i64| {
         let mut kv = KvClient::new(channel.clone());
         loop {
             let line = kv
-                .range(from(&token, span("jobs/", "jobs0")))
+                .range(with_token(&token, span("jobs/", "jobs0")))
                 .await
                 .expect("root reads");
             if line.into_inner().count == count {
@@ -100,24 +100,24 @@ async fn a_cancelled_lock_request_leaves_the_queue_with_authentication_enabled()
         }
     };
     let in_time = "the queue reaches the expected length in time";
-    tokio::time::timeout(PATIENCE, wait_for_queue_length(2))
+    tokio::time::timeout(TIMEOUT, wait_for_queue_length(2))
         .await
         .expect(in_time);
     second.abort();
-    tokio::time::timeout(PATIENCE, wait_for_queue_length(1))
+    tokio::time::timeout(TIMEOUT, wait_for_queue_length(1))
         .await
         .expect(in_time);
 
     // The waiting client is woken by the unlock, not by the expiry of a lease.
     let third = tokio::spawn({
         let (mut lock, token) = (lock.clone(), token.clone());
-        async move { lock.lock(from(&token, name())).await }
+        async move { lock.lock(with_token(&token, name())).await }
     });
-    tokio::time::timeout(PATIENCE, wait_for_queue_length(2))
+    tokio::time::timeout(TIMEOUT, wait_for_queue_length(2))
         .await
         .expect(in_time);
     let unlock = UnlockRequest { key: held.key };
-    lock.unlock(from(&token, unlock)).await.expect("unlocked");
+    lock.unlock(with_token(&token, unlock)).await.expect("unlocked");
     third.await.expect("no panic").expect("it is the next");
     drop((lock, channel));
     node.stop().await;
@@ -125,9 +125,9 @@ async fn a_cancelled_lock_request_leaves_the_queue_with_authentication_enabled()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_token_is_accepted_with_and_without_the_bearer_prefix() {
-    let node = Node::start().await;
+    let node = StandaloneNode::start().await;
     let channel = channel(&node).await;
-    let token = switch_on(channel.clone()).await;
+    let token = enable_auth(channel.clone()).await;
     let mut kv = KvClient::new(channel);
     let address = node.endpoint.trim_start_matches("http://").to_owned();
     for (sent, is_accepted) in [

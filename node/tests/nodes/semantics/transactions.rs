@@ -4,9 +4,9 @@ use proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
 
 use super::requests::{always, compare, delete, key, never, op, put, span, txn};
-use super::steps::Script;
+use super::steps::StepRecorder;
 
-impl Script {
+impl StepRecorder {
     pub(super) async fn comparisons(&mut self) {
         use CompareResult::{Equal, Greater, Less, NotEqual};
         for (name, subject) in [("present", "a"), ("absent", "nowhere")] {

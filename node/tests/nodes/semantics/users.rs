@@ -12,10 +12,10 @@ use tonic::{Request, Status};
 
 use super::answers::show_header;
 use super::requests::{delete, key, op, put, span, txn};
-use super::steps::Script;
+use super::steps::StepRecorder;
 
 /// Wraps a message in a request with this token, or without a token if it is empty.
-pub(super) fn from<M>(token: &str, message: M) -> Request<M> {
+pub(super) fn with_token<M>(token: &str, message: M) -> Request<M> {
     let mut request = Request::new(message);
     if !token.is_empty() {
         let token = token.parse().expect("a token is ASCII");
@@ -32,8 +32,8 @@ fn permission(key: &str, range_end: &str, kind: Type) -> Permission {
     }
 }
 
-struct Users<'s> {
-    script: &'s mut Script,
+struct AuthSteps<'s> {
+    script: &'s mut StepRecorder,
     auth: AuthClient<Channel>,
     kv: KvClient<Channel>,
     /// The token that the steps' requests carry.
@@ -51,7 +51,7 @@ macro_rules! step {
     }};
 }
 
-impl Users<'_> {
+impl AuthSteps<'_> {
     async fn add_user(&mut self, step: &str, name: &str, password: &str) {
         let message = AuthUserAddRequest {
             name: name.to_owned(),
@@ -79,7 +79,7 @@ impl Users<'_> {
         let (name, password) = (name.to_owned(), password.to_owned());
         let answer = self.auth.authenticate(AuthenticateRequest { name, password }).await;
         let token = answer.map(|answer| answer.into_inner().token);
-        self.script.note(
+        self.script.record(
             step,
             token
                 .as_ref()
@@ -90,41 +90,41 @@ impl Users<'_> {
     }
 
     async fn role(&mut self, step: &str, role: &str) {
-        let request = from(&self.token, AuthRoleGetRequest { role: role.to_owned() });
+        let request = with_token(&self.token, AuthRoleGetRequest { role: role.to_owned() });
         let answer = self.auth.role_get(request).await;
         let answer = answer.map(|answer| format!("{:?}", answer.into_inner().perm));
-        self.script.note(step, answer);
+        self.script.record(step, answer);
     }
 
     async fn user(&mut self, step: &str, name: &str) {
-        let request = from(&self.token, AuthUserGetRequest { name: name.to_owned() });
+        let request = with_token(&self.token, AuthUserGetRequest { name: name.to_owned() });
         let answer = self.auth.user_get(request).await;
         self.script
-            .note(step, answer.map(|answer| format!("{:?}", answer.into_inner().roles)));
+            .record(step, answer.map(|answer| format!("{:?}", answer.into_inner().roles)));
     }
 
     async fn range(&mut self, step: &str, range: RangeRequest) {
-        let answer = self.kv.range(from(&self.token, range)).await;
+        let answer = self.kv.range(with_token(&self.token, range)).await;
         self.script
-            .note(step, answer.map(|answer| format!("{} keys", answer.into_inner().count)));
+            .record(step, answer.map(|answer| format!("{} keys", answer.into_inner().count)));
     }
 
     async fn put(&mut self, step: &str, put: PutRequest) {
-        let answer = self.kv.put(from(&self.token, put)).await;
-        self.script.note(step, answer.map(|_| "done".to_owned()));
+        let answer = self.kv.put(with_token(&self.token, put)).await;
+        self.script.record(step, answer.map(|_| "done".to_owned()));
     }
 
     async fn delete(&mut self, step: &str, delete: DeleteRangeRequest) {
-        let answer = self.kv.delete_range(from(&self.token, delete)).await;
-        self.script.note(
+        let answer = self.kv.delete_range(with_token(&self.token, delete)).await;
+        self.script.record(
             step,
             answer.map(|answer| format!("{} deleted", answer.into_inner().deleted)),
         );
     }
 
     async fn txn(&mut self, step: &str, txn: TxnRequest) {
-        let answer = self.kv.txn(from(&self.token, txn)).await;
-        self.script.note(
+        let answer = self.kv.txn(with_token(&self.token, txn)).await;
+        self.script.record(
             step,
             answer.map(|answer| format!("{} answers", answer.into_inner().responses.len())),
         );
@@ -202,9 +202,9 @@ impl Users<'_> {
         self.role("a role that ann has not", "root").await;
         self.add_user("a user that ann may not add", "eve", "x").await;
         let mut maintenance = MaintenanceClient::new(self.script.channel.clone());
-        let answer = maintenance.defragment(from(&self.token, DefragmentRequest {})).await;
+        let answer = maintenance.defragment(with_token(&self.token, DefragmentRequest {})).await;
         self.script
-            .note("what only root may do", answer.map(|_| "done".to_owned()));
+            .record("what only root may do", answer.map(|_| "done".to_owned()));
     }
 
     async fn as_root(&mut self) {
@@ -269,9 +269,9 @@ impl Users<'_> {
     }
 }
 
-impl Script {
+impl StepRecorder {
     pub(crate) async fn users(&mut self, channel: Channel) {
-        let mut users = Users {
+        let mut users = AuthSteps {
             auth: AuthClient::new(channel.clone()),
             kv: KvClient::new(channel),
             script: self,

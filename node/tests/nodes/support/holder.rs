@@ -10,19 +10,19 @@ use tonic::transport::Channel;
 use super::Member;
 
 /// A client that keeps a lease with one attached key alive.
-pub(crate) struct Holder {
+pub(crate) struct LeaseHolder {
     client: LeaseClient<Channel>,
     /// The lease's id.
     pub(crate) id: i64,
     /// The lease's TTL.
-    pub(crate) lasts: Duration,
+    pub(crate) ttl: Duration,
     /// When the last acknowledged request was sent.
     pub(crate) kept: Instant,
 }
 
-impl Holder {
+impl LeaseHolder {
     /// Requests a lease with a TTL of `seconds` and attaches `key` to it.
-    pub(crate) async fn start(member: &Member, seconds: i64, key: &str) -> Result<Holder, Status> {
+    pub(crate) async fn start(member: &Member, seconds: i64, key: &str) -> Result<LeaseHolder, Status> {
         let channel = Channel::from_shared(member.endpoint()).expect("a URL").connect_lazy();
         let mut client = LeaseClient::new(channel.clone());
         let kept = Instant::now();
@@ -35,19 +35,19 @@ impl Holder {
             ..super::put(key, "held")
         };
         proto::etcdserverpb::kv_client::KvClient::new(channel).put(put).await?;
-        Ok(Holder {
+        Ok(LeaseHolder {
             client,
             id: granted.id,
-            lasts: Duration::from_secs(granted.ttl.unsigned_abs()),
+            ttl: Duration::from_secs(granted.ttl.unsigned_abs()),
             kept,
         })
     }
 
     /// Sends a keep-alive and returns whether the lease still exists.
-    pub(crate) async fn keep(&mut self) -> Result<bool, Status> {
+    pub(crate) async fn keep_alive(&mut self) -> Result<bool, Status> {
         let sent = Instant::now();
-        let question = tokio_stream::iter([LeaseKeepAliveRequest { id: self.id }]);
-        let mut answers = self.client.lease_keep_alive(question).await?.into_inner();
+        let requests = tokio_stream::iter([LeaseKeepAliveRequest { id: self.id }]);
+        let mut answers = self.client.lease_keep_alive(requests).await?.into_inner();
         let answer = answers
             .message()
             .await?

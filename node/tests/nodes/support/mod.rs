@@ -25,7 +25,7 @@ use transport::Identity;
 pub(crate) use ports::free_port;
 
 /// Timeout for everything in these tests.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node's process and its ports.
 pub(crate) struct Member {
@@ -45,7 +45,7 @@ pub(crate) struct Member {
 
 /// The processes of one cluster. Dropping it kills them.
 pub(crate) struct Cluster {
-    pub(crate) folder: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
     pub(crate) members: Vec<Member>,
 }
 
@@ -77,15 +77,15 @@ impl Cluster {
 
     fn prepare_all(name: &str, count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
         let more = settings;
-        let folder = tempfile::tempdir().expect("a temporary folder");
-        let authority = CertificateAuthority::create(name, 30).expect("a CA");
-        let certificates = folder.path().join("certs");
-        let files = authority.write(&certificates, false).expect("written");
+        let directory = tempfile::tempdir().expect("a temporary folder");
+        let ca = CertificateAuthority::create(name, 30).expect("a CA");
+        let certificates = directory.path().join("certs");
+        let files = ca.write(&certificates, false).expect("written");
         let mut members = Vec::new();
         let mut tables = String::new();
         for node in 1..=count {
             let identity = Identity::new(name, NodeId(node), &format!("region-{node}")).expect("a name");
-            authority
+            ca
                 .issue(&identity, &[], 30)
                 .expect("issued")
                 .write(&certificates, &identity, false)
@@ -100,7 +100,7 @@ impl Cluster {
                     ""
                 }
             );
-            let settings = folder.path().join(format!("n{node}.toml"));
+            let settings = directory.path().join(format!("n{node}.toml"));
             members.push(Member {
                 node,
                 clients,
@@ -127,14 +127,14 @@ impl Cluster {
             );
             std::fs::write(&member.settings, text).expect("written");
         }
-        Cluster { folder, members }
+        Cluster { directory, members }
     }
 
     /// Adds a node that is not an initial member and has no member list in its settings, without starting it. Returns
     /// its peer address.
-    pub(crate) fn newcomer(&mut self, node: u64) -> String {
+    pub(crate) fn add_joining_node(&mut self, node: u64) -> String {
         let (clients, http, peers) = (free_port(), free_port(), free_port());
-        let settings = self.folder.path().join(format!("n{node}.toml"));
+        let settings = self.directory.path().join(format!("n{node}.toml"));
         let text = format!(
             "data_dir = \"data-{node}\"\n\n\
              [listen]\npeers = \"127.0.0.1:{peers}\"\nclients = \"127.0.0.1:{clients}\"\nhttp = \"127.0.0.1:{http}\"\n\n\
@@ -157,7 +157,7 @@ impl Cluster {
 
     /// Routes the traffic between the cluster's nodes and `more` through a relay that adds latency. Must be called
     /// before any node starts. The links work until the returned relay is dropped.
-    pub(crate) fn spread(&self, more: &[&Member], round_trip: impl Fn(u64, u64) -> Duration) -> Relay {
+    pub(crate) fn add_latency(&self, more: &[&Member], round_trip: impl Fn(u64, u64) -> Duration) -> Relay {
         let relay = Relay::start().expect("a relay");
         let all = || self.members.iter().chain(more.iter().copied());
         for from in all() {
@@ -178,7 +178,7 @@ impl Cluster {
     }
 
     /// Waits until all nodes have applied the same slots, and returns their common content.
-    pub(crate) async fn agreement(&self) -> Vec<(Vec<u8>, Vec<u8>, i64)> {
+    pub(crate) async fn await_agreement(&self) -> Vec<(Vec<u8>, Vec<u8>, i64)> {
         let begin = Instant::now();
         loop {
             let mut applied = Vec::new();
@@ -204,8 +204,8 @@ impl Cluster {
             }
             // The last write may arrive between these reads, so retry. A real difference would persist.
             assert!(
-                begin.elapsed() < PATIENCE,
-                "no agreement within {PATIENCE:?}: applied and lag {applied:?}, differences {differences:?}; logs:\n{}",
+                begin.elapsed() < TIMEOUT,
+                "no agreement within {TIMEOUT:?}: applied and lag {applied:?}, differences {differences:?}; logs:\n{}",
                 self.logs()
             );
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -230,7 +230,7 @@ impl Cluster {
 
 impl Member {
     /// Returns the node's whole log.
-    pub(crate) fn logged(&self) -> String {
+    pub(crate) fn read_log(&self) -> String {
         std::fs::read_to_string(self.log()).unwrap_or_default()
     }
 
@@ -338,7 +338,7 @@ impl Member {
     }
 
     /// Waits until the process exits. Returns its exit code and the last line of its error message.
-    pub(crate) async fn ended(&mut self) -> (Option<i32>, String) {
+    pub(crate) async fn await_exit(&mut self) -> (Option<i32>, String) {
         let begin = Instant::now();
         loop {
             let child = self.child.as_mut().expect("it was started");
@@ -356,10 +356,10 @@ impl Member {
                 );
             }
             assert!(
-                begin.elapsed() < PATIENCE,
-                "node {} is still running after {PATIENCE:?}\n{}",
+                begin.elapsed() < TIMEOUT,
+                "node {} is still running after {TIMEOUT:?}\n{}",
                 self.node,
-                self.logged()
+                self.read_log()
             );
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -390,7 +390,7 @@ impl Member {
 
     /// Returns the body of the response to a GET request.
     pub(crate) async fn get(&self, path: &str) -> Option<String> {
-        self.ask(&format!(
+        self.http_request(&format!(
             "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
         ))
         .await
@@ -399,14 +399,14 @@ impl Member {
     /// Returns the body of the response to a POST request with a JSON body.
     pub(crate) async fn post(&self, path: &str, json: &str) -> Option<String> {
         let length = json.len();
-        self.ask(&format!(
+        self.http_request(&format!(
             "POST {path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\
              Connection: close\r\n\r\n{json}"
         ))
         .await
     }
 
-    async fn ask(&self, request: &str) -> Option<String> {
+    async fn http_request(&self, request: &str) -> Option<String> {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", self.http)).await.ok()?;
         stream.write_all(request.as_bytes()).await.ok()?;

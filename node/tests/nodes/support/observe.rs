@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use status::{NodeStatus, Role};
 
-use super::{Cluster, Member, PATIENCE};
+use super::{Cluster, Member, TIMEOUT};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -17,8 +17,8 @@ impl Cluster {
                 return found;
             }
             assert!(
-                begin.elapsed() < PATIENCE,
-                "not within {PATIENCE:?}: {what}; logs:\n{}",
+                begin.elapsed() < TIMEOUT,
+                "not within {TIMEOUT:?}: {what}; logs:\n{}",
                 self.logs()
             );
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -80,7 +80,7 @@ impl Cluster {
     pub(crate) async fn await_message(&self, index: usize, part: &str) {
         let what = format!("node {} logs {part:?}", self.members[index].node);
         self.until(&what, async || {
-            self.members[index].logged().contains(part).then_some(())
+            self.members[index].read_log().contains(part).then_some(())
         })
         .await;
     }

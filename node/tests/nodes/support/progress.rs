@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::{Cluster, PATIENCE};
+use super::{Cluster, TIMEOUT};
 
 /// Waits until the number of acknowledged writes has grown by `more`.
 pub(crate) async fn wait_for(written: &AtomicU64, more: u64, cluster: &Cluster) {
@@ -11,8 +11,8 @@ pub(crate) async fn wait_for(written: &AtomicU64, more: u64, cluster: &Cluster) 
     let begin = Instant::now();
     while written.load(Ordering::Relaxed) < target {
         assert!(
-            begin.elapsed() < PATIENCE,
-            "no writes for {PATIENCE:?}\n{}",
+            begin.elapsed() < TIMEOUT,
+            "no writes for {TIMEOUT:?}\n{}",
             cluster.logs()
         );
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -91,8 +91,8 @@ impl Writers {
     /// Stops the clients, and asserts that all nodes have the same content, including every acknowledged write.
     pub(crate) async fn stop_and_compare(self, cluster: &Cluster) {
         let acknowledged = self.stop().await;
-        let content = cluster.agreement().await;
-        assert_all_there(&acknowledged, &content, &cluster.logs());
+        let content = cluster.await_agreement().await;
+        assert_all_present(&acknowledged, &content, &cluster.logs());
         println!(
             "{} puts acknowledged, {} keys on every node; lost: 0",
             acknowledged.len(),
@@ -102,7 +102,7 @@ impl Writers {
 }
 
 /// Asserts that every acknowledged write is in `content`.
-pub(crate) fn assert_all_there(
+pub(crate) fn assert_all_present(
     acknowledged: &BTreeMap<String, String>,
     content: &[(Vec<u8>, Vec<u8>, i64)],
     logs: &str,

@@ -9,19 +9,19 @@ use transport::frames::Encoder;
 use transport::wire::{Hello, StreamKind, VERSIONS, VersionRange};
 use transport::{Class, Credentials, InboundFrames, Transport, TransportError, TransportSettings};
 
-use super::{CLUSTER, CLUSTER_ID, Node, Office, PATIENCE, identity, settings, until};
+use super::{CLUSTER, CLUSTER_ID, TestNode, TestCa, TEST_TIMEOUT, identity, settings, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_untrusted_ca_is_rejected_and_counted_on_both_sides() {
-    let (ours, theirs) = (Office::open(CLUSTER), Office::open(CLUSTER));
-    let one = Node::start(settings(1, ours.credentials(&identity(1)))).await;
+    let (ours, theirs) = (TestCa::create(CLUSTER), TestCa::create(CLUSTER));
+    let one = TestNode::start(settings(1, ours.credentials(&identity(1)))).await;
     // The foreign node trusts the cluster's CA, so that only its own certificate is wrong.
-    let stranger = Node::start(settings(2, theirs.credentials_trusting(&identity(2), &ours.ca()))).await;
-    stranger.meet(&[]);
-    one.meet(&[(2, stranger.port())]);
-    one.counts("synod_peer_rejections_total", "unknown_ca").await;
-    stranger.meet(&[(1, one.port())]);
-    stranger.counts("synod_peer_rejections_total", "refused_by_peer").await;
+    let stranger = TestNode::start(settings(2, theirs.credentials_trusting(&identity(2), &ours.ca()))).await;
+    stranger.set_peers(&[]);
+    one.set_peers(&[(2, stranger.port())]);
+    one.wait_for_count("synod_peer_rejections_total", "unknown_ca").await;
+    stranger.set_peers(&[(1, one.port())]);
+    stranger.wait_for_count("synod_peer_rejections_total", "refused_by_peer").await;
     assert!(!one.transport.is_connected(NodeId(2)));
     assert!(!stranger.transport.is_connected(NodeId(1)));
     one.transport.shutdown().await;
@@ -30,13 +30,13 @@ async fn an_untrusted_ca_is_rejected_and_counted_on_both_sides() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wrong_identity_is_refused_and_counted() {
-    let issuer = Office::open(CLUSTER);
-    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
-    let three = Node::start(settings(3, issuer.credentials(&identity(3)))).await;
-    three.meet(&[]);
+    let issuer = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let three = TestNode::start(settings(3, issuer.credentials(&identity(3)))).await;
+    three.set_peers(&[]);
     // Node 1 is configured with node 3's address for node 2.
-    one.meet(&[(2, three.port())]);
-    one.counts("synod_peer_rejections_total", "wrong_identity").await;
+    one.set_peers(&[(2, three.port())]);
+    one.wait_for_count("synod_peer_rejections_total", "wrong_identity").await;
     assert!(!one.transport.is_connected(NodeId(2)));
     one.transport.shutdown().await;
     three.transport.shutdown().await;
@@ -44,15 +44,15 @@ async fn a_wrong_identity_is_refused_and_counted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_cluster_with_the_same_ca_and_name_is_rejected() {
-    let issuer = Office::open(CLUSTER);
-    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let issuer = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
     let mut other = settings(2, issuer.credentials(&identity(2)));
     other.cluster_id = CLUSTER_ID + 1;
-    let two = Node::start(other).await;
-    one.meet(&[(2, two.port())]);
-    two.meet(&[(1, one.port())]);
-    one.counts("synod_peer_rejections_total", "wrong_cluster").await;
-    two.counts("synod_peer_rejections_total", "wrong_cluster").await;
+    let two = TestNode::start(other).await;
+    one.set_peers(&[(2, two.port())]);
+    two.set_peers(&[(1, one.port())]);
+    one.wait_for_count("synod_peer_rejections_total", "wrong_cluster").await;
+    two.wait_for_count("synod_peer_rejections_total", "wrong_cluster").await;
     assert!(!one.transport.is_connected(NodeId(2)) && !two.transport.is_connected(NodeId(1)));
     one.transport.shutdown().await;
     two.transport.shutdown().await;
@@ -60,7 +60,7 @@ async fn another_cluster_with_the_same_ca_and_name_is_rejected() {
 
 #[tokio::test]
 async fn a_node_does_not_start_with_another_nodes_certificate() {
-    let issuer = Office::open(CLUSTER);
+    let issuer = TestCa::create(CLUSTER);
     let (sender, _inbound) = mpsc::channel::<InboundFrames>(1);
     let wrong = settings(1, issuer.credentials(&identity(2)));
     let error = Transport::bind(wrong, sender, &Registry::new())
@@ -71,8 +71,8 @@ async fn a_node_does_not_start_with_another_nodes_certificate() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_address_in_use_is_a_clear_error() {
-    let issuer = Office::open(CLUSTER);
-    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let issuer = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
     let mut taken = settings(2, issuer.credentials(&identity(2)));
     taken.listen = one.transport.local_address();
     let (sender, _inbound) = mpsc::channel::<InboundFrames>(1);
@@ -86,7 +86,7 @@ async fn an_address_in_use_is_a_clear_error() {
 
 #[test]
 fn credential_errors_name_the_file() {
-    let issuer = Office::open(CLUSTER);
+    let issuer = TestCa::create(CLUSTER);
     issuer.credentials(&identity(1));
     let files = CertificateFiles::for_node(issuer.dir.path(), NodeId(1));
     let missing = issuer.dir.path().join("missing.pem");
@@ -109,7 +109,7 @@ fn credential_errors_name_the_file() {
 }
 
 /// Returns a plain quinn configuration that dials with node 2's certificate.
-fn bare_quic(issuer: &Office) -> quinn::ClientConfig {
+fn bare_quic(issuer: &TestCa) -> quinn::ClientConfig {
     use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
     issuer.credentials(&identity(2));
     let files = CertificateFiles::for_node(issuer.dir.path(), NodeId(2));
@@ -134,7 +134,7 @@ fn bare_quic(issuer: &Office) -> quinn::ClientConfig {
 
 /// Dials `to` as node 2 with plain quinn, writes `bytes` to a stream, and returns the reason why the connection was
 /// closed.
-async fn write_raw(issuer: &Office, to: &Node, bytes: Vec<u8>) -> quinn::ConnectionError {
+async fn write_raw(issuer: &TestCa, to: &TestNode, bytes: Vec<u8>) -> quinn::ConnectionError {
     let endpoint = quinn::Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("binds");
     let connection = endpoint
         .connect_with(
@@ -148,17 +148,17 @@ async fn write_raw(issuer: &Office, to: &Node, bytes: Vec<u8>) -> quinn::Connect
     let mut stream = connection.open_uni().await.expect("opens");
     stream.write_all(&bytes).await.expect("writes");
     stream.finish().expect("finishes");
-    tokio::time::timeout(PATIENCE, connection.closed())
+    tokio::time::timeout(TEST_TIMEOUT, connection.closed())
         .await
         .expect("the connection is closed")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted() {
-    let issuer = Office::open(CLUSTER);
-    let mut one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let issuer = TestCa::create(CLUSTER);
+    let mut one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
     // Nothing listens on port 9: node 2 is known and down.
-    one.meet(&[(2, 9)]);
+    one.set_peers(&[(2, 9)]);
     let hello = Hello {
         kind: StreamKind::Frames(Class::Control),
         cluster_id: CLUSTER_ID,
@@ -186,7 +186,7 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
             matches!(end, quinn::ConnectionError::ApplicationClosed(_)),
             "{reason}: {end}"
         );
-        one.counts("synod_peer_decode_errors_total", reason).await;
+        one.wait_for_count("synod_peer_decode_errors_total", reason).await;
     }
     assert_eq!(
         one.metric("synod_peer_decode_errors_total", &[]),
@@ -207,14 +207,14 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
         end.contains(&format!("wire version {next}")) && end.contains("upgrade this node"),
         "{end}"
     );
-    one.counts("synod_peer_rejections_total", "wire_version").await;
+    one.wait_for_count("synod_peer_rejections_total", "wire_version").await;
 
     let impostor = Hello {
         from: NodeId(3),
         ..hello
     };
     write_raw(&issuer, &one, impostor.encode().to_vec()).await;
-    one.counts("synod_peer_rejections_total", "wrong_identity").await;
+    one.wait_for_count("synod_peer_rejections_total", "wrong_identity").await;
 
     // A valid frame before the invalid bytes is delivered, and nothing after it.
     write_raw(&issuer, &one, hello_with(&[&good[..], &[0xff; 8], &good[..]].concat())).await;
@@ -230,19 +230,19 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
 /// Simulates builds that support only version 1, versions 1 and 2, and versions 3 and 4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_rejected() {
-    let issuer = Office::open(CLUSTER);
+    let issuer = TestCa::create(CLUSTER);
     let build = |node: u64, oldest, newest| TransportSettings {
         wire_versions: VersionRange { oldest, newest },
         ..settings(node, issuer.credentials(&identity(node)))
     };
-    let version = |of: &Node, to: u64| of.transport.wire_version(NodeId(to));
-    let mut one = Node::start(build(1, 1, 1)).await;
-    let mut two = Node::start(build(2, 1, 1)).await;
+    let version = |of: &TestNode, to: u64| of.transport.wire_version(NodeId(to));
+    let mut one = TestNode::start(build(1, 1, 1)).await;
+    let mut two = TestNode::start(build(2, 1, 1)).await;
     for round in 0..3 {
-        one.meet(&[(2, two.port())]);
-        two.meet(&[(1, one.port())]);
-        one.connected(2).await;
-        two.connected(1).await;
+        one.set_peers(&[(2, two.port())]);
+        two.set_peers(&[(1, one.port())]);
+        one.wait_for_connection(2).await;
+        two.wait_for_connection(1).await;
         let talked = if round == 2 { 2 } else { 1 };
         until("both to know the other's version", || {
             version(&one, 2) == Some(talked) && version(&two, 1) == Some(talked)
@@ -262,18 +262,18 @@ async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_reject
             one.transport.shutdown().await;
             // Otherwise the next round could mistake the old connection for the new one.
             until("node 2 to notice", || !two.transport.is_connected(NodeId(1))).await;
-            one = Node::start(build(1, 1, 2)).await;
+            one = TestNode::start(build(1, 1, 2)).await;
         } else if round == 1 {
             two.transport.shutdown().await;
             until("node 1 to notice", || !one.transport.is_connected(NodeId(2))).await;
-            two = Node::start(build(2, 1, 2)).await;
+            two = TestNode::start(build(2, 1, 2)).await;
         }
     }
     // A node that skips a version cannot connect to the old ones.
-    let three = Node::start(build(3, 3, 4)).await;
-    three.meet(&[(1, one.port())]);
-    one.meet(&[(3, three.port())]);
-    one.counts("synod_peer_rejections_total", "wire_version").await;
+    let three = TestNode::start(build(3, 3, 4)).await;
+    three.set_peers(&[(1, one.port())]);
+    one.set_peers(&[(3, three.port())]);
+    one.wait_for_count("synod_peer_rejections_total", "wire_version").await;
     assert!(!one.transport.is_connected(NodeId(3)) && !three.transport.is_connected(NodeId(1)));
     for node in [one, two, three] {
         node.transport.shutdown().await;
@@ -282,10 +282,10 @@ async fn a_cluster_is_upgraded_node_by_node_and_incompatible_versions_are_reject
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn incomplete_handshakes_do_not_lock_out_peers() {
-    let issuer = Office::open(CLUSTER);
-    let one = Node::start(settings(1, issuer.credentials(&identity(1)))).await;
-    let two = Node::start(settings(2, issuer.credentials(&identity(2)))).await;
-    one.meet(&[(2, two.port())]);
+    let issuer = TestCa::create(CLUSTER);
+    let one = TestNode::start(settings(1, issuer.credentials(&identity(1)))).await;
+    let two = TestNode::start(settings(2, issuer.credentials(&identity(2)))).await;
+    one.set_peers(&[(2, two.port())]);
     let dialler = quinn::Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("binds");
     let config = bare_quic(&issuer);
     let (mut dials, mut sockets, mut asked_to_retry) = (Vec::new(), Vec::new(), Vec::new());
@@ -306,8 +306,8 @@ async fn incomplete_handshakes_do_not_lock_out_peers() {
         sockets.push(nobody);
     }
     assert!(!asked_to_retry[0] && asked_to_retry[69], "{asked_to_retry:?}");
-    two.meet(&[(1, one.port())]);
-    two.connected(1).await;
+    two.set_peers(&[(1, one.port())]);
+    two.wait_for_connection(1).await;
     one.transport.shutdown().await;
     two.transport.shutdown().await;
 }

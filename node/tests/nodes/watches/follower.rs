@@ -12,29 +12,29 @@ use super::script::Watcher;
 use crate::support::Cluster;
 
 /// The key, value and revision of each event.
-type Told = Vec<(Vec<u8>, Vec<u8>, i64)>;
+type ReceivedEvents = Vec<(Vec<u8>, Vec<u8>, i64)>;
 
 /// A watch client that runs in a background task until [`finish`](Self::finish) is called.
-pub(super) struct Follower {
-    shared: Arc<Shared>,
+pub(super) struct ResumingWatcher {
+    shared: Arc<WatcherState>,
     task: JoinHandle<()>,
 }
 
 #[derive(Default)]
-struct Shared {
-    events: Mutex<Told>,
+struct WatcherState {
+    events: Mutex<ReceivedEvents>,
     /// The first revision that the client has not received yet.
     next: AtomicI64,
     at: AtomicUsize,
 }
 
-impl Follower {
-    pub(super) fn start(cluster: &Cluster, prefix: &str) -> Follower {
+impl ResumingWatcher {
+    pub(super) fn start(cluster: &Cluster, prefix: &str) -> ResumingWatcher {
         let endpoints: Vec<String> = cluster.members.iter().map(crate::support::Member::endpoint).collect();
-        let shared = Arc::<Shared>::default();
+        let shared = Arc::<WatcherState>::default();
         shared.next.store(1, Ordering::SeqCst);
         let task = tokio::spawn(follow(endpoints, prefix.to_owned(), shared.clone()));
-        Follower { shared, task }
+        ResumingWatcher { shared, task }
     }
 
     /// Waits until `count` more events have arrived.
@@ -48,17 +48,17 @@ impl Follower {
     }
 
     /// Returns the index of the node that the client is watching.
-    pub(super) fn at(&self) -> usize {
+    pub(super) fn node_index(&self) -> usize {
         self.shared.at.load(Ordering::SeqCst)
     }
 
-    pub(super) fn next(&self) -> i64 {
+    pub(super) fn next_revision(&self) -> i64 {
         self.shared.next.load(Ordering::SeqCst)
     }
 
     /// Waits until the client has received `revision`, and returns all of its events.
-    pub(super) async fn finish(self, revision: i64) -> Told {
-        while self.next() <= revision {
+    pub(super) async fn finish(self, revision: i64) -> ReceivedEvents {
+        while self.next_revision() <= revision {
             assert!(!self.task.is_finished(), "the client has given up");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -67,12 +67,12 @@ impl Follower {
     }
 }
 
-async fn follow(endpoints: Vec<String>, prefix: String, shared: Arc<Shared>) {
+async fn follow(endpoints: Vec<String>, prefix: String, shared: Arc<WatcherState>) {
     let end = [&prefix[..prefix.len() - 1], "0"].concat();
     loop {
         let at = shared.at.load(Ordering::SeqCst);
         if let Some(mut watcher) = Watcher::try_open(&endpoints[at], true).await {
-            watcher.begin(&prefix, &end, shared.next.load(Ordering::SeqCst)).await;
+            watcher.watch_from(&prefix, &end, shared.next.load(Ordering::SeqCst)).await;
             while let Ok(response) = watcher.next().await {
                 assert!(!response.canceled, "the next revision was compacted: {response:?}");
                 for event in response.events {

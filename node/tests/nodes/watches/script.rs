@@ -11,7 +11,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use crate::support::{PATIENCE, put};
+use crate::support::{TIMEOUT, put};
 
 /// A client's watch stream.
 pub(crate) struct Watcher {
@@ -31,11 +31,11 @@ impl Watcher {
             .connect()
             .await
             .ok()?;
-        Watcher::over(channel, needs_leader).await
+        Watcher::open_on(channel, needs_leader).await
     }
 
     /// Opens a watch stream on an existing connection.
-    pub(crate) async fn over(channel: Channel, needs_leader: bool) -> Option<Watcher> {
+    pub(crate) async fn open_on(channel: Channel, needs_leader: bool) -> Option<Watcher> {
         let (requests, waiting) = mpsc::channel(16);
         let mut request = Request::new(ReceiverStream::new(waiting));
         if needs_leader {
@@ -47,7 +47,7 @@ impl Watcher {
         Some(Watcher { requests, responses })
     }
 
-    async fn ask(&self, request: RequestUnion) {
+    async fn send(&self, request: RequestUnion) {
         let request = WatchRequest {
             request_union: Some(request),
         };
@@ -56,11 +56,11 @@ impl Watcher {
     }
 
     pub(crate) async fn watch(&self, key: &str, range_end: &str) {
-        self.begin(key, range_end, 0).await;
+        self.watch_from(key, range_end, 0).await;
     }
 
-    pub(crate) async fn begin(&self, key: &str, range_end: &str, start_revision: i64) {
-        self.ask(RequestUnion::CreateRequest(WatchCreateRequest {
+    pub(crate) async fn watch_from(&self, key: &str, range_end: &str, start_revision: i64) {
+        self.send(RequestUnion::CreateRequest(WatchCreateRequest {
             key: key.to_owned().into(),
             range_end: range_end.to_owned().into(),
             start_revision,
@@ -71,8 +71,8 @@ impl Watcher {
 
     /// Returns the next response.
     pub(crate) async fn next(&mut self) -> Result<WatchResponse, Status> {
-        let next = tokio::time::timeout(PATIENCE, self.responses.message()).await;
-        let next = next.unwrap_or_else(|_| panic!("nothing comes within {PATIENCE:?}"));
+        let next = tokio::time::timeout(TIMEOUT, self.responses.message()).await;
+        let next = next.unwrap_or_else(|_| panic!("nothing comes within {TIMEOUT:?}"));
         next.map(|response| response.expect("a stream does not end without a reason"))
     }
 }
@@ -99,19 +99,19 @@ pub(crate) async fn run(endpoint: &str) {
     };
     kv.compact(compaction).await.expect("it is compacted");
     let mut watcher = Watcher::open(endpoint, false).await;
-    watcher.begin("n", "", -3).await;
+    watcher.watch_from("n", "", -3).await;
     let refused = watcher.next().await.expect("the stream goes on");
     assert!(refused.created && refused.canceled && refused.watch_id == -1);
     assert_eq!(
         refused.cancel_reason,
         "etcdserver: mvcc: required revision has been compacted"
     );
-    watcher.begin("n", "", revision).await;
+    watcher.watch_from("n", "", revision).await;
     assert!(watcher.next().await.expect("it begins").created);
     let response = watcher.next().await.expect("the deletion is kept");
     assert_eq!((response.events.len(), response.watch_id), (1, 0), "{response:?}");
     watcher
-        .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+        .send(RequestUnion::ProgressRequest(WatchProgressRequest {}))
         .await;
     let progress = watcher.next().await.expect("all watches are up to date");
     assert_eq!(

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::etcdserverpb::{SnapshotRequest, StatusRequest};
 use quorum::NodeId;
 
-use super::source::{Source, etcdctl, is_installed, run};
+use super::source::{SourceEtcd, etcdctl, is_installed, run};
 use super::*;
 
 async fn revision_at(store: &Channel) -> Result<i64, Status> {
@@ -14,7 +14,7 @@ async fn revision_at(store: &Channel) -> Result<i64, Status> {
 }
 
 /// Grants a lease, and attaches a key to it.
-async fn hold(store: &Channel, id: i64, ttl: i64) -> Result<i64, Status> {
+async fn put_with_lease(store: &Channel, id: i64, ttl: i64) -> Result<i64, Status> {
     // An earlier attempt may have granted it.
     let _ = LeaseClient::new(store.clone())
         .lease_grant(LeaseGrantRequest { id, ttl })
@@ -27,31 +27,31 @@ async fn hold(store: &Channel, id: i64, ttl: i64) -> Result<i64, Status> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
+async fn a_rolled_back_keyspace_is_frozen_at_every_node() {
     if !is_installed() {
         return;
     }
     let (mut cluster, ports) = prepare();
-    let relay = cluster.spread(&[], |_, _| Duration::from_millis(1));
+    let relay = cluster.add_latency(&[], |_, _| Duration::from_millis(1));
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
-    let etcd = Source::start(&cluster, "old", "http", "").await;
-    soon(&cluster, async || write(&etcd.channel(), put("a", "1")).await).await;
+    let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
+    retry_until_ok(&cluster, async || write(&etcd.channel(), put("a", "1")).await).await;
     let line = format!("take-over {} --keyspace orders", etcd.address);
-    done(&cluster, &words(&format!("{line} --home region-1 --switch --yes"))).await;
+    run_ok(&cluster, &words(&format!("{line} --home region-1 --switch --yes"))).await;
     drop(etcd);
     let (near, far) = (
         channel(&cluster.members[0], "orders"),
         channel(&cluster.members[2], "orders"),
     );
-    soon(&cluster, async || content(&far, 0).await).await;
+    retry_until_ok(&cluster, async || content(&far, 0).await).await;
 
     let links = [(1, 3), (3, 1), (2, 3), (3, 2)].map(|(from, to)| (NodeId(from), NodeId(to)));
     links.iter().for_each(|(from, to)| relay.cut(*from, *to));
-    let last = soon(&cluster, async || hold(&near, 7, 4).await).await;
-    let text = done(&cluster, &words(&format!("{line} --back"))).await;
+    let last = retry_until_ok(&cluster, async || put_with_lease(&near, 7, 4).await).await;
+    let text = run_ok(&cluster, &words(&format!("{line} --back"))).await;
     assert!(text.contains("n3: not confirmed"), "{text}");
-    let ended = soon(&cluster, async || revision_at(&near).await).await;
+    let ended = retry_until_ok(&cluster, async || revision_at(&near).await).await;
     assert!(ended >= last);
     let mut backups = MaintenanceClient::new(far.clone());
     let refusal = backups.snapshot(SnapshotRequest {}).await.expect_err("it is behind");
@@ -59,8 +59,8 @@ async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
 
     // Once a longer lease in another keyspace has expired, the first lease's TTL has certainly passed.
     let default = channel(&cluster.members[0], "default");
-    soon(&cluster, async || hold(&default, 8, 5).await).await;
-    soon(&cluster, async || match content(&default, 0).await? {
+    retry_until_ok(&cluster, async || put_with_lease(&default, 8, 5).await).await;
+    retry_until_ok(&cluster, async || match content(&default, 0).await? {
         keys if keys.is_empty() => Ok(()),
         _ => Err(Status::unknown("the lease lives")),
     })
@@ -87,9 +87,9 @@ async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
 
     let at_first = format!("--endpoints 127.0.0.1:{}", ports[0]);
     etcdctl(&cluster, &format!("{at_first} alarm disarm")).await;
-    soon(&cluster, async || write(&near, put("b", "1")).await).await;
-    switch_on(near).await;
-    done(&cluster, &words(&format!("{line} --back"))).await;
+    retry_until_ok(&cluster, async || write(&near, put("b", "1")).await).await;
+    enable_auth(near).await;
+    run_ok(&cluster, &words(&format!("{line} --back"))).await;
     let as_root = format!("{at_first} --user root:secret");
     let put = format!("{as_root} --command-timeout 1s put c 1");
     run(&cluster, ETCDCTL, &put)
@@ -99,23 +99,23 @@ async fn a_keyspace_that_is_handed_back_is_frozen_at_every_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_copy_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
+async fn the_mirror_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     if !is_installed() {
         return;
     }
     let cluster = start(1, "").await;
-    let etcd = Source::start(&cluster, "old", "http", "").await;
+    let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     let (member, old) = (&cluster.members[0], etcd.channel());
-    soon(&cluster, async || write(&old, put("plain", "1")).await).await;
+    retry_until_ok(&cluster, async || write(&old, put("plain", "1")).await).await;
     // Write more keys than fit in one page.
     fill(&old, "a", 7).await;
     fill(&old, "b", 8).await;
-    switch_on(old.clone()).await;
+    enable_auth(old.clone()).await;
     let as_root = format!("--endpoints {} --user root:secret", etcd.address);
     etcdctl(&cluster, &format!("{as_root} snapshot save etcd.db")).await;
     let line = format!("take-over {} --keyspace orders --user root:secret", etcd.address);
-    let _following = Following::start(member, &line);
-    let seen = level(&cluster, "orders", 0).await.sighting.revision;
+    let _following = BackgroundProcess::start(member, &line);
+    let seen = await_mirror(&cluster, "orders", 0).await.sighting.revision;
     let keys = keys_for_root(old).await;
 
     let forced = "--switch --accept-risk lost-writes";
@@ -130,7 +130,7 @@ async fn the_copy_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     refused(&cluster, &line, "--accept-risk lost-writes").await;
     refused(&cluster, &format!("{line} --switch --yes"), "--accept-risk lost-writes").await;
     refused(&cluster, &format!("{line} {forced}"), "--accept-risk no-authentication").await;
-    done(
+    run_ok(
         &cluster,
         &words(&format!("{line} {forced} --users-from etcd.db --lease-ttl 1h")),
     )
@@ -139,7 +139,7 @@ async fn the_copy_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     let new = channel(member, "orders");
     assert!(keys_for_root(new.clone()).await == keys);
     content(&new, 0).await.expect_err("authentication is enabled");
-    let status = super::super::shown(&cluster, "orders").await;
+    let status = super::super::keyspace_status(&cluster, "orders").await;
     assert!(
         status.revision > seen + 1_000_000,
         "clients may have seen later revisions"

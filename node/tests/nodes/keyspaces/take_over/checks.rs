@@ -1,6 +1,6 @@
 //! What the fence blocks, and what the command checks before it fences etcd.
 
-use super::source::{Source, etcdctl, free_address, is_installed, run};
+use super::source::{SourceEtcd, etcdctl, free_address, is_installed, run};
 use super::*;
 
 /// Checks that both the dry run and the real migration fail with this reason.
@@ -17,16 +17,16 @@ async fn the_fence_outlasts_a_full_quota_and_its_gaps_are_named() {
     }
     let cluster = start(1, "").await;
     let flags = "--quota-backend-bytes 1000000 --enable-v2";
-    let etcd = Source::start(&cluster, "old", "http", flags).await;
+    let etcd = SourceEtcd::start(&cluster, "old", "http", flags).await;
     let (address, old) = (&etcd.address, etcd.channel());
-    soon(&cluster, async || write(&old, put("job", "1")).await).await;
+    retry_until_ok(&cluster, async || write(&old, put("job", "1")).await).await;
     let v2 = format!("ETCDCTL_API=2 {ETCDCTL} --endpoints http://{address} set /config 1");
     run(&cluster, "env", &v2).await.expect("written");
-    let token = switch_on(old.clone()).await;
+    let token = enable_auth(old.clone()).await;
     let rest = format!("{address} --keyspace orders --user root:secret");
     assert_refused(&cluster, &rest, "--accept-risk v2-data").await;
     let line = format!("take-over {rest} --accept-risk v2-data --switch --yes");
-    let text = done(&cluster, &words(&line)).await;
+    let text = run_ok(&cluster, &words(&line)).await;
     assert!(
         text.contains("without a password") && text.contains("NOSPACE"),
         "{text}"
@@ -47,7 +47,7 @@ async fn the_fence_outlasts_a_full_quota_and_its_gaps_are_named() {
 }
 
 /// Starts one cluster with a member from each of these backups.
-async fn restore(cluster: &Cluster, backups: &[&str]) -> Vec<Source> {
+async fn restore(cluster: &Cluster, backups: &[&str]) -> Vec<SourceEtcd> {
     let members: Vec<_> = backups.iter().map(|name| (*name, free_address())).collect();
     let all = members.iter().map(|(name, peer)| format!("{name}=http://{peer}"));
     let all = format!("--initial-cluster {}", all.collect::<Vec<_>>().join(","));
@@ -60,11 +60,11 @@ async fn restore(cluster: &Cluster, backups: &[&str]) -> Vec<Source> {
         )
         .await;
         let address = free_address();
-        let line = Source::line(name, &format!("http://{address}"), peer);
-        sources.push(Source::run(cluster, address, &format!("{line} {all}")).await);
+        let line = SourceEtcd::member_flags(name, &format!("http://{address}"), peer);
+        sources.push(SourceEtcd::run(cluster, address, &format!("{line} {all}")).await);
     }
     for source in &sources {
-        soon(cluster, async || content(&source.channel(), 0).await).await;
+        retry_until_ok(cluster, async || content(&source.channel(), 0).await).await;
     }
     sources
 }
@@ -79,10 +79,10 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
     cluster.members[0].arguments.push(port);
     cluster.members[0].start(true);
     cluster.leader().await;
-    let etcd = Source::start(&cluster, "old", "http", "").await;
+    let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     let (address, old) = (&etcd.address, etcd.channel());
     let save = async |name| etcdctl(&cluster, &format!("--endpoints {address} snapshot save {name}.db")).await;
-    soon(&cluster, async || write(&old, put("shop/a", "1")).await).await;
+    retry_until_ok(&cluster, async || write(&old, put("shop/a", "1")).await).await;
     save("behind").await;
     let (id, ttl) = (0x0123_4567_89ab, 3600);
     let mut leases = LeaseClient::new(old.clone());
@@ -105,7 +105,7 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
             "grpc-proxy start --endpoints {address} --listen-addr {proxy} --advertise-client-url={} --namespace shop/",
             if advertises { &proxy } else { "" }
         );
-        let proxy = Source::run(&cluster, proxy, &line).await;
+        let proxy = SourceEtcd::run(&cluster, proxy, &line).await;
         assert_refused(
             &cluster,
             &format!("{} --keyspace orders", proxy.address),
@@ -120,7 +120,7 @@ async fn the_dry_run_and_the_switch_refuse_the_same_before_any_fence() {
     let rest = format!("{} --keyspace orders", members[0].address);
     assert_refused(&cluster, &rest, "different data").await;
     drop(members);
-    let directory = cluster.folder.path();
+    let directory = cluster.directory.path();
     let backup = std::fs::read(directory.join("ahead.db")).expect("a file");
     let patched = |name: &str, from: &[u8], to: &[u8]| {
         let mut bytes = backup.clone();

@@ -7,11 +7,11 @@ use tokio::net::{TcpStream, UnixListener};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use super::source::{Source, etcdctl, is_installed, run};
+use super::source::{SourceEtcd, etcdctl, is_installed, run};
 use super::*;
 
 /// The network delay to a distant etcd, in each direction.
-const DELAY: Duration = Duration::from_millis(200);
+const ONE_WAY_DELAY: Duration = Duration::from_millis(200);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_that_etcdctl_accepts_are_accepted_and_no_others() {
@@ -38,9 +38,9 @@ async fn certificates_that_etcdctl_accepts_are_accepted_and_no_others() {
     }
     let mutual = "--cert-file server.crt --key-file server.key --trusted-ca-file ca.crt --client-cert-auth";
     let (mutual, own, auto) = tokio::join!(
-        Source::start(&cluster, "mutual", "https", mutual),
-        Source::start(&cluster, "own", "https", "--cert-file self.crt --key-file self.key"),
-        Source::start(&cluster, "auto", "https", "--auto-tls"),
+        SourceEtcd::start(&cluster, "mutual", "https", mutual),
+        SourceEtcd::start(&cluster, "own", "https", "--cert-file self.crt --key-file self.key"),
+        SourceEtcd::start(&cluster, "auto", "https", "--auto-tls"),
     );
     let dry_run = |address: &str, flags: &str| format!("take-over {address} {flags} --keyspace orders --dry-run");
     for (etcd, flags) in [
@@ -50,7 +50,7 @@ async fn certificates_that_etcdctl_accepts_are_accepted_and_no_others() {
         (&auto, "--insecure-transport=false --insecure-skip-tls-verify"),
     ] {
         etcdctl(&cluster, &format!("--endpoints {} {flags} put a 1", etcd.address)).await;
-        done(&cluster, &words(&dry_run(&etcd.address, flags))).await;
+        run_ok(&cluster, &words(&dry_run(&etcd.address, flags))).await;
     }
     let by_name = own.address.replace("127.0.0.1", "localhost");
     for (address, flags, reason) in [
@@ -78,7 +78,7 @@ async fn delay(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
     let read = async move {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(count @ 1..) = from.read(&mut buffer).await {
-            let _ = sender.send((Instant::now() + DELAY, buffer[..count].to_vec())).await;
+            let _ = sender.send((Instant::now() + ONE_WAY_DELAY, buffer[..count].to_vec())).await;
         }
     };
     let write = async move {
@@ -97,9 +97,9 @@ async fn a_far_etcd_behind_a_unix_socket_is_switched_without_further_flags() {
         return;
     }
     let cluster = start(1, "").await;
-    let etcd = Source::start(&cluster, "old", "http", "").await;
-    soon(&cluster, async || write(&etcd.channel(), put("a", "1")).await).await;
-    let listener = UnixListener::bind(cluster.folder.path().join("far.sock")).expect("a socket");
+    let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
+    retry_until_ok(&cluster, async || write(&etcd.channel(), put("a", "1")).await).await;
+    let listener = UnixListener::bind(cluster.directory.path().join("far.sock")).expect("a socket");
     let address = etcd.address.clone();
     tokio::spawn(async move {
         while let (Ok((client, _)), Ok(server)) = (listener.accept().await, TcpStream::connect(&address).await) {
@@ -108,7 +108,7 @@ async fn a_far_etcd_behind_a_unix_socket_is_switched_without_further_flags() {
             tokio::spawn(delay(from_server, to_client));
         }
     });
-    done(
+    run_ok(
         &cluster,
         &words("take-over unix://far.sock --keyspace orders --switch --yes"),
     )
