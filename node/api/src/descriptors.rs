@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use prost_reflect::DescriptorPool;
-use proto::DESCRIBED;
+use proto::FILE_DESCRIPTOR_SET;
 
 /// All messages and services of the API.
 pub(crate) static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(DESCRIBED).expect("the descriptors were generated at build time"));
+    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the descriptors were generated at build time"));

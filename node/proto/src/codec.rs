@@ -6,9 +6,9 @@ use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
 /// The initial size of a message's buffer, which grows if necessary. Most messages are smaller. tonic's default of 8
 /// KiB for each request and response would mostly be allocated and freed unused.
-const BUFFER: usize = 512;
+const INITIAL_BUFFER_BYTES: usize = 512;
 /// The number of bytes of a stream's messages that are buffered before they are sent.
-const YIELD: usize = 32 << 10;
+const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 
 /// The protobuf codec for one pair of request and response types.
 #[derive(Debug)]
@@ -31,10 +31,10 @@ where
     type Decoder = ProstDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER, YIELD))
+        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(INITIAL_BUFFER_BYTES, YIELD_THRESHOLD_BYTES))
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER, YIELD))
+        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(INITIAL_BUFFER_BYTES, YIELD_THRESHOLD_BYTES))
     }
 }

@@ -8,7 +8,7 @@ pub use codec::Codec;
 pub use prost::Message;
 
 /// The encoded descriptors of all `.proto` files, for the JSON gateway and the reflection service.
-pub const DESCRIBED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/api.bin"));
+pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/api.bin"));
 
 /// gRPC's own health service.
 pub mod health {

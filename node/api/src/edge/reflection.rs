@@ -11,7 +11,7 @@ pub(crate) const PREFIX: &str = "/grpc.";
 
 /// Returns the routes of both services. Reflection is served as v1 and as v1alpha, which most tools still use.
 pub(crate) fn router(api: Api) -> Router {
-    let builder = || Builder::configure().register_encoded_file_descriptor_set(proto::DESCRIBED);
+    let builder = || Builder::configure().register_encoded_file_descriptor_set(proto::FILE_DESCRIPTOR_SET);
     let v1 = builder()
         .build_v1()
         .expect("the descriptors were generated at build time");
