@@ -12,7 +12,7 @@ pub(crate) struct FaultyDisk {
     process: Child,
     orders: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl FaultyDisk {
@@ -26,9 +26,9 @@ impl FaultyDisk {
             return None;
         }
         let binary = build_binary(cargo);
-        let folder = tempfile::tempdir().expect("a folder").keep();
+        let directory = tempfile::tempdir().expect("a folder").keep();
         let mut process = Command::new(binary)
-            .arg(&folder)
+            .arg(&directory)
             .args(bytes.map(|bytes| bytes.to_string()))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -43,13 +43,13 @@ impl FaultyDisk {
             process,
             orders,
             answers,
-            folder,
+            directory,
         })
     }
 
     /// Returns the mount point.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     /// Sends a command, which must be valid; returns the answer.
@@ -78,9 +78,9 @@ impl Drop for FaultyDisk {
         drop(self.orders.take());
         if !self.process.wait().is_ok_and(|status| status.success()) {
             // A process still holds a file open.
-            let _ = Command::new("umount").arg("--lazy").arg(&self.folder).status();
+            let _ = Command::new("umount").arg("--lazy").arg(&self.directory).status();
         }
-        let _ = std::fs::remove_dir(&self.folder);
+        let _ = std::fs::remove_dir(&self.directory);
     }
 }
 

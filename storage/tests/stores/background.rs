@@ -36,7 +36,7 @@ fn one_failed_background_write_closes_the_journal_permanently() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
-    let dir = disk.folder().join("journal");
+    let dir = disk.directory().join("journal");
     Journal::create(&dir, &identity()).expect("an empty folder");
     let (hooks, events) = hooks();
     let journal = Journal::open(&dir, &identity(), settings().journal, hooks, &Registry::new());
@@ -77,7 +77,7 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
     let Some(mut disk) = FaultyDisk::mount(env!("CARGO"), None) else {
         return;
     };
-    let dir = disk.folder().join("store");
+    let dir = disk.directory().join("store");
     Store::create(&dir, &identity()).expect("an empty folder");
     let (hooks, _events) = hooks();
     let store = Store::open(&dir, &identity(), settings(), hooks, &Registry::new());

@@ -90,7 +90,7 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
     };
     let mut lost = 0;
     for seed in 0..40 {
-        let dir = disk.folder().join(format!("journal-{seed}"));
+        let dir = disk.directory().join(format!("journal-{seed}"));
         Journal::create(&dir, &identity()).expect("an empty folder");
         let (journal, events) = open(&dir).expect("a fresh journal");
         for id in 1..=3 {

@@ -380,7 +380,7 @@ impl CrashRunner {
     fn directory(&self) -> PathBuf {
         match &self.place {
             DataLocation::Directory(directory) => directory.clone(),
-            DataLocation::Disk(disk) => disk.folder().to_owned(),
+            DataLocation::Disk(disk) => disk.directory().to_owned(),
         }
     }
 
