@@ -80,7 +80,9 @@ impl Context {
     ) -> Vec<Envelope> {
         let accepted_messages = Message::Accepted(message::Accepted { ballot, slot });
         let everybody = [leader].into_iter().chain(witnesses.iter().copied());
-        everybody.map(|to| self.envelope(to, accepted_messages.clone())).collect()
+        everybody
+            .map(|to| self.envelope(to, accepted_messages.clone()))
+            .collect()
     }
 }
 

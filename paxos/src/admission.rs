@@ -15,9 +15,9 @@ use quorum::{Configuration, NodeId};
 
 use crate::configurations::index_of;
 use crate::context::Context;
-use crate::extent::Watermarks;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
+use crate::watermark::Watermarks;
 
 impl Context {
     /// R9: returns whether the incarnation is high enough for the next change, so that the incarnation alone does not
@@ -32,7 +32,8 @@ impl Watermarks {
     pub(crate) fn find_returning_member(&self, cx: &Context, next: &Configuration) -> Option<NodeId> {
         let members = next.members().iter().map(MemberId::of);
         let mut new = members.filter(|member| !cx.configurations.knows_newest(*member));
-        let find_returning_member = new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
+        let find_returning_member =
+            new.find(|member| self.may_have_left(cx, *member) && !mutated(Mutant::MemberReturns));
         find_returning_member.map(|member| member.node)
     }
 

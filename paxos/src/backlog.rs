@@ -67,7 +67,9 @@ impl Context {
     /// before it count towards the limit, because the others cannot leave memory until this slot is chosen. The next
     /// slot is always accepted.
     pub(crate) fn has_memory(&self, ballot: Ballot, slot: Slot) -> bool {
-        !self.is_memory_full() || slot == self.log.chosen().next() || self.log.bytes_before(ballot, slot) < self.memory_limit()
+        !self.is_memory_full()
+            || slot == self.log.chosen().next()
+            || self.log.bytes_before(ballot, slot) < self.memory_limit()
     }
 
     fn memory_limit(&self) -> usize {

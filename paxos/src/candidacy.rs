@@ -49,8 +49,8 @@ impl Replica {
     /// `release` is set if the previous leader released its leases to transfer leadership to this node (E4).
     pub(crate) fn campaign(&mut self, release: Option<LeaseRelease>) {
         let mut ballot = self.election.next_ballot(&self.cx, self.acceptor.promised());
-        let inherited =
-            self.acceptor.promised().leader == self.cx.me().node && !self.election.is_from_this_process(self.acceptor.promised());
+        let inherited = self.acceptor.promised().leader == self.cx.me().node
+            && !self.election.is_from_this_process(self.acceptor.promised());
         wrong!(BallotReused if inherited => ballot = self.acceptor.promised());
         let wait = self.leases.promise_delay(&self.cx, ballot, release);
         if !wait.is_zero() {
@@ -116,7 +116,11 @@ impl Replica {
     /// L9: requests the missing page from each peer whose promise is incomplete. The backoff doubles each time, because
     /// every response waits for the peer's disk, which may be slow (A3).
     pub(crate) fn resend_prepares(&mut self) {
-        let (now, peers, longest) = (self.cx.now, self.cx.peers(), self.cx.effective_timeout() * MAX_BACKOFF_FACTOR);
+        let (now, peers, longest) = (
+            self.cx.now,
+            self.cx.peers(),
+            self.cx.effective_timeout() * MAX_BACKOFF_FACTOR,
+        );
         let Role::Candidate(candidacy) = &mut self.role else {
             return;
         };
@@ -210,7 +214,9 @@ impl Replica {
     /// N1: requests the missing part of a peer's promise, unless the first `Prepare`s still wait for the disk (L1).
     pub(crate) fn resend_prepare(&mut self, peer: MemberId) {
         let Role::Candidate(Candidacy {
-            phase_one, prepares_sent: true, ..
+            phase_one,
+            prepares_sent: true,
+            ..
         }) = &self.role
         else {
             return;

@@ -161,7 +161,13 @@ impl Replica {
     pub(crate) fn sources(&self) -> Vec<MemberId> {
         let mut sources: Vec<MemberId> = Vec::new();
         let leader = self.election.leader().map(|(_, leader)| leader);
-        for peer in self.cx.peers().into_iter().chain(self.catch_up.ahead_peer).chain(leader) {
+        for peer in self
+            .cx
+            .peers()
+            .into_iter()
+            .chain(self.catch_up.ahead_peer)
+            .chain(leader)
+        {
             match sources.iter_mut().find(|source| source.node == peer.node) {
                 // Only the newest incarnation of a node responds.
                 Some(source) => *source = peer.max(*source),

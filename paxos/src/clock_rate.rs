@@ -17,10 +17,10 @@ use quorum::NodeId;
 use crate::ballot::Ballot;
 use crate::context::Context;
 use crate::event::Event;
-use crate::lease::{AckTiming, ProcessTime, HeartbeatTiming};
+use crate::leader_context::LeaderContext;
+use crate::lease::{AckTiming, HeartbeatTiming, ProcessTime};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
-use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 

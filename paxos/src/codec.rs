@@ -16,18 +16,18 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
 use field::Field;
-use pieces::Encoder;
 pub use pieces::EncodedPieces;
+use pieces::Encoder;
 
 use crate::ballot::{Ballot, Slot};
-use crate::change::{ConfigChange, ChangeRejection, RiskWaivers};
+use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
 use crate::configurations::Configurations;
 use crate::effect::{JournalEntry, RejectionReason};
-use crate::extent::DiskWatermark;
-use crate::lease::{AckTiming, ProcessTime, HeartbeatTiming, LeaseRelease};
+use crate::lease::{AckTiming, HeartbeatTiming, LeaseRelease, ProcessTime};
 use crate::message::{self, ClusterId, Envelope, MemberId, Message, SnapshotId, Vote};
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
+use crate::watermark::DiskWatermark;
 
 /// Why bytes could not be decoded.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]

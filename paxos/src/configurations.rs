@@ -11,7 +11,7 @@ use core::hash::{Hash, Hasher};
 use quorum::{Configuration, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::Slot;
-use crate::change::{ConfigChange, ChangeRejection};
+use crate::change::{ChangeRejection, ConfigChange};
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 

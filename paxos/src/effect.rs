@@ -10,13 +10,13 @@ use crate::ballot::{Ballot, Slot};
 use crate::change::{ChangeRejection, RiskWaivers};
 use crate::configurations::Configurations;
 use crate::event::Event;
-use crate::extent::DiskWatermark;
-use crate::hand_over::TransferRejection;
 use crate::message::{Envelope, MemberId, SnapshotId};
 use crate::paths::PeerPath;
-use crate::questions::{QueryOrigin, LeaderQuery};
+use crate::queries::{LeaderQuery, QueryOrigin};
 use crate::time::Time;
+use crate::transfer::TransferRejection;
 use crate::value::Value;
+use crate::watermark::DiskWatermark;
 
 /// Identifies a request within this process. For a command, it is also the `sequence` of its
 /// [`CommandId`](crate::CommandId).

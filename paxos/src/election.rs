@@ -143,12 +143,16 @@ impl Election {
     /// because it bounds the slots that phase 1 recovered.
     pub(crate) fn record_horizon(&mut self, ballot: Ballot, horizon: Slot) {
         let first_own_ballot = self.horizon.filter(|(of, _)| *of == ballot);
-        self.horizon = Some((ballot, first_own_ballot.map_or(horizon, |(_, first_own_ballot)| first_own_ballot.min(horizon))));
+        self.horizon = Some((
+            ballot,
+            first_own_ballot.map_or(horizon, |(_, first_own_ballot)| first_own_ballot.min(horizon)),
+        ));
     }
 
     /// Returns whether a ballot of this node belongs to the current process. By L1, later ballots are higher.
     pub(crate) fn is_from_this_process(&self, ballot: Ballot) -> bool {
-        self.first_own_ballot.is_some_and(|first_own_ballot| ballot >= first_own_ballot)
+        self.first_own_ballot
+            .is_some_and(|first_own_ballot| ballot >= first_own_ballot)
     }
 
     /// E1, E2: restarts the randomized election timer. It is longer after failed attempts and with higher reluctance.
@@ -209,7 +213,8 @@ impl Election {
     /// L6: returns the leader's ballot, once all slots that its phase 1 recovered have been passed to the applier.
     pub(crate) fn recovered(&self, cx: &Context) -> Option<Ballot> {
         let (of, horizon) = self.horizon?;
-        self.leader.filter(|ballot| *ballot == of && cx.log.dispatched() >= horizon)
+        self.leader
+            .filter(|ballot| *ballot == of && cx.log.dispatched() >= horizon)
     }
 }
 
@@ -247,7 +252,8 @@ impl Replica {
     /// Returns whether this node neither campaigns nor probes its peers. Without its state it could not lead (C3), and
     /// without disk space it could not promise (E5).
     fn is_passive(&self) -> bool {
-        self.cx.lacks_state() || !(self.only_probes() || self.reconfiguration.may_campaign(&self.cx) && self.cx.has_space())
+        self.cx.lacks_state()
+            || !(self.only_probes() || self.reconfiguration.may_campaign(&self.cx) && self.cx.has_space())
     }
 
     pub(crate) fn election_deadline(&self) -> Time {
@@ -278,7 +284,8 @@ impl Replica {
             }
             // D3, D4: a granted lease also forbids this node to promise its own ballot.
             Role::Follower if !self.promise_delay().is_zero() => {
-                self.election.timeout_at = self.cx.now + self.promise_delay() + self.cx.rng.up_to(self.cx.response_timeout());
+                self.election.timeout_at =
+                    self.cx.now + self.promise_delay() + self.cx.rng.up_to(self.cx.response_timeout());
             }
             Role::Follower => self.start_pre_vote(),
             Role::Candidate(_) if self.cx.now < self.election.timeout_at => self.resend_prepares(),
@@ -295,7 +302,9 @@ impl Replica {
     fn only_probes(&self) -> bool {
         let told = self.reconfiguration.is_removed();
         self.reconfiguration.is_leaving(&self.cx)
-            || !self.reconfiguration.may_campaign(&self.cx) && !told && self.cx.configurations.knows_newest(self.cx.me())
+            || !self.reconfiguration.may_campaign(&self.cx)
+                && !told
+                && self.cx.configurations.knows_newest(self.cx.me())
     }
 
     /// Asks the peers for their chosen prefix. A removed node may learn that it can stop (R6). A learner may learn that

@@ -7,9 +7,9 @@ use quorum::{Epoch, NodeId, NodeSet};
 
 use crate::ballot::{Ballot, Slot};
 use crate::change::ChangeRejection;
-use crate::hand_over::TransferRejection;
 use crate::message::{MemberId, SnapshotId};
 use crate::time::Time;
+use crate::transfer::TransferRejection;
 
 /// An event for logs and metrics. The core logs nothing itself.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -10,8 +10,8 @@ use crate::context::Context;
 use crate::lease::MemberContact;
 use crate::message::{HeartbeatAck, MemberId};
 use crate::relay::RelayState;
-use crate::repetition::VoteProgress;
 use crate::replica::Replica;
+use crate::retransmission::VoteProgress;
 use crate::status::MemberProgress;
 use crate::time::Time;
 
@@ -137,7 +137,11 @@ impl Followers {
 
     /// Returns the progress of each member for the status report.
     pub(crate) fn progress(&self, replica: &Replica) -> Vec<MemberProgress> {
-        let Replica { cx, watermarks: extents, .. } = replica;
+        let Replica {
+            cx,
+            watermarks: extents,
+            ..
+        } = replica;
         let progress = |(member, follower): (MemberId, &FollowerProgress)| MemberProgress {
             member,
             heard: cx.now.since(follower.heard_at),

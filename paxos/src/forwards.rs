@@ -11,7 +11,7 @@ use quorum::NodeId;
 
 use crate::ballot::Ballot;
 use crate::context::Context;
-use crate::effect::{UnknownOutcome, Outcome, Output, RejectionReason, RequestId};
+use crate::effect::{Outcome, Output, RejectionReason, RequestId, UnknownOutcome};
 use crate::election::Role;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
@@ -206,7 +206,9 @@ impl Replica {
         }
         let deadline = self.cx.now + FORWARDED_TIMEOUT;
         for command in commands {
-            self.proposals.queue.push(QueuedCommand::new(command, self.cx.now, deadline));
+            self.proposals
+                .queue
+                .push(QueuedCommand::new(command, self.cx.now, deadline));
         }
         self.proposals.schedule_expiry_check(&self.cx);
     }

@@ -8,10 +8,10 @@ use quorum::Phase;
 use crate::context::Context;
 use crate::event::Event;
 use crate::leader::LeaderState;
+use crate::leader_context::LeaderContext;
 use crate::lease::HeartbeatTiming;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated};
-use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 
@@ -156,7 +156,8 @@ impl LeaderContext<'_> {
             self.leases
                 .record_freshness(self.cx, chosen.max(horizon), now.before(confirmed));
         }
-        self.trimming.record_flushed_by_all(self.cx, self.reconfiguration, everywhere);
+        self.trimming
+            .record_flushed_by_all(self.cx, self.reconfiguration, everywhere);
         self.renew_read_leases();
     }
 
@@ -172,7 +173,9 @@ impl LeaderContext<'_> {
 
 impl Replica {
     pub(crate) fn leader_deadline(&self) -> Time {
-        self.role.leading().map_or(Time::NEVER, |leading| leading.heartbeat.next_at)
+        self.role
+            .leading()
+            .map_or(Time::NEVER, |leading| leading.heartbeat.next_at)
     }
 
     pub(crate) fn on_heartbeat(&mut self, from: MemberId, heartbeat: message::Heartbeat) {
@@ -225,14 +228,18 @@ impl Replica {
 
     pub(crate) fn on_heartbeat_ack(&mut self, from: MemberId, ack: message::HeartbeatAck) {
         self.watermarks.merge(&self.cx, from, ack.extent);
-        let Some(mut leader_cx) = self.leader_context().filter(|leader_cx| leader_cx.leading.ballot() == ack.ballot) else {
+        let Some(mut leader_cx) = self
+            .leader_context()
+            .filter(|leader_cx| leader_cx.leading.ballot() == ack.ballot)
+        else {
             return;
         };
         let cx = &mut *leader_cx.cx;
         // The follower may be ahead, because this leader may know only a retired configuration, in which no node votes
         // any more (R6).
         cx.log.raise_known(ack.chosen);
-        if !leader_cx.leading.open_slots.are_all_open() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha()) {
+        if !leader_cx.leading.open_slots.are_all_open() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha())
+        {
             // Another leader has advanced the log by more than a window. Step down, so that the members need not wait
             // while this node catches up.
             return self.resign();

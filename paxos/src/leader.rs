@@ -13,20 +13,20 @@ use crate::effect::{JournalEntry, Record};
 use crate::election::Role;
 use crate::event::Event;
 use crate::follower::Followers;
-use crate::hand_over::LeadershipTransfer;
-use crate::harm::invent_vote;
 use crate::heartbeat::HeartbeatState;
+use crate::leader_context::LeaderContext;
 use crate::message::{self, Envelope, MemberId};
 use crate::mutant::{Mutant, mutated, wrong};
+use crate::mutant_helpers::invent_vote;
 use crate::phase_one::PhaseOne;
 use crate::proposals::ProposalTracker;
 use crate::reads::ReadRounds;
 use crate::reconfiguration::OpenSlots;
-use crate::reign::LeaderContext;
 use crate::relay::DetourPlan;
 use crate::replica::Replica;
 use crate::retirement::PendingRemovals;
 use crate::time::Time;
+use crate::transfer::LeadershipTransfer;
 use crate::value::Value;
 
 /// A leader proposes nothing while its own state machine is this many windows behind.
@@ -121,7 +121,8 @@ impl LeaderState {
 
     /// Returns the slots that are not chosen yet, in order, with the times at which they were proposed.
     pub(crate) fn unchosen(&self) -> impl Iterator<Item = (Slot, Time)> {
-        self.unchosen_proposals().map(|(slot, proposal)| (slot, proposal.proposed))
+        self.unchosen_proposals()
+            .map(|(slot, proposal)| (slot, proposal.proposed))
     }
 
     fn unchosen_proposals(&self) -> impl Iterator<Item = (Slot, &InFlightProposal)> {

@@ -374,7 +374,12 @@ impl MemberContact {
             // Responses can be reordered, so keep only the one to the newest heartbeat.
             self.answered = Some(echo.sent);
             self.heard = Some(echo.heard);
-            self.round_trip_estimate = Some(RoundTripEstimate::after(self.round_trip_estimate, echo.sent, now, cx.heartbeat_interval()));
+            self.round_trip_estimate = Some(RoundTripEstimate::after(
+                self.round_trip_estimate,
+                echo.sent,
+                now,
+                cx.heartbeat_interval(),
+            ));
             self.reluctance = echo.fit;
         }
         if echo.granted {

@@ -119,7 +119,10 @@ impl Lessor {
 
     /// Returns the IDs of all leases in order of expiry. Only the leader's order reflects keep-alives.
     pub fn ids(&self) -> impl Iterator<Item = i64> {
-        let ends = self.leases.iter().map(|(id, held)| (held.expires_at, held.granted_in, *id));
+        let ends = self
+            .leases
+            .iter()
+            .map(|(id, held)| (held.expires_at, held.granted_in, *id));
         ends.collect::<BTreeSet<_>>().into_iter().map(|(_, _, id)| id)
     }
 
@@ -342,7 +345,10 @@ mod tests {
     fn a_lease_ends_when_it_is_not_kept_alive() {
         let mut lessor = leading(0);
         assert_eq!(first_end(&mut lessor.clone(), 1), (10, vec![7]));
-        assert_eq!(lessor.renew(ballot(1), at(9), 7), RenewalResult::Renewed { ttl: seconds(10) });
+        assert_eq!(
+            lessor.renew(ballot(1), at(9), 7),
+            RenewalResult::Renewed { ttl: seconds(10) }
+        );
         assert_eq!(
             lessor.time_to_live(ballot(1), at(12), 7),
             TimeToLive::TimeToLive {

@@ -198,8 +198,8 @@ impl Log {
     pub(crate) fn bytes_before(&self, ballot: Ballot, slot: Slot) -> usize {
         let open = (self.chosen.0 + 1..=self.last().0).map(Slot);
         let held = open.filter_map(|at| Some((at, self.at(at)?)));
-        let others =
-            held.filter(|(at, logged)| *at >= slot || matches!(logged, JournalEntry::Voted(voted, _) if *voted != ballot));
+        let others = held
+            .filter(|(at, logged)| *at >= slot || matches!(logged, JournalEntry::Voted(voted, _) if *voted != ballot));
         self.bytes - others.map(|(_, logged)| logged.value().size()).sum::<usize>()
     }
 

@@ -10,10 +10,10 @@ use quorum::Epoch;
 use crate::ballot::{Ballot, Slot};
 use crate::change::{ConfigChange, RiskWaivers};
 use crate::effect::RejectionReason;
-use crate::extent::DiskWatermark;
-use crate::lease::{AckTiming, ProcessTime, HeartbeatTiming, LeaseRelease};
+use crate::lease::{AckTiming, HeartbeatTiming, LeaseRelease, ProcessTime};
 pub use crate::member::{ClusterId, MemberId};
 use crate::value::{Command, Value};
+use crate::watermark::DiskWatermark;
 
 //ALIAS pub use crate::deprecated::in_message::*;
 

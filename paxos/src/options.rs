@@ -8,10 +8,10 @@ use quorum::Configuration;
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::Configurations;
 use crate::effect::JournalEntry;
-use crate::extent::DiskWatermark;
 use crate::lease::LeaseOptions;
-use crate::lending::ReadLeaseOptions;
+use crate::local_reads::ReadLeaseOptions;
 use crate::message::{ClusterId, MemberId};
+use crate::watermark::DiskWatermark;
 
 /// A replica's options. All durations are on the node's own clock.
 #[derive(Clone, Debug)]

@@ -9,9 +9,9 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::ballot::Ballot;
+use crate::change_requests::QueuedChange;
 use crate::context::Context;
 use crate::mutant::{Mutant, mutated};
-use crate::operator::QueuedChange;
 use crate::queue::QueuedCommand;
 use crate::time::Time;
 
@@ -83,7 +83,13 @@ impl OutstandingRequests {
     }
 
     /// Tracks this node's own commands until their outcome is known.
-    pub(crate) fn track_commands(&mut self, cx: &Context, ballot: Ballot, forward: Option<u64>, taken: &[QueuedCommand]) {
+    pub(crate) fn track_commands(
+        &mut self,
+        cx: &Context,
+        ballot: Ballot,
+        forward: Option<u64>,
+        taken: &[QueuedCommand],
+    ) {
         for queued in taken.iter().filter(|queued| queued.id().origin == cx.me().node) {
             let sent = SentRequest {
                 request: QueuedRequest::Command(queued.clone()),

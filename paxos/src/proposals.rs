@@ -14,15 +14,15 @@ use bytes::Bytes;
 use quorum::NodeId;
 
 use crate::ballot::Ballot;
+use crate::change_requests::ChangeQueue;
 use crate::context::Context;
-use crate::effect::{UnknownOutcome, Outcome, Output, RejectionReason, RequestId};
+use crate::effect::{Outcome, Output, RejectionReason, RequestId, UnknownOutcome};
 use crate::election::Role;
 use crate::forwards::ForwardTracker;
+use crate::leader_context::LeaderContext;
 use crate::mutant::{Mutant, mutated};
-use crate::operator::ChangeQueue;
 use crate::outstanding::{OutstandingRequests, QueuedRequest, SentRequest};
 use crate::queue::{CommandQueue, QueuedCommand};
-use crate::reign::LeaderContext;
 use crate::replica::Replica;
 use crate::time::Time;
 use crate::value::{Batch, Command, CommandId, Value};
@@ -166,7 +166,8 @@ impl ProposalTracker {
         };
         // X2: a command that may already be in the log cannot be rejected. It waits for another leader or for its
         // deadline.
-        self.queue.retain(|queued| queued.may_be_proposed() || stays(queued.id()));
+        self.queue
+            .retain(|queued| queued.may_be_proposed() || stays(queued.id()));
         self.changes.retain(|queued| stays(queued.id()));
         for sequence in own {
             cx.output(Output::Answer(RequestId(sequence), Outcome::Refused(reason)));
@@ -223,7 +224,9 @@ impl Replica {
         match refusal {
             Some(refusal) => self.cx.output(Output::Answer(id, Outcome::Refused(refusal))),
             None => {
-                self.proposals.queue.push(QueuedCommand::new(command, self.cx.now, deadline));
+                self.proposals
+                    .queue
+                    .push(QueuedCommand::new(command, self.cx.now, deadline));
                 self.proposals.schedule_expiry_check(&self.cx);
             }
         }
@@ -261,7 +264,8 @@ impl Replica {
                 let outcome = Outcome::Refused(RejectionReason::NotLeader);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));
             } else if let QueuedRequest::Command(queued) = sent.into_request() {
-                self.proposals.requeue(&self.cx, QueuedRequest::Command(queued.into_retry()));
+                self.proposals
+                    .requeue(&self.cx, QueuedRequest::Command(queued.into_retry()));
             } else {
                 let outcome = Outcome::Unknown(UnknownOutcome::LeaderChanged);
                 self.cx.output(Output::Answer(RequestId(sequence), outcome));

@@ -78,7 +78,13 @@ pub(crate) struct LeasePrefix {
 impl LeasePrefix {
     /// Returns the prefix for the next read lease, and optionally a lower prefix whose lease is extended until the last
     /// lease expires. Slots up to `shown` may already be applied.
-    pub(crate) fn next(&mut self, shown: Slot, proposed: Slot, gather: CoalesceMode, now: Time) -> (Slot, Option<Slot>) {
+    pub(crate) fn next(
+        &mut self,
+        shown: Slot,
+        proposed: Slot,
+        gather: CoalesceMode,
+        now: Time,
+    ) -> (Slot, Option<Slot>) {
         let holds =
             |(slot, since): (Slot, Time), span| now < since + span && (slot >= shown || mutated(Mutant::LevelOutlived));
         match (self.current, self.previous, gather) {
@@ -107,8 +113,14 @@ pub(crate) struct RoundTripEstimate {
 
 impl RoundTripEstimate {
     /// Updates the estimate with the response to a heartbeat that was sent at `sent`. Heartbeats are `interval` apart.
-    pub(crate) fn after(before: Option<RoundTripEstimate>, sent: Time, arrived: Time, interval: Duration) -> RoundTripEstimate {
-        let most = |before: RoundTripEstimate| before.round_trip + arrived.since(before.arrived).min(interval) / RISE_DIVISOR;
+    pub(crate) fn after(
+        before: Option<RoundTripEstimate>,
+        sent: Time,
+        arrived: Time,
+        interval: Duration,
+    ) -> RoundTripEstimate {
+        let most =
+            |before: RoundTripEstimate| before.round_trip + arrived.since(before.arrived).min(interval) / RISE_DIVISOR;
         RoundTripEstimate {
             round_trip: arrived.since(sent).min(before.map_or(Duration::MAX, most)),
             arrived,

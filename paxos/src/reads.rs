@@ -17,10 +17,10 @@ use crate::effect::{Outcome, Output, RejectionReason, RequestId};
 use crate::election::Role;
 use crate::event::{Event, ReadSource};
 use crate::leader::LeaderState;
+use crate::leader_context::LeaderContext;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
-use crate::questions::LeaderQuery;
-use crate::reign::LeaderContext;
+use crate::queries::LeaderQuery;
 use crate::replica::Replica;
 use crate::time::Time;
 
@@ -79,8 +79,7 @@ impl ReadTracker {
     /// D14: applies a valid read lease for `prefix`, so that no read which has already arrived waits for a higher slot.
     pub(crate) fn lower_leased_prefix(&mut self, cx: &mut Context, prefix: Slot) {
         let higher = self.leased.split_off(&(prefix.next(), 0));
-        self.leased
-            .extend(higher.into_iter().map(|(_, batch)| (prefix, batch)));
+        self.leased.extend(higher.into_iter().map(|(_, batch)| (prefix, batch)));
         self.answer_ready_reads(cx);
     }
 
@@ -434,7 +433,9 @@ impl Replica {
         for asker in rounds.into_waiters() {
             match asker {
                 RoundWaiter::Own(reads) => self.reads.waiting.extend(reads),
-                RoundWaiter::Peer { peer, boot, batch } => self.cx.answer_peer(peer, boot, batch, Err(RejectionReason::NotLeader)),
+                RoundWaiter::Peer { peer, boot, batch } => {
+                    self.cx.answer_peer(peer, boot, batch, Err(RejectionReason::NotLeader))
+                }
                 RoundWaiter::Question(question) => {
                     self.queries
                         .respond(&mut self.cx, question.inquirer, Err(RejectionReason::NotLeader))

@@ -14,7 +14,7 @@ use alloc::vec::Vec;
 use quorum::{Configuration, Epoch, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
 use crate::ballot::Slot;
-use crate::change::{ConfigChange, ChangeRejection, RiskWaivers};
+use crate::change::{ChangeRejection, ConfigChange, RiskWaivers};
 use crate::configurations::may_lead;
 use crate::context::Context;
 use crate::effect::{Outcome, Output, Record, RejectionReason, RequestId};
@@ -22,10 +22,10 @@ use crate::election::{Election, Role};
 use crate::event::Event;
 use crate::follower::FollowerProgress;
 use crate::leader::LeaderState;
+use crate::leader_context::LeaderContext;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::phase_one::PhaseOne;
-use crate::reign::LeaderContext;
 use crate::replica::{Replica, members};
 use crate::time::Time;
 use crate::value::Value;
@@ -212,8 +212,9 @@ impl LeaderState {
         // Require an actual response, because every member counts as recently heard at the start of a term.
         let there = |follower: &FollowerProgress| follower.has_answered(1) && follower.silent_for(now) < silence;
         let near = |follower: &FollowerProgress| there(follower) && follower.is_caught_up(cx);
-        let followers =
-            |fit: &dyn Fn(&FollowerProgress) -> bool| -> Vec<MemberId> { self.followers.matching(fit).chain([cx.me()]).collect() };
+        let followers = |fit: &dyn Fn(&FollowerProgress) -> bool| -> Vec<MemberId> {
+            self.followers.matching(fit).chain([cx.me()]).collect()
+        };
         let caught_up = members(next, followers(&near)) & next.universe();
         // Count new members as able to promise, because a node with a new disk may start only after the change.
         let new = next.members().iter().map(MemberId::of);
@@ -244,9 +245,10 @@ impl LeaderContext<'_> {
             let (change, waivers) = self.proposals.next_queued_change(self.cx, ballot)?;
             match self.find_rejection(slot, &change, waivers) {
                 None => return Some(Value::Reconfigure(Box::new(change))),
-                Some(objection) => self
-                    .proposals
-                    .reject_change(self.cx, ballot, &change, RejectionReason::Change(objection)),
+                Some(objection) => {
+                    self.proposals
+                        .reject_change(self.cx, ballot, &change, RejectionReason::Change(objection))
+                }
             }
         }
     }
@@ -262,13 +264,20 @@ impl LeaderContext<'_> {
             return Some(ChangeRejection::EarlierLife { node });
         }
         let newest = self.cx.configurations.newest();
-        if self.cx.configurations.has_unretired() || self.leading.is_changing() || !self.leading.open_slots.are_all_open() {
+        if self.cx.configurations.has_unretired()
+            || self.leading.is_changing()
+            || !self.leading.open_slots.are_all_open()
+        {
             return Some(ChangeRejection::Unsettled { newest: newest.epoch() });
         }
         let next = &change.configuration;
-        let behind = (!waivers.behind).then(|| self.leading.check_caught_up(self.cx, next)).flatten();
-        let single_disk_quorum = || single_disk_quorum(next).filter(|_| !waivers.one_disk && single_disk_quorum(newest).is_none());
-        let single_zone_quorum = || single_zone_quorum(next).filter(|_| !waivers.one_zone && single_zone_quorum(newest).is_none());
+        let behind = (!waivers.behind)
+            .then(|| self.leading.check_caught_up(self.cx, next))
+            .flatten();
+        let single_disk_quorum =
+            || single_disk_quorum(next).filter(|_| !waivers.one_disk && single_disk_quorum(newest).is_none());
+        let single_zone_quorum =
+            || single_zone_quorum(next).filter(|_| !waivers.one_zone && single_zone_quorum(newest).is_none());
         wrong!(FrailAccepted if behind.is_none() && (single_disk_quorum().is_some() || single_zone_quorum().is_some()) => return None);
         behind
             .or_else(|| single_disk_quorum().map(|node| ChangeRejection::OneDisk { node }))

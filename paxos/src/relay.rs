@@ -139,8 +139,12 @@ impl LeaderState {
         let own = cx.region(cx.me());
         let shares = |member: MemberId| {
             let region = cx.region(member);
-            let able = cx.paths.relays(member.node) && region.is_some() && region != own && self.is_responsive(cx, member);
-            let apart = self.followers.get(member).map(|follower| follower.relay_state.bypass_until);
+            let able =
+                cx.paths.relays(member.node) && region.is_some() && region != own && self.is_responsive(cx, member);
+            let apart = self
+                .followers
+                .get(member)
+                .map(|follower| follower.relay_state.bypass_until);
             able && (apart.is_some_and(|until| until <= cx.now) || mutated(Mutant::RelayTrusted))
         };
         let (mut far, mut peers) = (self.detour.to.clone(), cx.peers());
@@ -163,8 +167,9 @@ impl LeaderState {
         let newest = cx.configurations.newest();
         let DetourPlan { epoch, through, to, .. } = &self.detour;
         let way = |member: &MemberId| cx.round_trip(member.node);
-        let still =
-            |relay: &MemberId| self.is_responsive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2);
+        let still = |relay: &MemberId| {
+            self.is_responsive(cx, *relay) && to.iter().all(|far| way(far) * MIN_DETOUR_HALVES >= way(relay) * 2)
+        };
         if !to.is_empty() && !source && *epoch == Some(newest.epoch()) && through.as_ref().is_some_and(still) {
             return;
         }
@@ -278,7 +283,9 @@ impl LeaderState {
                 continue;
             }
             // If the slots are chosen without a member's vote, allow more time, because the vote may only be late.
-            let awaited = self.first_unchosen().is_some_and(|slot| slot <= relay.relay_state.voted);
+            let awaited = self
+                .first_unchosen()
+                .is_some_and(|slot| slot <= relay.relay_state.voted);
             let timeout = if awaited { timeout } else { cx.effective_timeout() };
             for member in others {
                 // N8: no slot waits for the votes of distant members.

@@ -16,23 +16,23 @@ use crate::context::Context;
 use crate::effect::{Input, Outcome, Output, Record, RejectionReason, WriteId};
 use crate::election::{Election, Role};
 use crate::event::Event;
-use crate::extent::{DiskWatermark, Watermarks};
-use crate::hand_over::SuccessionState;
-use crate::harm::and_one_of;
 use crate::learner::Learner;
 use crate::lease::LeaseState;
-use crate::lending::ReadLeaseState;
+use crate::local_reads::ReadLeaseState;
 use crate::log::Log;
 use crate::message::{self, Envelope, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
+use crate::mutant_helpers::and_one_of;
 use crate::options::{Options, RecoveredState};
 use crate::proposals::ProposalTracker;
-use crate::questions::QueryTracker;
+use crate::queries::QueryTracker;
 use crate::reads::ReadTracker;
 use crate::reconfiguration::Reconfiguration;
 use crate::snapshot::SnapshotFetcher;
 use crate::time::Time;
+use crate::transfer::SuccessionState;
 use crate::trimming::LogTrimmer;
+use crate::watermark::{DiskWatermark, Watermarks};
 use crate::witness::Witness;
 
 /// The reason for a replica's next deadline.
@@ -148,11 +148,15 @@ impl Replica {
                 deadline,
             } => self.on_reconfigure(id, configuration, waivers, deadline),
             Input::Read { id, .. } | Input::Ask { id, .. } if self.reconfiguration.is_removed() => {
-                self.cx.output(Output::Answer(id, Outcome::Refused(RejectionReason::NoLeader)));
+                self.cx
+                    .output(Output::Answer(id, Outcome::Refused(RejectionReason::NoLeader)));
             }
             Input::Read { id, deadline } => self.on_read(id, deadline),
             Input::Ask { id, question, deadline } => self.on_client_query(id, question, deadline),
-            Input::Told { inquirer, answer: respond_after_writes } => self.queries.respond(&mut self.cx, inquirer, Ok(respond_after_writes)),
+            Input::Told {
+                inquirer,
+                answer: respond_after_writes,
+            } => self.queries.respond(&mut self.cx, inquirer, Ok(respond_after_writes)),
             Input::Persisted(write) => self.on_persisted(write),
             Input::Applied(slot) => self.on_applied(slot),
             Input::Flushed(slot) => self.on_flushed(slot),

@@ -18,10 +18,10 @@ use crate::effect::RejectionReason;
 use crate::event::Event;
 use crate::follower::FollowerProgress;
 use crate::leader::LeaderState;
+use crate::leader_context::LeaderContext;
 use crate::message::{self, MemberId, Message};
 use crate::mutant::{Mutant, mutated, wrong};
 use crate::reconfiguration::Reconfiguration;
-use crate::reign::LeaderContext;
 use crate::replica::{Replica, members};
 
 /// For how many heartbeat rounds the leader notifies a removed member. A member that misses every notice finds out by
@@ -193,7 +193,9 @@ impl Replica {
     pub(crate) fn advance_retirement(&mut self) {
         let early = || self.cx.configurations.has_unretired() && mutated(Mutant::RetiredWhenChosen);
         let due = self.cx.is_newest_in_force() || early();
-        let Some(mut leader_cx) = self.leader_context() else { return };
+        let Some(mut leader_cx) = self.leader_context() else {
+            return;
+        };
         if !due || leader_cx.transfer_if_excluded() {
             return;
         }

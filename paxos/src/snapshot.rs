@@ -17,7 +17,7 @@ use quorum::NodeId;
 use crate::ballot::Slot;
 use crate::context::Context;
 use crate::effect::Output;
-use crate::event::{SnapshotAbortReason, Event};
+use crate::event::{Event, SnapshotAbortReason};
 use crate::message::{self, MemberId, Message, SnapshotId};
 use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
@@ -133,7 +133,11 @@ impl SnapshotFetcher {
         transfer.due = now + timeout * (1 << transfer.attempts.min(MAX_ATTEMPTS));
         // Request only the first piece until the snapshot's ID is known, because pieces may be reordered and only the
         // first identifies the snapshot.
-        let window = if transfer.snapshot.is_some() { MAX_PIECES_IN_FLIGHT } else { 1 };
+        let window = if transfer.snapshot.is_some() {
+            MAX_PIECES_IN_FLIGHT
+        } else {
+            1
+        };
         let to = transfer.staged + window;
         if transfer.length.is_some() || to <= transfer.requested {
             return;
@@ -290,7 +294,8 @@ impl Replica {
         last: bool,
         payload: Bytes,
     ) {
-        self.trimming.record_snapshot_read(&self.cx, peer, snapshot, payload.len());
+        self.trimming
+            .record_snapshot_read(&self.cx, peer, snapshot, payload.len());
         let piece = Message::SnapshotPiece(message::SnapshotPiece {
             snapshot,
             number,
@@ -307,7 +312,11 @@ impl Replica {
             last,
             payload,
         } = piece;
-        let (now, timeout, least) = (self.cx.now, self.cx.snapshot_timeout(), self.cx.oldest_useful_snapshot());
+        let (now, timeout, least) = (
+            self.cx.now,
+            self.cx.snapshot_timeout(),
+            self.cx.oldest_useful_snapshot(),
+        );
         let Some(transfer) = &mut self.snapshots.transfer else {
             return;
         };

@@ -8,7 +8,7 @@ use quorum::{Configuration, Epoch, NodeId};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::Configurations;
 use crate::election::Role;
-use crate::lending::{ReadLeaseStatus, ReadLeaseDenial};
+use crate::local_reads::{ReadLeaseDenial, ReadLeaseStatus};
 use crate::message::{MemberId, SnapshotId};
 use crate::replica::Replica;
 

@@ -13,7 +13,7 @@ use quorum::{NodeSet, Phase, QuorumSystem};
 use crate::ballot::{Ballot, Slot};
 use crate::configurations::index_of;
 use crate::context::Context;
-use crate::lending::ReadLeaseState;
+use crate::local_reads::ReadLeaseState;
 use crate::message::MemberId;
 use crate::mutant::{Mutant, mutated};
 use crate::value::Value;

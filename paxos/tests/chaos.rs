@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use paxos::RiskWaivers;
 use quorum::Role;
-use stage::{Cluster, Node, ClusterSetup, next_configuration};
+use stage::{Cluster, ClusterSetup, Node, next_configuration};
 
 const RUNS: u64 = 60;
 const STEPS: usize = 2000;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use paxos::{
-    Ballot, Batch, ConfigChange, ClusterId, CodecError, Command, CommandId, Configurations, AckTiming, Envelope, DiskWatermark, JournalEntry,
-    MemberId, Message, ProcessTime, ChangeRejection, HeartbeatTiming, RejectionReason, LeaseRelease, Slot, SnapshotId, Time, Value, Vote, RiskWaivers,
-    message,
+    AckTiming, Ballot, Batch, ChangeRejection, ClusterId, CodecError, Command, CommandId, ConfigChange, Configurations,
+    DiskWatermark, Envelope, HeartbeatTiming, JournalEntry, LeaseRelease, MemberId, Message, ProcessTime,
+    RejectionReason, RiskWaivers, Slot, SnapshotId, Time, Value, Vote, message,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -191,11 +191,13 @@ fn moment() -> impl Strategy<Value = ProcessTime> {
 fn pulse() -> impl Strategy<Value = HeartbeatTiming> {
     let span = any::<u64>().prop_map(Duration::from_nanos);
     let confirmed = any::<Option<u64>>().prop_map(|nanos| nanos.map(Duration::from_nanos));
-    (any::<u64>(), span, confirmed, prop::option::of(moment())).prop_map(|(sent, lease, confirmed, heard)| HeartbeatTiming {
-        sent: Time(sent),
-        lease,
-        confirmed,
-        heard,
+    (any::<u64>(), span, confirmed, prop::option::of(moment())).prop_map(|(sent, lease, confirmed, heard)| {
+        HeartbeatTiming {
+            sent: Time(sent),
+            lease,
+            confirmed,
+            heard,
+        }
     })
 }
 
@@ -239,11 +241,13 @@ fn other_message() -> impl Strategy<Value = Message> {
     let sequences = prop::collection::vec(any::<u64>(), 0..6);
     let index = prop_oneof![slot().prop_map(Ok), refusal().prop_map(Err)];
     prop_oneof![
-        (any::<u64>(), slot(), watermark()).prop_map(|(attempt, chosen, remembered)| Message::Canvass(message::Canvass {
-            attempt,
-            chosen,
-            remembered
-        })),
+        (any::<u64>(), slot(), watermark()).prop_map(|(attempt, chosen, remembered)| Message::Canvass(
+            message::Canvass {
+                attempt,
+                chosen,
+                remembered
+            }
+        )),
         (any::<u64>(), any::<bool>(), ballot(), slot(), watermarks()).prop_map(
             |(attempt, granted, promised, chosen, (remembered, others))| {
                 Message::CanvassReply(message::CanvassReply {

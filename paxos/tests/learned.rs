@@ -3,7 +3,7 @@
 //! These tests inject unsolicited values. A real peer only responds to requests, so a response above a gap needs a
 //! restart, but the rule does not depend on that.
 
-use paxos::{ClusterId, Envelope, JournalEntry, Message, Slot, ReplicaRole, Value, message};
+use paxos::{ClusterId, Envelope, JournalEntry, Message, ReplicaRole, Slot, Value, message};
 use quorum::Epoch;
 use stage::Cluster;
 

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use paxos::{ClusterId, Input, MemberId, Options, Output, RecoveredState, Replica, RequestId, Slot, ReplicaRole, Time, Write};
+use paxos::{
+    ClusterId, Input, MemberId, Options, Output, RecoveredState, Replica, ReplicaRole, RequestId, Slot, Time, Write,
+};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
 const ME: MemberId = MemberId {

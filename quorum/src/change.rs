@@ -5,7 +5,7 @@
 //! that the new quorums cannot lose acknowledged writes. Only the running cluster knows whether a learner has caught
 //! up; this module lists the members that must have.
 
-use crate::resilience::{FailureDomain, DurabilityHazard};
+use crate::resilience::{DurabilityHazard, FailureDomain};
 use crate::{Configuration, Epoch, Incarnation, Member, QuorumSystem, Role};
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -43,7 +43,9 @@ impl fmt::Display for MemberChange {
         match self {
             MemberChange::Joins(role) => write!(f, "joins as {role}"),
             MemberChange::Leaves => f.write_str("leaves"),
-            MemberChange::Replaced { from, to } => write!(f, "comes back with a new disk (incarnation {from} becomes {to})"),
+            MemberChange::Replaced { from, to } => {
+                write!(f, "comes back with a new disk (incarnation {from} becomes {to})")
+            }
             MemberChange::Promoted => f.write_str("becomes a voter"),
             MemberChange::Demoted => f.write_str("becomes a learner"),
             MemberChange::MayLead => f.write_str("becomes a voter, and so may lead"),

@@ -6,8 +6,8 @@ use crate::minimal::count_minimal_quorums;
 use crate::spec_text::is_number;
 use crate::validity::{Intersection, intersection};
 use crate::{
-    Epoch, ConfigurationError, ConfigurationErrors, Incarnation, Member, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Rule, RuleSystem,
-    SystemSpec, MemberRef,
+    ConfigurationError, ConfigurationErrors, Epoch, Incarnation, Member, MemberRef, NodeId, NodeSet, Phase, Proposal,
+    QuorumSystem, Rule, RuleSystem, SystemSpec,
 };
 use alloc::borrow::Cow;
 use alloc::string::ToString;

@@ -1,6 +1,8 @@
 //! Converts a quorum system and the members to the rules of both phases.
 
-use crate::{ConfigurationError, GridLayout, GridQuorum, Member, NodeId, NodeSet, Phase, Rule, SystemSpec, MemberRef, ZoneCount};
+use crate::{
+    ConfigurationError, GridLayout, GridQuorum, Member, MemberRef, NodeId, NodeSet, Phase, Rule, SystemSpec, ZoneCount,
+};
 use alloc::vec::Vec;
 
 /// The members of a proposal in the order of their node numbers, with their original positions for error messages.
@@ -150,7 +152,8 @@ impl<'a> SortedMembers<'a> {
                 ..
             } => (filled(self.groups(|member| member.region.as_str())), Vec::new()),
             SystemSpec::GridOf {
-                layout: GridLayout::Zones, ..
+                layout: GridLayout::Zones,
+                ..
             } => (filled(self.zones()), Vec::new()),
             SystemSpec::GridOf {
                 layout: GridLayout::Size { rows, columns },
@@ -225,7 +228,10 @@ impl<'a> SortedMembers<'a> {
     }
 }
 
-fn both(phase1: Result<Rule, ConfigurationError>, phase2: Result<Rule, ConfigurationError>) -> Result<[Rule; 2], Vec<ConfigurationError>> {
+fn both(
+    phase1: Result<Rule, ConfigurationError>,
+    phase2: Result<Rule, ConfigurationError>,
+) -> Result<[Rule; 2], Vec<ConfigurationError>> {
     match (phase1, phase2) {
         (Ok(phase1), Ok(phase2)) => Ok([phase1, phase2]),
         (phase1, phase2) => Err(phase1.err().into_iter().chain(phase2.err()).collect()),

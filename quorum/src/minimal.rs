@@ -195,7 +195,12 @@ impl QuorumSearch {
     }
 
     /// Searches for a quorum that consists of `chosen` and at most `more` other members of `within`.
-    fn quorum(&mut self, mut within: NodeSet, chosen: NodeSet, more: usize) -> Result<Option<NodeSet>, BudgetExhausted> {
+    fn quorum(
+        &mut self,
+        mut within: NodeSet,
+        chosen: NodeSet,
+        more: usize,
+    ) -> Result<Option<NodeSet>, BudgetExhausted> {
         if self.holds(chosen)? {
             return Ok(Some(chosen));
         }

@@ -16,7 +16,7 @@
 //! phase2 = { zones = 2, members = 2 } } }`.
 
 use crate::clause_text::{self, ClauseWriter};
-use crate::{GridLayout, GridQuorum, Member, NodeId, SystemSpec, ZoneCount, electorate};
+use crate::{GridLayout, GridQuorum, Member, NodeId, SystemSpec, ZoneCount, resolve};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -93,10 +93,12 @@ impl UnresolvedSpec {
         let (cells, phase1, phase2) = match self {
             UnresolvedSpec::Ready(spec) => return Ok(spec),
             UnresolvedSpec::Named { cells, phase1, phase2 } => (cells, phase1, phase2),
-            UnresolvedSpec::Clauses(text) if is_name(&text) && lookup(&text).is_none() => return Err(not_a_system(&text)),
+            UnresolvedSpec::Clauses(text) if is_name(&text) && lookup(&text).is_none() => {
+                return Err(not_a_system(&text));
+            }
             UnresolvedSpec::Clauses(text) => {
                 let read = clause_text::read(&text, &lookup)?;
-                return match electorate::find_invalid_clause(members, &read.spec) {
+                return match resolve::find_invalid_clause(members, &read.spec) {
                     // Report the error here, against the original text, because the configuration keeps only node
                     // numbers.
                     Some((clause, reason)) => Err(SpecError::new(clause_text::annotate(

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use crate::{Configuration, Epoch, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role};
+use crate::{Configuration, ConfigurationErrors, Epoch, Incarnation, Member, NodeId, Proposal, Role};
 
 impl Configuration {
     /// Returns whether the other has the same members and quorum system.

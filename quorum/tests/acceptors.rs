@@ -90,7 +90,8 @@ fn a_large_cluster_with_an_acceptor_survives_as_much_as_one_without() {
     let configuration = Configuration::new(proposal).expect("safe");
     for phase in Phase::BOTH {
         let all = configuration.universe();
-        let survived = FailureDomain::ALL.map(|domain| configuration.slack(phase, domain, all).expect("few enough sets"));
+        let survived =
+            FailureDomain::ALL.map(|domain| configuration.slack(phase, domain, all).expect("few enough sets"));
         assert_eq!(survived, [Some(10), Some(1), Some(1)], "{phase}");
     }
 }

@@ -5,7 +5,7 @@ mod common;
 use common::{configuration, proposal};
 use quorum::latency::{LatencyPrediction, RoundTrips, predict};
 use quorum::resilience::FailureDomain;
-use quorum::{Configuration, Epoch, MemberChange, Incarnation, NodeId, ChangeObstacle, Proposal, Role};
+use quorum::{ChangeObstacle, Configuration, Epoch, Incarnation, MemberChange, NodeId, Proposal, Role};
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 
@@ -19,7 +19,11 @@ fn next(change: impl FnOnce(&mut Proposal)) -> Configuration {
 fn describe_changes(before: &Configuration, after: &Configuration) -> Vec<String> {
     let describe_changes = after.member_changes(before).into_iter();
     describe_changes
-        .flat_map(|(member, describe_changes)| describe_changes.into_iter().map(move |fate| format!("{} {fate}", member.name)))
+        .flat_map(|(member, describe_changes)| {
+            describe_changes
+                .into_iter()
+                .map(move |fate| format!("{} {fate}", member.name))
+        })
         .collect()
 }
 
@@ -51,7 +55,8 @@ fn every_changed_member_is_reported_once() {
     assert!(describe_changes(&before, &before).is_empty());
     let back = before.member_changes(&after);
     assert!(
-        back.iter().any(|(_, describe_changes)| describe_changes.contains(&MemberChange::Promoted)),
+        back.iter()
+            .any(|(_, describe_changes)| describe_changes.contains(&MemberChange::Promoted)),
         "{back:?}"
     );
 }
@@ -94,8 +99,16 @@ fn a_new_voter_must_catch_up_and_a_new_quorum_system_needs_no_catching_up() {
 fn the_risk_of_one_disk_or_one_zone_is_a_named_obstacle() {
     let before = configuration(&REGIONS, "majority");
     for (system, domain, words) in [
-        ("counts 5/1", FailureDomain::Node, "phase 2 quorum {a} lies within one node"),
-        ("counts 4/2", FailureDomain::Zone, "phase 2 quorum {a, b} lies within one zone"),
+        (
+            "counts 5/1",
+            FailureDomain::Node,
+            "phase 2 quorum {a} lies within one node",
+        ),
+        (
+            "counts 4/2",
+            FailureDomain::Zone,
+            "phase 2 quorum {a, b} lies within one zone",
+        ),
     ] {
         let after = next(|proposal| proposal.system = system.parse().expect("good"));
         let obstacles = after.obstacles(&before);

@@ -7,7 +7,9 @@ use proptest::prelude::*;
 use quorum::minimal::minimal_quorums;
 use quorum::resilience::FailureDomain;
 use quorum::validity::{Intersection, intersection};
-use quorum::{Area, Clause, Configuration, Count, ConfigurationError, NodeId, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec};
+use quorum::{
+    Area, Clause, Configuration, ConfigurationError, Count, NodeId, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec,
+};
 
 const REGIONS: [&str; 4] = ["x", "y", "the far \"east\"", "of"];
 
@@ -333,7 +335,13 @@ fn a_node_may_occur_many_times() {
     assert!(matches!(intersection(universe, &rule, &rule), Intersection::Always(_)));
     let large = configuration(&["r"; 25], &crosses(5));
     assert_eq!(large.smallest_quorum(Phase::Two), Ok(9));
-    assert_eq!(large.tolerance(Phase::Two, FailureDomain::Node).expect("answered").survives, 4);
+    assert_eq!(
+        large
+            .tolerance(Phase::Two, FailureDomain::Node)
+            .expect("answered")
+            .survives,
+        4
+    );
 }
 
 #[test]

@@ -6,8 +6,8 @@ use common::{configuration, members, proposal, set};
 use quorum::resilience::FailureDomain;
 use quorum::validity::{Intersection, ProofMethod, intersection};
 use quorum::{
-    Configuration, Epoch, ConfigurationError, Incarnation, GridLayout, GridQuorum, NodeId, NodeSet, Phase, Proposal, QuorumSystem, Role,
-    SystemSpec, ZoneCount,
+    Configuration, ConfigurationError, Epoch, GridLayout, GridQuorum, Incarnation, NodeId, NodeSet, Phase, Proposal,
+    QuorumSystem, Role, SystemSpec, ZoneCount,
 };
 
 const FILE: &str = r#"

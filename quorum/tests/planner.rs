@@ -5,9 +5,14 @@ mod common;
 
 use common::{configuration, expression, members};
 use quorum::latency::commit_cost;
-use quorum::planner::{NodeCapacity, ClientShare, FailureCounts, OutageReport, Plan, ChoiceReason, PlanRequest, evaluate, capacity, outage, plan};
+use quorum::planner::{
+    ChoiceReason, ClientShare, FailureCounts, NodeCapacity, OutageReport, Plan, PlanRequest, capacity, evaluate,
+    outage, plan,
+};
 use quorum::resilience::FailureDomain;
-use quorum::{Configuration, GridLayout, GridQuorum, NodeId, NodeSet, Phase, QuorumSystem, RuleSystem, SystemSpec, ZoneCount};
+use quorum::{
+    Configuration, GridLayout, GridQuorum, NodeId, NodeSet, Phase, QuorumSystem, RuleSystem, SystemSpec, ZoneCount,
+};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,7 +106,12 @@ fn request(provider: &str, sizes: [usize; 3], electing: FailureCounts, committin
 }
 
 /// Nodes in any regions of a shipped table.
-fn request_among(regions: [&str; 3], sizes: [usize; 3], electing: FailureCounts, committing: FailureCounts) -> PlanRequest {
+fn request_among(
+    regions: [&str; 3],
+    sizes: [usize; 3],
+    electing: FailureCounts,
+    committing: FailureCounts,
+) -> PlanRequest {
     let table = if regions == GCP {
         table(include_str!("data/rtt_gcp.csv"))
     } else {
@@ -188,7 +198,12 @@ fn fragility(system: &Configuration) -> Vec<u64> {
     each.map(|each| 64 - u64::from(survives(each))).collect()
 }
 
-const LINES: [GridQuorum; 4] = [GridQuorum::Row, GridQuorum::Column, GridQuorum::EachRow, GridQuorum::EachColumn];
+const LINES: [GridQuorum; 4] = [
+    GridQuorum::Row,
+    GridQuorum::Column,
+    GridQuorum::EachRow,
+    GridQuorum::EachColumn,
+];
 
 /// Every counts, zones and grid system over these members; of explicit grids, one for each layout of regions.
 fn plain_systems(request: &PlanRequest) -> Vec<Configuration> {
@@ -247,7 +262,8 @@ fn layouts(request: &PlanRequest) -> Vec<Vec<Vec<Option<NodeId>>>> {
         let longer = |order: &Vec<usize>| {
             let region = |next: usize| request.regions.get(next).map_or("", String::as_str);
             let there = |next: usize| {
-                request.members
+                request
+                    .members
                     .iter()
                     .filter(|member| member.region == region(next))
                     .count()

@@ -8,7 +8,8 @@ use quorum::minimal::{count_minimal_quorums, minimal_quorums, smallest_quorum};
 use quorum::resilience::tolerance;
 use quorum::validity::{Intersection, ProofLimits, ProofMethod, intersection_within};
 use quorum::{
-    Configuration, ConfigurationError, GridLayout, GridQuorum, NodeSet, Phase, QuorumSystem, Rule, RuleSystem, SystemSpec, VoteResult, ZoneCount,
+    Configuration, ConfigurationError, GridLayout, GridQuorum, NodeSet, Phase, QuorumSystem, Rule, RuleSystem,
+    SystemSpec, VoteResult, ZoneCount,
 };
 use std::collections::BTreeMap;
 

@@ -4,8 +4,8 @@ mod common;
 
 use common::{configuration, proposal};
 use quorum::{
-    Configuration, Epoch, ConfigurationError, Incarnation, NodeId, NodeSet, ErrorLocation, Proposal, QuorumSystem, Role, Rule, RuleError,
-    RuleSystem, SystemSpec,
+    Configuration, ConfigurationError, Epoch, ErrorLocation, Incarnation, NodeId, NodeSet, Proposal, QuorumSystem,
+    Role, Rule, RuleError, RuleSystem, SystemSpec,
 };
 
 fn error_message(proposal: Proposal) -> String {
@@ -25,7 +25,10 @@ fn disjoint_quorums_are_named_with_their_regions() {
     // Six nodes in two rows: the sizes 2 and 3 are those of a column and a row, which meet; as counts they do not.
     configuration(&["r"; 6], "grid 2x3 columns/rows");
     assert!(error_message(proposal(&["r"; 6], "counts 2/3")).contains("are disjoint"));
-    assert!(error_message(proposal(&["r"; 6], "grid 2x3 rows/rows")).starts_with("phase 1 quorum {a (r), b (r), c (r)} and"));
+    assert!(
+        error_message(proposal(&["r"; 6], "grid 2x3 rows/rows"))
+            .starts_with("phase 1 quorum {a (r), b (r), c (r)} and")
+    );
 }
 
 #[test]
@@ -98,7 +101,10 @@ fn limits_are_enforced() {
     assert!(largest.is_phase1_quorum(NodeSet::first(33)) && !largest.is_phase1_quorum(NodeSet::first(32)));
     let mut wrong = proposal(&["r"], "majority");
     wrong.alpha = 65_537;
-    assert_eq!(error_message(wrong.clone()), "alpha is 65537, it must be from 1 to 65536");
+    assert_eq!(
+        error_message(wrong.clone()),
+        "alpha is 65537, it must be from 1 to 65536"
+    );
     wrong.alpha = 65_536;
     wrong.members[0].role = Role::Learner;
     assert_eq!(
@@ -124,7 +130,10 @@ fn limits_are_enforced() {
     for address in ["h:0", "h:65536", "h", ":1", "a b:1", "h:+1"] {
         let mut wrong = proposal(&["r"], "majority");
         wrong.members[0].address = address.into();
-        assert!(error_message(wrong).contains("is not of the form host:port"), "{address}");
+        assert!(
+            error_message(wrong).contains("is not of the form host:port"),
+            "{address}"
+        );
     }
 }
 

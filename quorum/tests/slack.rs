@@ -76,7 +76,11 @@ fn with_all_members_up_slack_is_the_tolerance() {
                 tolerance.survives
             })
         };
-        assert_eq!((slack(FailureDomain::Node), slack(FailureDomain::Region)), (node, region), "{system}");
+        assert_eq!(
+            (slack(FailureDomain::Node), slack(FailureDomain::Region)),
+            (node, region),
+            "{system}"
+        );
     }
 }
 

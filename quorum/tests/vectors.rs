@@ -222,7 +222,10 @@ fn parsed_systems_match_the_reference_file() {
                 list(system, quorums).len() as u64,
                 "{name} as {spec}: {phase}"
             );
-            let survives = configuration.tolerance(phase, FailureDomain::Node).expect("small").survives;
+            let survives = configuration
+                .tolerance(phase, FailureDomain::Node)
+                .expect("small")
+                .survives;
             assert_eq!(
                 u64::from(survives),
                 number(system, resilience),

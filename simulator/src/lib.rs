@@ -24,26 +24,26 @@
 //! the replica's internals: the checkers compare only records, messages and replies with the rules of the protocol.
 
 pub mod explorer;
-mod judge;
 mod mutant;
 mod node_index;
 mod plan;
 pub mod random;
 mod run;
-mod scene;
+mod scenario;
+mod verification;
 mod world;
 
-pub use judge::checker::{Property, Violation};
-pub use judge::coverage::{Counts, CoveragePoint, CrashPoint, Fault, RunCounters};
-pub use judge::linearizable;
 pub use mutant::{
-    CATALOGUE, CatalogueError, Chapter, CatalogueEntry, ExpectedResult, MutantKill, BUGS_WITHOUT_MUTANTS, MUTANTS, BugWithoutMutant, Mutant, RecordedKill, MutantResult, book,
-    book_file, entries, record, recorded,
+    BUGS_WITHOUT_MUTANTS, BugWithoutMutant, CATALOGUE, CatalogueEntry, CatalogueError, Chapter, ExpectedResult,
+    MUTANTS, Mutant, MutantKill, MutantResult, RecordedKill, book, book_file, entries, record, recorded,
 };
 pub use paxos::MUTANTS_ENABLED;
 pub use plan::reduction::{ParseReductionError, Reduction};
 pub use plan::shrink::{ShrunkFailure, shrink};
 pub use plan::swarm::Plan;
 pub use run::{RunFailure, run, run_traced, to_tla_trace};
-pub use scene::{ParseScenarioError, ParseSketchError, ScenarioResult, Scenario, Transcript, play};
+pub use scenario::{ParseScenarioError, ParseSketchError, Scenario, ScenarioResult, Transcript, play};
+pub use verification::checker::{Property, Violation};
+pub use verification::coverage::{Counts, CoveragePoint, CrashPoint, Fault, RunCounters};
+pub use verification::linearizable;
 pub use world::cluster::RunSummary;

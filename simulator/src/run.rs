@@ -5,10 +5,10 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Once;
 
-use crate::judge::checker::{Property, Violation};
-use crate::judge::spec::SpecTrace;
 use crate::mutant::Mutant;
 use crate::plan::swarm::Plan;
+use crate::verification::checker::{Property, Violation};
+use crate::verification::spec::SpecTrace;
 use crate::world::cluster::{Cluster, RunSummary};
 use crate::world::keyspaces::MultiLogCluster;
 

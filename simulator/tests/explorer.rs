@@ -1,6 +1,6 @@
 //! Explores small instances exhaustively, compares the results with and without reductions, and kills some mutants.
 
-use simulator::explorer::{Bounds, CoverageGoal, SearchOutcome, Exploration, explore};
+use simulator::explorer::{Bounds, CoverageGoal, Exploration, SearchOutcome, explore};
 
 /// Explores all states within the bounds. No property may be violated, and each goal in `reached` must be reached.
 fn exhaust(bounds: &Bounds, reached: &[CoverageGoal]) -> Exploration {

@@ -1,6 +1,8 @@
 //! Whole runs: a smoke test of many seeds, determinism, and the killing of mutants.
 
-use simulator::{CoveragePoint, CrashPoint, Fault, MUTANTS, Mutant, Plan, Property, RunCounters, recorded, run, shrink};
+use simulator::{
+    CoveragePoint, CrashPoint, Fault, MUTANTS, Mutant, Plan, Property, RunCounters, recorded, run, shrink,
+};
 
 /// The number of seeds in the smoke test. `simulate --seeds 0..400` runs the same ones.
 const SMOKE_SEEDS: u64 = 400;

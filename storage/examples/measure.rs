@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use paxos::{Ballot, Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Slot, Value, Write, WriteId};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
-use storage::journal::{JournalHooks, Identity, Journal, JournalSettings};
-use storage::machine::{Command, HEAD_CACHE_BYTES, StateMachine, Op, Put, Range, Txn};
+use storage::journal::{Identity, Journal, JournalHooks, JournalSettings};
+use storage::machine::{Command, HEAD_CACHE_BYTES, Op, Put, Range, StateMachine, Txn};
 use storage::tables::{MemoryTables, RocksTables, StateSettings, Tables};
 
 const VALUE_BYTES: usize = 256;

@@ -18,8 +18,8 @@ use crate::journal::{self, Identity, JournalReport};
 use crate::machine::StateReport;
 use crate::snapshot::installed;
 use crate::store::{
-    STATE_DAMAGED_FILE, DirectoryStatus, JOURNAL_UNUSABLE_FILE, CREATION_DIR, Store, owner_mismatch, interrupted_message, is_file_system_entry, journal_unusable_reason, journal_dir,
-    owner, state_dir,
+    CREATION_DIR, DirectoryStatus, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, Store, interrupted_message,
+    is_file_system_entry, journal_dir, journal_unusable_reason, owner, owner_mismatch, state_dir,
 };
 use crate::tables::{RocksTables, TablesError};
 
@@ -268,7 +268,11 @@ pub(crate) fn lock_database(dir: &Path, directory: &Path) -> Result<Option<File>
 /// The number of bytes read between two progress reports.
 const PROGRESS_INTERVAL_BYTES: u64 = 8 << 20;
 
-fn progress_reporter<'l>(part: &'static str, of: u64, looked: &'l mut dyn FnMut(InspectionProgress)) -> impl FnMut(u64) + use<'l> {
+fn progress_reporter<'l>(
+    part: &'static str,
+    of: u64,
+    looked: &'l mut dyn FnMut(InspectionProgress),
+) -> impl FnMut(u64) + use<'l> {
     let (mut bytes, mut told) = (0, 0);
     looked(InspectionProgress { part, bytes, of });
     move |read| {

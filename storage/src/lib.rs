@@ -43,22 +43,22 @@ pub mod machine;
 mod manifest;
 #[cfg(feature = "rocks")]
 mod records;
+#[cfg(feature = "rocks")]
+mod recovered_disk;
 pub mod snapshot;
 pub mod step;
 #[cfg(feature = "rocks")]
 mod store;
-#[cfg(feature = "rocks")]
-mod survivor;
 pub mod tables;
 #[cfg(feature = "rocks")]
 mod values;
 
 #[cfg(feature = "rocks")]
-pub use inspect::{InspectError, Inspection, ExtraEntry, InspectionProgress, DiskHealth};
+pub use inspect::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionProgress};
+#[cfg(feature = "rocks")]
+pub use recovered_disk::{RecoveredDisk, RecoveredDiskError};
 #[cfg(feature = "rocks")]
 pub use store::{DirectoryStatus, Store, StoreError, StoreSettings};
-#[cfg(feature = "rocks")]
-pub use survivor::{RecoveredDisk, RecoveredDiskError};
 
 //ALIAS #[cfg(feature = "rocks")]
 //ALIAS pub use deprecated::root::*;

@@ -16,7 +16,7 @@ use std::os::unix::fs::{DirBuilderExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::records::{self, ParsedRecord, FIRST, FULL, LAST, TornTail, MIDDLE};
+use crate::records::{self, FIRST, FULL, LAST, MIDDLE, ParsedRecord, TornTail};
 
 /// Why RocksDB must not open a folder.
 #[derive(Debug)]
@@ -76,13 +76,19 @@ impl ShadowDirectory {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let Some(loose) = check(dir)? else {
             let path = dir.to_owned();
-            return Ok(ShadowDirectory { path, is_temporary: false });
+            return Ok(ShadowDirectory {
+                path,
+                is_temporary: false,
+            });
         };
         let number = NEXT_NUMBER.fetch_add(1, Ordering::Relaxed);
         let path = std::env::temp_dir().join(format!("synod-look-{}-{number}", std::process::id()));
         let named = |error: Error| Error::new(error.kind(), format!("{}: {error}", path.display()));
         DirBuilder::new().mode(0o700).create(&path).map_err(named)?;
-        let stand_in = ShadowDirectory { path, is_temporary: true };
+        let stand_in = ShadowDirectory {
+            path,
+            is_temporary: true,
+        };
         stand_in.fill(dir, &loose)?;
         Ok(stand_in)
     }

@@ -62,7 +62,10 @@ mod tests {
 
     #[test]
     fn the_server_times_out_before_the_client() {
-        assert_eq!(request_timeout(&MetadataMap::new(), Duration::from_secs(7)), Duration::from_secs(7));
+        assert_eq!(
+            request_timeout(&MetadataMap::new(), Duration::from_secs(7)),
+            Duration::from_secs(7)
+        );
         assert_eq!(timeout_for("5S"), Duration::from_millis(4700));
         assert_eq!(timeout_for("500m"), Duration::from_millis(450));
         assert_eq!(timeout_for("10m"), Duration::from_millis(5));

@@ -6,5 +6,6 @@ use prost_reflect::DescriptorPool;
 use proto::FILE_DESCRIPTOR_SET;
 
 /// All messages and services of the API.
-pub(crate) static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
-    LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the descriptors were generated at build time"));
+pub(crate) static DESCRIPTOR_POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+    DescriptorPool::decode(FILE_DESCRIPTOR_SET).expect("the descriptors were generated at build time")
+});

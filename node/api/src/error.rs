@@ -8,7 +8,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use engine::requests::{RequestError, TransferError};
-use paxos::{UnknownOutcome, RejectionReason, TransferRejection};
+use paxos::{RejectionReason, TransferRejection, UnknownOutcome};
 use status::NodeStatus;
 use storage::machine::KvError;
 use tonic::{Code, Status};
@@ -72,7 +72,9 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
         RequestError::Refused(RejectionReason::NoLeader) => unavailable("etcdserver: no leader"),
         RequestError::Refused(RejectionReason::NoQuorum) => unavailable("etcdserver: no quorum"),
         RequestError::Refused(RejectionReason::NotLeader) => unavailable("etcdserver: leader changed"),
-        RequestError::Refused(RejectionReason::Overloaded) => Status::resource_exhausted("etcdserver: too many requests"),
+        RequestError::Refused(RejectionReason::Overloaded) => {
+            Status::resource_exhausted("etcdserver: too many requests")
+        }
         RequestError::Refused(RejectionReason::TooLarge) => from_kv_error(KvError::TooLarge),
         RequestError::Unknown(UnknownOutcome::LeaderChanged) => {
             unavailable("etcdserver: request timed out, possibly due to previous leader failure")
@@ -84,8 +86,12 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
         }),
         RequestError::Refused(RejectionReason::Change(objection)) => Status::failed_precondition(objection.to_string()),
         RequestError::MemberNotReady(_) => Status::failed_precondition(format!("synod: {failure}")),
-        RequestError::FollowsCluster(_) => Status::failed_precondition(format!("synod: {}", failure.with_advice(status))),
-        RequestError::Refused(RejectionReason::NoSpace) => Status::resource_exhausted("etcdserver: mvcc: database space exceeded"),
+        RequestError::FollowsCluster(_) => {
+            Status::failed_precondition(format!("synod: {}", failure.with_advice(status)))
+        }
+        RequestError::Refused(RejectionReason::NoSpace) => {
+            Status::resource_exhausted("etcdserver: mvcc: database space exceeded")
+        }
         RequestError::Stopping => unavailable("etcdserver: server stopped"),
     }
 }
@@ -95,8 +101,12 @@ pub fn from_failure(failure: RequestError, status: &NodeStatus) -> Status {
 pub fn from_read_failure(failure: RequestError, status: &NodeStatus) -> Status {
     match failure {
         RequestError::Unknown(UnknownOutcome::LeaderChanged) => Status::unavailable("etcdserver: leader changed"),
-        RequestError::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => Status::unavailable("etcdserver: no leader"),
-        RequestError::Unknown(UnknownOutcome::TimedOut) if !status.healthy => Status::unavailable("etcdserver: no quorum"),
+        RequestError::Unknown(UnknownOutcome::TimedOut) if status.leader.is_none() => {
+            Status::unavailable("etcdserver: no leader")
+        }
+        RequestError::Unknown(UnknownOutcome::TimedOut) if !status.healthy => {
+            Status::unavailable("etcdserver: no quorum")
+        }
         other => from_failure(other, status),
     }
 }

@@ -45,18 +45,18 @@ use storage::machine::{RequestLimits, Revision};
 use tokio::sync::{Notify, Semaphore};
 
 pub use context::CertificateName;
-pub use edge::entrance::{KeyspaceResolver, DefaultKeyspaceResolver};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use edge::fast_path::fuzz;
-use edge::intake::RequestBudget;
-pub use edge::served::KeyspaceServices;
+pub use edge::keyspace_selector::{DefaultKeyspaceResolver, KeyspaceResolver};
+use edge::request_budget::RequestBudget;
+pub use edge::routing::KeyspaceServices;
 use reads::budget::ResponseBudget;
 use reads::readers::ReaderPool;
 use reads::short_reads::ShortReadScheduler;
 pub use serve::{serve, serve_keyspace};
 pub use services::backup_page::backup_page;
-pub use services::callers::RecentClients;
 pub use services::client_url::KeyspaceUrls;
+pub use services::recent_clients::RecentClients;
 pub use services::watch;
 pub use store::{AppliedState, StateReadError};
 
@@ -64,14 +64,14 @@ use engine::leases::LeaseHandle;
 use engine::metrics::ApiMetrics;
 use engine::probes::StartingKeyspaces;
 use engine::requests::RequestHandle;
-use engine::shares::KeyspaceThrottle;
 use engine::slow_requests::{RequestTimer, SlowRequestLog};
+use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use proto::etcdserverpb::ResponseHeader;
 use settings::{AllowedOrigins, DEFAULT_AUTH_TOKEN_TTL};
 use status::NodeStatus;
 
-use services::auth::{PasswordHasher, AuthRevision};
+use services::auth::{AuthRevision, PasswordHasher};
 
 /// The version of etcd whose behaviour this API follows; clients parse it to detect features.
 pub const ETCD_VERSION: &str = "3.5.30";

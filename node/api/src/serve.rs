@@ -13,11 +13,11 @@ use tracing::{debug, warn};
 
 use crate::Api;
 use crate::context::TlsHandshake;
-use crate::edge::entrance::{KeyspaceSelector, KeyspaceResolver};
 use crate::edge::fast_path::FastPathConnection;
 use crate::edge::http2::Http2Service;
-use crate::edge::served::{ConnectionRouter, KeyspaceServices};
-use crate::listen::{self, AcceptedConnection, Port, RequestRejection, HttpVersion};
+use crate::edge::keyspace_selector::{KeyspaceResolver, KeyspaceSelector};
+use crate::edge::routing::{ConnectionRouter, KeyspaceServices};
+use crate::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
 
 /// TCP keep-alive: the idle time before the first probe, and the interval between probes.
 const TCP_KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
@@ -65,7 +65,11 @@ impl PortOwner {
                 entrance.services(name)?
             }
         };
-        Ok(ConnectionRouter { selector: entrance, fallback: own, client })
+        Ok(ConnectionRouter {
+            selector: entrance,
+            fallback: own,
+            client,
+        })
     }
 }
 
@@ -105,7 +109,12 @@ async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<b
             };
             match guest.version {
                 HttpVersion::Http1 => {
-                    Box::pin(listen::http::serve(guest, move |request| reception.handle_http(request), stop)).await
+                    Box::pin(listen::http::serve(
+                        guest,
+                        move |request| reception.handle_http(request),
+                        stop,
+                    ))
+                    .await
                 }
                 HttpVersion::Http2 => {
                     let service = Http2Service::new(reception, guest.info, guest.certificate_name);
@@ -122,7 +131,9 @@ async fn serve_connections(port: Port, owner: PortOwner, stop: watch::Receiver<b
 /// Enables TCP keep-alive, which accepted connections inherit. HTTP/2 has its own pings, but a watch over HTTP/1.1
 /// would otherwise detect a dead client only at the next event.
 fn enable_tcp_keepalive(listener: &TcpListener) -> io::Result<()> {
-    let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE_IDLE).with_interval(TCP_KEEPALIVE_INTERVAL);
+    let keepalive = TcpKeepalive::new()
+        .with_time(TCP_KEEPALIVE_IDLE)
+        .with_interval(TCP_KEEPALIVE_INTERVAL);
     SockRef::from(listener).set_tcp_keepalive(&keepalive)
 }
 
@@ -157,6 +168,9 @@ mod tests {
         let (accepted, _) = accepted.expect("a client comes");
         let socket = SockRef::from(&accepted);
         assert!(client.is_ok() && socket.keepalive().expect("the option is readable"));
-        assert_eq!(socket.tcp_keepalive_time().expect("the option is readable"), TCP_KEEPALIVE_IDLE);
+        assert_eq!(
+            socket.tcp_keepalive_time().expect("the option is readable"),
+            TCP_KEEPALIVE_IDLE
+        );
     }
 }

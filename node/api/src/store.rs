@@ -6,7 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use paxos::Slot;
 use storage::machine::auth::AuthState;
-use storage::machine::{Alarms, CopyProgress, StoreHash, KvError, Page, Range, Revision, RangeSummary, Txn, TxnReply, StillWanted};
+use storage::machine::{
+    Alarms, CopyProgress, KvError, Page, Range, RangeSummary, Revision, StillWanted, StoreHash, Txn, TxnReply,
+};
 use storage::snapshot::SnapshotOrigin;
 use tokio::sync::watch;
 
@@ -91,7 +93,11 @@ pub trait AppliedState: Send + Sync + 'static {
     ///
     /// # Errors
     /// As [`AppliedState::range`].
-    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), StateReadError>;
+    fn snapshot(
+        &self,
+        origin: SnapshotOrigin,
+        take: &mut dyn FnMut(Revision, Bytes) -> bool,
+    ) -> Result<(), StateReadError>;
 
     /// Returns a directory for anonymous temporary files.
     fn directory(&self) -> &Path;

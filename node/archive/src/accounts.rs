@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use etcd_backup::{Backup, EtcdBackupError, ChecksumMode, messages};
+use etcd_backup::{Backup, ChecksumMode, EtcdBackupError, messages};
 use storage::machine::auth::{Access, KeyRange, Role, User};
 
 /// All users and roles, each with its name.

@@ -3,9 +3,9 @@
 use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
-use etcd_backup::{Backup, EtcdBackupError, ChecksumMode};
-use storage::machine::{BootstrapOptions, ApplyProgress};
-use storage::snapshot::{SnapshotBuilder, SnapshotHeader, Piece};
+use etcd_backup::{Backup, ChecksumMode, EtcdBackupError};
+use storage::machine::{ApplyProgress, BootstrapOptions};
+use storage::snapshot::{Piece, SnapshotBuilder, SnapshotHeader};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
@@ -13,7 +13,7 @@ use super::encoder::Encoder;
 use super::export::{BackupSummary, Exporter};
 use super::file::{SnapshotSummary, is_snapshot, read, scan};
 use super::import::EtcdImport;
-use super::part::{PartialFile, directory};
+use super::partial_file::{PartialFile, directory};
 use super::restore::check_bump;
 use super::seal;
 
@@ -79,7 +79,9 @@ pub fn convert(
             from_etcd(from, into, bump, sum, notes, on_progress).map(ConvertSummary::Snapshot)
         }
         (true, ConvertTarget::Etcd) => to_etcd(from, into, bump, notes, on_progress).map(ConvertSummary::Backup),
-        (true, ConvertTarget::Synod) if bump > 0 => bump_snapshot(from, into, bump, on_progress).map(ConvertSummary::Snapshot),
+        (true, ConvertTarget::Synod) if bump > 0 => {
+            bump_snapshot(from, into, bump, on_progress).map(ConvertSummary::Snapshot)
+        }
         (true, ConvertTarget::Synod) => Err(ArchiveError::AlreadySnapshot(from.to_owned())),
         (false, ConvertTarget::Etcd) => Err(ArchiveError::NotSnapshot(from.to_owned())),
     }
@@ -108,7 +110,9 @@ fn from_etcd(
     let import = EtcdImport::from_backup(&backup, part.reserve(), bump, on_progress).map_err(failed)?;
     let mut encoder = Encoder::default();
     import
-        .pieces(on_progress, &mut |piece| Ok(file.write_all(&encoder.piece(&piece.payload))?))
+        .pieces(on_progress, &mut |piece| {
+            Ok(file.write_all(&encoder.piece(&piece.payload))?)
+        })
         .and_then(|()| Ok(file.write_all(&encoder.finish())?))
         .map_err(failed)?;
     part.sync(file)?;
@@ -138,11 +142,15 @@ fn to_etcd(
     // The sorted rows and the output exist at the same time, and each is about as large as the source.
     part.require_space(length(from) + length(from) / 2)?;
     let mut exporter = Exporter::new(directory(into), SORT_MEMORY_BYTES).with_reserve(part.reserve());
-    let (_, header) = scan(from, &mut progress_reporter(from, "reading", on_progress), &mut |key, value| {
-        exporter.row(key, value)
-    })?;
+    let (_, header) = scan(
+        from,
+        &mut progress_reporter(from, "reading", on_progress),
+        &mut |key, value| exporter.row(key, value),
+    )?;
     let raised_alarms = exporter.alarms;
-    let (laid, facts) = exporter.finish(bumped_progress(header.progress, bump)?).map_err(failed)?;
+    let (laid, facts) = exporter
+        .finish(bumped_progress(header.progress, bump)?)
+        .map_err(failed)?;
     part.require_space(laid.len())?;
     let mut counting = ProgressWriter {
         file: &mut file,
@@ -152,7 +160,9 @@ fn to_etcd(
     };
     laid.write(&mut counting).map_err(failed)?;
     part.sync(file)?;
-    let checked = Backup::open(part.path(), ChecksumMode::Checked, &mut |read, all| on_progress("checking", read, all));
+    let checked = Backup::open(part.path(), ChecksumMode::Checked, &mut |read, all| {
+        on_progress("checking", read, all)
+    });
     checked.map_err(ArchiveError::etcd_backup(part.path()))?;
     part.commit()?;
     if raised_alarms > 0 {
@@ -162,16 +172,28 @@ fn to_etcd(
 }
 
 /// Copies a snapshot and raises its revision.
-fn bump_snapshot(from: &Path, into: &Path, bump: u64, on_progress: &mut ProgressCallback<'_>) -> Result<SnapshotSummary, ArchiveError> {
+fn bump_snapshot(
+    from: &Path,
+    into: &Path,
+    bump: u64,
+    on_progress: &mut ProgressCallback<'_>,
+) -> Result<SnapshotSummary, ArchiveError> {
     let (part, mut file) = PartialFile::create(into)?;
     part.require_space(length(from))?;
-    let (facts, header) = scan(from, &mut progress_reporter(from, "checking", on_progress), &mut |_, _| Ok(()))?;
+    let (facts, header) = scan(
+        from,
+        &mut progress_reporter(from, "checking", on_progress),
+        &mut |_, _| Ok(()),
+    )?;
     let progress = bumped_progress(header.progress, bump)?;
     let founding = BootstrapOptions {
         bump: progress.revision.0 - header.progress.revision.0,
         seal,
     };
-    let (mut composer, mut encoder) = (SnapshotBuilder::new(&SnapshotHeader { progress, ..header }), Encoder::default());
+    let (mut composer, mut encoder) = (
+        SnapshotBuilder::new(&SnapshotHeader { progress, ..header }),
+        Encoder::default(),
+    );
     let mut write = |piece: Piece| {
         let written = file.write_all(&encoder.piece(&piece.payload));
         written.map_err(|error| TablesError::Engine {
@@ -180,11 +202,15 @@ fn bump_snapshot(from: &Path, into: &Path, bump: u64, on_progress: &mut Progress
             reason: error.to_string(),
         })
     };
-    let (again, _) = scan(from, &mut progress_reporter(from, "writing", on_progress), &mut |key, value| {
-        let row = founding.row(key, value)?;
-        row.and_then(|value| composer.push(key, &value))
-            .map_or(Ok(()), &mut write)
-    })?;
+    let (again, _) = scan(
+        from,
+        &mut progress_reporter(from, "writing", on_progress),
+        &mut |key, value| {
+            let row = founding.row(key, value)?;
+            row.and_then(|value| composer.push(key, &value))
+                .map_or(Ok(()), &mut write)
+        },
+    )?;
     if again != facts {
         return Err(ArchiveError::ChangedWhileReading(from.to_owned()));
     }

@@ -2,7 +2,9 @@
 
 use ring::digest::{Context, SHA256};
 use storage::machine::{ApplyProgress, Revision};
-use storage::snapshot::{SnapshotHeader, MAX_PIECE_BYTES, SnapshotError, SnapshotSummary, RowVisitor, SnapshotVerifier};
+use storage::snapshot::{
+    MAX_PIECE_BYTES, RowVisitor, SnapshotError, SnapshotHeader, SnapshotSummary, SnapshotVerifier,
+};
 use thiserror::Error;
 
 use super::{BLOCK_BYTES, CHECKSUM_BYTES, MAGIC};

@@ -3,14 +3,14 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use base::space::{NoSpaceError, ByteSize};
-use client::reach::ChannelError;
+use base::space::{ByteSize, NoSpaceError};
+use client::connection::ChannelError;
 use paxos::Slot;
 use quorum::{Incarnation, NodeId};
 use storage::machine::ApplyError;
 use storage::snapshot::SnapshotError;
 use storage::tables::TablesError;
-use storage::{StoreError, RecoveredDiskError};
+use storage::{RecoveredDiskError, StoreError};
 use thiserror::Error;
 
 use super::DecodeError;

@@ -7,10 +7,10 @@ use base::space::DiskReserve;
 use etcd_backup::{BackupExporter, PreparedBackup, messages};
 use serde::Serialize;
 use storage::machine::auth::{Access, KeyRange, Role, User};
-use storage::machine::{StateRow, LiveKeyCount, ApplyProgress};
+use storage::machine::{ApplyProgress, LiveKeyCount, StateRow};
 use storage::tables::TablesError;
 
-use super::part::space_check;
+use super::partial_file::space_check;
 
 /// A summary of an etcd backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

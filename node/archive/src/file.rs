@@ -6,7 +6,7 @@ use std::path::Path;
 
 use serde::Serialize;
 use storage::machine::LiveKeyCount;
-use storage::snapshot::{SnapshotHeader, SnapshotError, SnapshotSummary, RowVisitor};
+use storage::snapshot::{RowVisitor, SnapshotError, SnapshotHeader, SnapshotSummary};
 
 use super::ArchiveError;
 use super::MAGIC;
@@ -39,7 +39,10 @@ pub struct SnapshotSummary {
 }
 
 /// Reads and verifies a snapshot file, and calls `piece` with the bytes of each piece.
-pub fn read(path: &Path, piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>) -> Result<SnapshotSummary, ArchiveError> {
+pub fn read(
+    path: &Path,
+    piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
+) -> Result<SnapshotSummary, ArchiveError> {
     scan(path, piece, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 

@@ -10,11 +10,11 @@ use std::path::{Path, PathBuf};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
 use ring::digest::{SHA256, digest};
-use storage::machine::{BootstrapOptions, ApplyProgress, Revision, progress_row};
+use storage::machine::{ApplyProgress, BootstrapOptions, Revision, progress_row};
 use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin, SnapshotVerifier};
 
+use super::backup_file::BackupFile;
 use super::convert::{SORT_MEMORY_BYTES, bumped_progress};
-use super::saved::BackupFile;
 use super::{ArchiveError, CHECKSUM_BYTES, Encoder, Exporter, RestoreSteps, file, seal};
 
 /// An unmodified file of either format.

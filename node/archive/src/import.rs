@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use base::space::DiskReserve;
 use engine::leases::min_ttl;
-use etcd_backup::{Backup, Change, EtcdBackupError, SortedRuns, ExternalSorter, messages};
+use etcd_backup::{Backup, Change, EtcdBackupError, ExternalSorter, SortedRuns, messages};
 use paxos::{ClusterId, Slot};
 use quorum::Epoch;
-use storage::machine::{StateRow, CompactionFilter, ApplyProgress, Revision, KeyVersion, progress_row};
-use storage::snapshot::{SnapshotBuilder, SnapshotHeader, MAX_PIECE_BYTES, SnapshotOrigin, PIECE_BYTES, Piece};
+use storage::machine::{ApplyProgress, CompactionFilter, KeyVersion, Revision, StateRow, progress_row};
+use storage::snapshot::{MAX_PIECE_BYTES, PIECE_BYTES, Piece, SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
 use storage::tables::TablesError;
 
 use super::accounts::AuthData;
-use super::convert::{SORT_MEMORY_BYTES, ProgressCallback, bumped_progress};
-use super::part::space_check;
+use super::convert::{ProgressCallback, SORT_MEMORY_BYTES, bumped_progress};
+use super::partial_file::space_check;
 use super::quote_key;
 
 /// The cluster name in a converted file. It is not a valid cluster name, so the file can be restored into any cluster.
@@ -41,7 +41,12 @@ pub(super) struct EtcdImport {
 
 impl EtcdImport {
     /// Reads the whole backup, and sorts it in the directory of `reserve`.
-    pub(super) fn from_backup(backup: &Backup, reserve: &DiskReserve, bump: u64, on_progress: &mut ProgressCallback<'_>) -> Result<EtcdImport, EtcdBackupError> {
+    pub(super) fn from_backup(
+        backup: &Backup,
+        reserve: &DiskReserve,
+        bump: u64,
+        on_progress: &mut ProgressCallback<'_>,
+    ) -> Result<EtcdImport, EtcdBackupError> {
         let mut rows = RowSorter(sorter(reserve));
         let plain = rows.users(backup)?;
         let leases = rows.leases(backup)?;
@@ -130,7 +135,11 @@ fn newest() -> CompactionFilter {
 }
 
 /// Returns the rows that attach keys to leases, the number of keys whose lease does not exist, and the number of rows.
-fn attach(rows: &SortedRuns, leases: &BTreeSet<i64>, reserve: &DiskReserve) -> Result<(SortedRuns, u64, u64), EtcdBackupError> {
+fn attach(
+    rows: &SortedRuns,
+    leases: &BTreeSet<i64>,
+    reserve: &DiskReserve,
+) -> Result<(SortedRuns, u64, u64), EtcdBackupError> {
     let mut attached = sorter(reserve);
     let (mut newest, mut released, mut count) = (newest(), 0, 0);
     let mut rows = rows.rows()?;

@@ -12,36 +12,36 @@
 //! ```
 
 mod accounts;
+mod backup_file;
 mod convert;
 mod decoder;
+mod directory;
 mod encoder;
 mod error;
 mod export;
 mod file;
-mod folder;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzz;
 mod import;
-mod part;
+mod partial_file;
 pub mod recover;
 mod restore;
 mod save;
-mod saved;
 mod steps;
 #[cfg(test)]
 mod tests;
 
 pub use accounts::AuthData;
+use backup_file::BackupFile;
 pub use convert::{ConvertOptions, ConvertSummary, ConvertTarget, ProgressCallback, convert};
-pub use decoder::{Decoder, DecodeError};
+pub use decoder::{DecodeError, Decoder};
+pub use directory::BackupDirectory;
 pub use encoder::Encoder;
 pub use error::{ArchiveError, RecoverError};
 pub use export::{BackupSummary, Exporter};
 pub use file::{SnapshotSummary, read};
-pub use folder::BackupDirectory;
 pub use restore::restore;
 pub use save::{save, save_from};
-use saved::BackupFile;
 pub use steps::RestoreSteps;
 
 use std::path::Path;

@@ -13,8 +13,8 @@ use storage::tables::{StateSettings, TablesError};
 use storage::{DirectoryStatus, Store};
 
 use super::ArchiveError;
+use super::backup_file::BackupFile;
 use super::file::SnapshotSummary;
-use super::saved::BackupFile;
 use super::seal;
 
 /// The highest revision after a restore. Higher revisions are reserved for later writes.

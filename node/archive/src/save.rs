@@ -4,7 +4,7 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use client::reach;
+use client::connection;
 use proto::etcdserverpb::SnapshotRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use tonic::Request;
@@ -14,14 +14,18 @@ use super::ArchiveError;
 use super::FORMAT_HEADER;
 use super::decoder::Decoder;
 use super::file::{SnapshotSummary, read};
-use super::part::{PartialFile, PartialFileWriter};
+use super::partial_file::{PartialFile, PartialFileWriter};
 
 /// The timeout for connecting to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Saves the state of the member at `endpoint` (`host:port`). The file at `path` appears only once it is verified and
 /// durable. `progress` receives the number of bytes received and the approximate total.
-pub async fn save(endpoint: &str, path: &Path, progress: &mut dyn FnMut(u64, u64)) -> Result<SnapshotSummary, ArchiveError> {
+pub async fn save(
+    endpoint: &str,
+    path: &Path,
+    progress: &mut dyn FnMut(u64, u64),
+) -> Result<SnapshotSummary, ArchiveError> {
     let (part, mut file) = PartialFile::create(path)?;
     receive(endpoint, &part, &mut file, progress).await?;
     verify_and_commit(part, file)
@@ -59,10 +63,12 @@ async fn receive(
         endpoint: endpoint.to_owned(),
         cause,
     };
-    let channel = reach::channel(endpoint, CONNECT_TIMEOUT).await?;
+    let channel = connection::channel(endpoint, CONNECT_TIMEOUT).await?;
     let mut client = MaintenanceClient::new(channel);
     let mut request = Request::new(SnapshotRequest {});
-    request.metadata_mut().insert(FORMAT_HEADER, MetadataValue::from_static("1"));
+    request
+        .metadata_mut()
+        .insert(FORMAT_HEADER, MetadataValue::from_static("1"));
     let answer = client.snapshot(request).await;
     let mut stream = answer.map_err(call_failed)?.into_inner();
     let (mut decoder, mut bytes) = (Decoder::default(), 0);
@@ -74,7 +80,8 @@ async fn receive(
         decoder
             .feed(&response.blob, &mut |_| Ok(()), &mut |_, _| Ok(()))
             .map_err(invalid)?;
-        file.write_all(&response.blob).map_err(|error| part.write_error(error))?;
+        file.write_all(&response.blob)
+            .map_err(|error| part.write_error(error))?;
         bytes += response.blob.len() as u64;
         progress(bytes, bytes + response.remaining_bytes);
     }

@@ -6,14 +6,14 @@ use std::path::Path;
 use base::space::SizeEstimate;
 use ring::digest::{SHA256, digest};
 use storage::machine::auth::{Role, User};
-use storage::machine::{StateRow, CopiedVersion, CopyStep, CopyTotals, CompactionFilter, ApplyProgress};
+use storage::machine::{ApplyProgress, CompactionFilter, CopiedVersion, CopyStep, CopyTotals, StateRow};
 use storage::snapshot::{PIECE_BYTES, SnapshotError, SnapshotVerifier};
 use storage::tables::TablesError;
 
 use super::ArchiveError;
+use super::backup_file::BackupFile;
 use super::convert::bumped_progress;
 use super::file::SnapshotSummary;
-use super::saved::BackupFile;
 use super::quote_key;
 
 /// The bytes of a put besides its key and value, as counted for `limits.max_request_bytes`.
@@ -109,7 +109,10 @@ impl RestoreSteps {
     }
 
     /// Reads the file again, and passes all remaining steps to `take` in order.
-    pub fn for_each_remaining<E: From<ArchiveError>>(&self, take: &mut dyn FnMut(CopyStep) -> Result<(), E>) -> Result<(), E> {
+    pub fn for_each_remaining<E: From<ArchiveError>>(
+        &self,
+        take: &mut dyn FnMut(CopyStep) -> Result<(), E>,
+    ) -> Result<(), E> {
         let (mut pieces, mut filling) = (self.pieces.iter(), StepBuilder::default());
         let bump = (self.progress.revision.0 - self.facts.revision).unsigned_abs();
         read(&self.saved, bump, &mut |checksum, items, _| {
@@ -138,7 +141,11 @@ impl RestoreSteps {
 type PieceCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
 /// Reads the items that a store keeps from the file when its revision is raised by `bump`.
-fn read<E: From<ArchiveError>>(saved: &BackupFile, bump: u64, take: &mut PieceCallback<'_, E>) -> Result<(SnapshotSummary, ApplyProgress), E> {
+fn read<E: From<ArchiveError>>(
+    saved: &BackupFile,
+    bump: u64,
+    take: &mut PieceCallback<'_, E>,
+) -> Result<(SnapshotSummary, ApplyProgress), E> {
     let (mut verifier, mut callback_error, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });
@@ -201,7 +208,9 @@ impl StepItem {
         let size = self.size() + PUT_OVERHEAD_BYTES;
         let item = match self {
             _ if size <= largest => return Ok(()),
-            StepItem::Version(version) => format!("the key {} in revision {}", quote_key(&version.key), version.revision),
+            StepItem::Version(version) => {
+                format!("the key {} in revision {}", quote_key(&version.key), version.revision)
+            }
             StepItem::User(name, _) => format!("the user {name}"),
             StepItem::Role(name, _) => format!("the role {name}"),
             StepItem::Lease(..) | StepItem::Auth(..) => return Ok(()),

@@ -5,13 +5,13 @@ use std::fs;
 use std::path::Path;
 
 use etcd_backup::messages::{KeyValue, Lease, Permission, Role, User};
-use etcd_backup::{Backup, Change, BackupExporter, ChecksumMode};
+use etcd_backup::{Backup, BackupExporter, Change, ChecksumMode};
 use proptest::prelude::*;
 use storage::machine::StateRow;
 
+use super::backup_file::BackupFile;
 use super::convert::{ConvertOptions, ConvertSummary, ConvertTarget, convert};
 use super::file::{SnapshotSummary, scan};
-use super::saved::BackupFile;
 
 const TO_SYNOD: ConvertOptions = ConvertOptions {
     target: ConvertTarget::Synod,

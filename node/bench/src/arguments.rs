@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use base::format::Format;
 use clap::{Args, Subcommand, ValueEnum};
-use client::reach::{LoginOptions, TlsOptions};
+use client::connection::{LoginOptions, TlsOptions};
+use settings::normalize::host_and_port;
 use settings::parse_duration;
-use settings::spelling::host_and_port;
 
 use super::error::UsageError;
 use super::keep_alives::KeepAliveWorkload;
-use super::plan::{RunLength, BenchPlan, WorkloadKind};
+use super::plan::{BenchPlan, RunLength, WorkloadKind};
 
 /// Measures the throughput and latency of a cluster
 #[derive(Debug, Args)]
@@ -275,7 +275,9 @@ impl Operation {
                 streams: streams.unwrap_or(watchers.div_ceil(10) as usize).min(watchers as usize),
                 silent,
             },
-            Operation::KeepAlive { leases, every, ttl, .. } => WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl }),
+            Operation::KeepAlive { leases, every, ttl, .. } => {
+                WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl })
+            }
         }
     }
 }

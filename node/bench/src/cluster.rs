@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use h2::client::SendRequest;
 use proto::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest, StatusResponse};
-use settings::spelling::host_and_port;
+use settings::normalize::host_and_port;
 
 use super::connection::{CallError, Connection, WINDOW_BYTES, handshake};
 use super::workload::frame;
@@ -83,7 +83,8 @@ impl EndpointPool {
 
 /// Fetches the status of an endpoint.
 pub(super) async fn status(endpoint: &str) -> Result<EndpointStatus, CallError> {
-    let status: StatusResponse = call_once(endpoint, "/etcdserverpb.Maintenance/Status", frame(&StatusRequest {})).await?;
+    let status: StatusResponse =
+        call_once(endpoint, "/etcdserverpb.Maintenance/Status", frame(&StatusRequest {})).await?;
     let header = status.header.as_ref();
     Ok(EndpointStatus {
         is_leader: header.is_some_and(|header| header.member_id == status.leader),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use client::reach::{self, Endpoint, login};
+use client::connection::{self, Endpoint, login};
 use h2::client::SendRequest;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 use http::{Method, Request, Uri, Version};
@@ -141,7 +141,7 @@ impl Connection {
 pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest<Bytes>, CallError> {
     let broken = |what: &str, error: &dyn std::fmt::Display| CallError::Broken(format!("{what} {endpoint}: {error}"));
     let parsed = parse_endpoint(endpoint)?;
-    let stream = reach::dial(&parsed, CONNECT_TIMEOUT).await;
+    let stream = connection::dial(&parsed, CONNECT_TIMEOUT).await;
     let stream = stream.map_err(|error| broken("cannot connect to", &error))?;
     let (sender, driver) = h2::client::Builder::new()
         .initial_window_size(window)

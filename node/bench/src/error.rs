@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use client::reach::login::PasswordError;
+use client::connection::login::PasswordError;
 use thiserror::Error;
 
 use super::connection::CallError;

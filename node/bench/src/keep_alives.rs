@@ -12,8 +12,8 @@ use super::connection::{CallError, Connection, broken};
 use super::error::BenchError;
 use super::load::{RunClock, SharedRun};
 use super::plan::BenchPlan;
-use super::stream::{ReadMode, GrpcStream};
-use super::tally::RunStats;
+use super::stats::RunStats;
+use super::stream::{GrpcStream, ReadMode};
 use super::workload::{RequestKind, frame};
 
 /// How often a client renews the leases that are due.
@@ -62,7 +62,13 @@ pub(super) async fn grant(
 }
 
 /// Keeps one client's leases alive until the run ends.
-pub(super) async fn run_client(shared: &SharedRun, work: KeepAliveWorkload, client: usize, clock: &RunClock, tally: &RefCell<RunStats>) {
+pub(super) async fn run_client(
+    shared: &SharedRun,
+    work: KeepAliveWorkload,
+    client: usize,
+    clock: &RunClock,
+    tally: &RefCell<RunStats>,
+) {
     if let Err(error) = renew_leases(shared, work, client, clock, tally).await {
         tally.borrow_mut().record_error(&error.label());
     }

@@ -33,8 +33,8 @@ mod load;
 mod plan;
 pub mod report;
 mod series;
+mod stats;
 mod stream;
-mod tally;
 mod watchers;
 mod workload;
 

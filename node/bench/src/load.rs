@@ -7,17 +7,17 @@ use std::sync::{Arc, Barrier};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use client::reach::login;
+use client::connection::login;
 use tokio::task::LocalSet;
 
 use super::cluster::{self, EndpointPool, status};
 use super::connection::{CallError, ClientHandle, Connection, PERMISSION_DENIED};
 use super::error::BenchError;
 use super::keep_alives;
-use super::plan::{RunLength, BenchPlan, WorkloadKind};
+use super::plan::{BenchPlan, RunLength, WorkloadKind};
 use super::report::BenchReport;
 use super::series::TimeSeries;
-use super::tally::RunStats;
+use super::stats::RunStats;
 use super::watchers::{self, EventCounter, Watchers};
 use super::workload::{Workload, pool};
 
@@ -287,7 +287,13 @@ impl RunClock {
 }
 
 /// Runs one client, which sends requests until the run ends.
-async fn run_client(shared: &SharedRun, connection: &Connection, client: usize, clock: &RunClock, tally: &RefCell<RunStats>) {
+async fn run_client(
+    shared: &SharedRun,
+    connection: &Connection,
+    client: usize,
+    clock: &RunClock,
+    tally: &RefCell<RunStats>,
+) {
     let plan = &shared.plan;
     let mut workload = Workload::new(plan, shared.pool.clone(), client);
     let mut connected: ClientHandle<'_> = connection.client();

@@ -81,12 +81,16 @@ impl WorkloadKind {
             WorkloadKind::TxnPut { ops } if ops == 0 || ops as u64 > key_space => {
                 Err(UsageError::InvalidOps { ops, key_space })
             }
-            WorkloadKind::Mixed { reads, .. } if !(0.0..=1.0).contains(&reads) => Err(UsageError::InvalidReadRatio(reads)),
+            WorkloadKind::Mixed { reads, .. } if !(0.0..=1.0).contains(&reads) => {
+                Err(UsageError::InvalidReadRatio(reads))
+            }
             WorkloadKind::Watch {
                 watchers, streams: 0, ..
             } if watchers > 0 => Err(UsageError::Zero("streams")),
             WorkloadKind::Watch { .. } if value_size < 8 => Err(UsageError::ValueTooSmall(value_size)),
-            WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl }) if leases == 0 || every.is_zero() || ttl <= 0 => {
+            WorkloadKind::KeepAlive(KeepAliveWorkload { leases, every, ttl })
+                if leases == 0 || every.is_zero() || ttl <= 0 =>
+            {
                 Err(UsageError::InvalidLeaseOptions)
             }
             _ => Ok(()),

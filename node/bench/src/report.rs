@@ -15,7 +15,9 @@ pub(super) struct LatencyHistogram(Histogram<u64>);
 impl Default for LatencyHistogram {
     fn default() -> LatencyHistogram {
         // The range is one microsecond to ten minutes, with three significant digits.
-        LatencyHistogram(Histogram::new_with_bounds(1_000, 600_000_000_000, 3).expect("the bounds are constants that fit"))
+        LatencyHistogram(
+            Histogram::new_with_bounds(1_000, 600_000_000_000, 3).expect("the bounds are constants that fit"),
+        )
     }
 }
 
@@ -103,7 +105,8 @@ impl Latencies {
     fn to_json(&self) -> Value {
         let kinds = self.all().into_iter().enumerate();
         let kinds = kinds.filter(|(place, (_, sample))| *place < 2 || sample.count() > 0);
-        kinds.map(|(_, (name, sample))| (name.replace('-', "_"), sample.to_json()))
+        kinds
+            .map(|(_, (name, sample))| (name.replace('-', "_"), sample.to_json()))
             .collect()
     }
 }
@@ -232,7 +235,9 @@ mod tests {
     fn quantiles_and_shares_are_those_of_the_samples() {
         let mut latencies = Latencies::default();
         for milliseconds in 1..=100 {
-            latencies.of(RequestKind::Write).record(Duration::from_millis(milliseconds));
+            latencies
+                .of(RequestKind::Write)
+                .record(Duration::from_millis(milliseconds));
         }
         let report = BenchReport {
             operation: "put",

@@ -73,7 +73,9 @@ impl ResponseStream {
             }
             let Some(chunk) = self.body.data().await else {
                 let trailers = self.body.trailers().await.map_err(|error| broken(&error))?;
-                return Err(trailers.and_then(|trailers| status(&trailers)?).unwrap_or_else(stream_ended));
+                return Err(trailers
+                    .and_then(|trailers| status(&trailers)?)
+                    .unwrap_or_else(stream_ended));
             };
             let chunk = chunk.map_err(|error| broken(&error))?;
             // Fails only if the stream has ended, which the next read reports.

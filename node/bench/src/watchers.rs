@@ -18,8 +18,8 @@ use super::connection::{CallError, broken};
 use super::error::BenchError;
 use super::load::SharedRun;
 use super::plan::{BenchPlan, WorkloadKind};
-use super::stream::{ResponseStream, ReadMode, GrpcStream};
-use super::tally::RunStats;
+use super::stats::RunStats;
+use super::stream::{GrpcStream, ReadMode, ResponseStream};
 use super::workload::{RequestKind, frame, key};
 
 /// How often to check whether all events have arrived.
@@ -115,7 +115,12 @@ impl Watchers {
 }
 
 /// Waits, after this thread's clients have ended, until all events have arrived or the request timeout has passed.
-pub(super) async fn wait_for_events(shared: &SharedRun, thread: usize, listening: Vec<JoinHandle<()>>, tally: &RefCell<RunStats>) {
+pub(super) async fn wait_for_events(
+    shared: &SharedRun,
+    thread: usize,
+    listening: Vec<JoinHandle<()>>,
+    tally: &RefCell<RunStats>,
+) {
     let ledger = &shared.events;
     ledger.writing.fetch_sub(1, Ordering::AcqRel);
     let end = Instant::now() + shared.plan.timeout;
@@ -123,7 +128,10 @@ pub(super) async fn wait_for_events(shared: &SharedRun, thread: usize, listening
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     listening.iter().for_each(JoinHandle::abort);
-    let (owed, told) = (ledger.expected.load(Ordering::Relaxed), ledger.received.load(Ordering::Relaxed));
+    let (owed, told) = (
+        ledger.expected.load(Ordering::Relaxed),
+        ledger.received.load(Ordering::Relaxed),
+    );
     if thread == 0 && told < owed {
         tally
             .borrow_mut()

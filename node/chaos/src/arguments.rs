@@ -100,7 +100,11 @@ impl Arguments {
                 break;
             }
             // A shorter last round would have almost no faults, so extend this one instead.
-            let fault_duration = if left < FAULT_PHASE_DURATION * 3 / 2 { left } else { FAULT_PHASE_DURATION };
+            let fault_duration = if left < FAULT_PHASE_DURATION * 3 / 2 {
+                left
+            } else {
+                FAULT_PHASE_DURATION
+            };
             left -= fault_duration;
             let mut plan = Plan::from_seed(first.wrapping_add(run_round));
             plan.read_everywhere |= self.read_everywhere;
@@ -121,7 +125,11 @@ impl Arguments {
                 "  {:.0} s so far, {} operations done, {}",
                 begun.elapsed().as_secs_f64(),
                 report.operations(),
-                if report.has_passed() { "no violation" } else { "VIOLATED" }
+                if report.has_passed() {
+                    "no violation"
+                } else {
+                    "VIOLATED"
+                }
             );
         }
         match self.output {

@@ -33,7 +33,13 @@ pub(crate) fn start(
     clients
 }
 
-async fn run_client(client: u64, history: &KeyHistory, cluster: &Cluster, mut random: Random, sabotage: Option<Sabotage>) {
+async fn run_client(
+    client: u64,
+    history: &KeyHistory,
+    cluster: &Cluster,
+    mut random: Random,
+    sabotage: Option<Sabotage>,
+) {
     loop {
         let nodes = cluster.nodes_in(&NodeState::MEMBERS);
         let node: NodeId = *random.pick(&nodes);

@@ -13,7 +13,7 @@ use cli::certs::CertificateAuthority;
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;
-use simulator::random::{RandomStream, Random};
+use simulator::random::{Random, RandomStream};
 use status::{KeyspaceStatus, NodeStatus, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::Identity;
@@ -186,7 +186,9 @@ impl Cluster {
     pub(crate) async fn enable_local_reads(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         while self.plan.read_everywhere
-            && let Err(reason) = self.synod(&self.plan.reads_command(&["--everywhere"]), STARTUP_TIMEOUT).await
+            && let Err(reason) = self
+                .synod(&self.plan.reads_command(&["--everywhere"]), STARTUP_TIMEOUT)
+                .await
         {
             if begun.elapsed() > STARTUP_TIMEOUT {
                 return Err(reason);
@@ -204,7 +206,10 @@ impl Cluster {
                 bail!(text);
             }
             if begun.elapsed() > STARTUP_TIMEOUT {
-                bail!("no leader within {STARTUP_TIMEOUT:?}\n{}", self.process(NodeId(1)).log_tail());
+                bail!(
+                    "no leader within {STARTUP_TIMEOUT:?}\n{}",
+                    self.process(NodeId(1)).log_tail()
+                );
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -334,10 +339,10 @@ fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[Node
         .hand_back
         .map_or("0".to_owned(), |span| format!("{}ms", span.as_millis()));
     let keyspaces = if plan.in_keyspace {
-        let ports = TENANTS
-            .into_iter()
-            .zip(process.ports.tenants)
-            .chain([(KEYSPACE, process.ports.keyspace), (MIGRATED_KEYSPACE, process.ports.migrated)]);
+        let ports = TENANTS.into_iter().zip(process.ports.tenants).chain([
+            (KEYSPACE, process.ports.keyspace),
+            (MIGRATED_KEYSPACE, process.ports.migrated),
+        ]);
         let ports: Vec<String> = ports.map(|(name, port)| format!("{name}=127.0.0.1:{port}")).collect();
         format!("keyspaces = \"{}\"\n", ports.join(","))
     } else {

@@ -70,7 +70,11 @@ pub(crate) struct NodePorts {
 pub(crate) fn free_ports(from: &mut u16) -> anyhow::Result<NodePorts> {
     let mut next = |free: fn(u16) -> bool| {
         for _ in PORT_RANGE {
-            *from = if *from + 1 < PORT_RANGE.end { *from + 1 } else { PORT_RANGE.start };
+            *from = if *from + 1 < PORT_RANGE.end {
+                *from + 1
+            } else {
+                PORT_RANGE.start
+            };
             if free(*from) {
                 return Ok(*from);
             }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use quorum::NodeId;
-use simulator::random::{RandomStream, Random};
+use simulator::random::{Random, RandomStream};
 
 /// The clients' keyspace, in rounds where they do not use `default`.
 pub(crate) const KEYSPACE: &str = "orders";
@@ -57,7 +57,9 @@ impl Plan {
             seed,
             initial_members,
             system: random.pick(&systems).clone(),
-            lease: random.chance(600).then(|| random.duration_between(millis(300), millis(900))),
+            lease: random
+                .chance(600)
+                .then(|| random.duration_between(millis(300), millis(900))),
             drift_ppm: *random.pick(&[1_000, 20_000, 100_000]),
             hand_back: random.chance(500).then_some(Duration::from_secs(3)),
             keep_slots: *random.pick(&[50, 500, 5000]),

@@ -51,7 +51,10 @@ impl Report {
         self.seeds.push(round.plan.seed);
         self.leases += u64::from(round.plan.lease.is_some());
         self.tally.merge(&round.tally);
-        for (sums, counts) in [(&mut self.watch_counts, round.watch_counts), (&mut self.faults, round.faults)] {
+        for (sums, counts) in [
+            (&mut self.watch_counts, round.watch_counts),
+            (&mut self.faults, round.faults),
+        ] {
             for (kind, count) in counts {
                 *sums.entry(kind).or_default() += count;
             }
@@ -121,7 +124,10 @@ impl fmt::Display for Report {
         for (kind, ends) in &self.tally.operations {
             writeln!(f, "{:>10} {:>9} {:>9}  {kind}", ends.done, ends.refused, ends.unknown)?;
         }
-        for (title, counts) in [("watches, leases and locks", &self.watch_counts), ("fault", &self.faults)] {
+        for (title, counts) in [
+            ("watches, leases and locks", &self.watch_counts),
+            ("fault", &self.faults),
+        ] {
             writeln!(f, "\n{:>10}  {title}", "times")?;
             for (kind, count) in counts {
                 writeln!(f, "{count:>10}  {kind}")?;
@@ -144,7 +150,11 @@ impl fmt::Display for Report {
         for violation in &self.violations {
             let text = violation.to_string();
             let lines: Vec<&str> = text.lines().collect();
-            writeln!(f, "\nVIOLATION  {}", lines[..lines.len().min(MAX_VIOLATION_LINES)].join("\n"))?;
+            writeln!(
+                f,
+                "\nVIOLATION  {}",
+                lines[..lines.len().min(MAX_VIOLATION_LINES)].join("\n")
+            )?;
             if lines.len() > MAX_VIOLATION_LINES {
                 writeln!(f, "  … {} more", lines.len() - MAX_VIOLATION_LINES)?;
             }

@@ -6,20 +6,22 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use quorum::NodeId;
-use simulator::random::{RandomStream, Random};
+use simulator::random::{Random, RandomStream};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::cluster::Cluster;
-use crate::faults::{Drills, ProcessFaults, Migration, NetworkFaults, Administrator, FaultContext, FaultCounters, Tenant};
+use crate::faults::{
+    Administrator, Drills, FaultContext, FaultCounters, Migration, NetworkFaults, ProcessFaults, Tenant,
+};
 use crate::key_history::{KeyHistory, Violation};
 use crate::node_process::NodeState;
 use crate::plan::{Plan, TENANTS};
 use crate::report::RoundResult;
 use crate::sabotage::Sabotage;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
-use crate::wire::{Entry, Connection};
-use crate::{client, holder, lookout, status_check, watcher};
+use crate::wire::{Connection, Entry};
+use crate::{client, lease_client, node_monitor, status_check, watcher};
 
 /// The timeout for each step of the recovery. It tests whether the cluster recovers, not how fast.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
@@ -52,13 +54,13 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     let score = Arc::new(FaultCounters::default());
     let (storm_over, over) = watch::channel(false);
     let (round_over, ended) = watch::channel(false);
-    let looking = tokio::spawn(lookout::run(cluster.clone(), history.clone(), ended));
+    let looking = tokio::spawn(node_monitor::run(cluster.clone(), history.clone(), ended));
     let mut random = Random::new(config.plan.seed, RandomStream::Workload);
     let mut clients = client::start(&history, &cluster, &mut random, config.sabotage);
     let watches = Arc::new(WatchHistory::new(history.clone()));
     let (let_go, forgotten) = watch::channel(false);
     let mut random = Random::new(config.plan.seed, RandomStream::Leases);
-    let mut holders = holder::start(&watches, &cluster, &mut random, config.sabotage, &forgotten);
+    let mut holders = lease_client::start(&watches, &cluster, &mut random, config.sabotage, &forgotten);
     let mut random = Random::new(config.plan.seed, RandomStream::Watches);
     let mut watchers = watcher::start(&watches, &cluster, &mut random, config.sabotage);
     let context = FaultContext {

@@ -5,7 +5,7 @@ use simulator::random::Random;
 
 use crate::key_history::OpenOperation;
 use crate::watch_history::WatchEvent;
-use crate::wire::{KvRequest, Connection, Outcome, ResponseBody, KvResponse};
+use crate::wire::{Connection, KvRequest, KvResponse, Outcome, ResponseBody};
 
 /// The kinds of sabotage.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
@@ -51,7 +51,13 @@ impl Sabotage {
     }
 
     /// Sometimes injects the fault after an operation has been answered.
-    pub(crate) async fn after_operation(self, job: &OpenOperation, outcome: &Outcome, link: &mut Connection, random: &mut Random) {
+    pub(crate) async fn after_operation(
+        self,
+        job: &OpenOperation,
+        outcome: &Outcome,
+        link: &mut Connection,
+        random: &mut Random,
+    ) {
         let Outcome::Done(KvResponse { body: said, .. }) = outcome else {
             return;
         };

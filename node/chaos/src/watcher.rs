@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::node_process::NodeState;
 use crate::sabotage::Sabotage;
 use crate::watch_history::{LEASED_PREFIX, WatchHistory};
-use crate::wire::{WatchUpdate, WatchSpec, Connection, WatchStream};
+use crate::wire::{Connection, WatchSpec, WatchStream, WatchUpdate};
 
 /// The idle time after which a watcher requests a progress notification. After the same time again it tries another
 /// node.
@@ -92,7 +92,11 @@ impl Watcher {
                         sabotage.corrupt_events(events);
                     }
                     self.watches.on_response(self.number, stream.node, &heard);
-                    let leaves = if matches!(heard, WatchUpdate::Events(_)) { 5 } else { 300 };
+                    let leaves = if matches!(heard, WatchUpdate::Events(_)) {
+                        5
+                    } else {
+                        300
+                    };
                     if matches!(heard, WatchUpdate::Compacted(_)) || random.chance(leaves) {
                         return;
                     }

@@ -107,8 +107,16 @@ mod tests {
         let until = BootstrapMode::Until(end());
         for (ahead, should_bootstrap) in [(86_401, None), (86_400, Some(true)), (1, Some(true)), (0, Some(false))] {
             let now = end() - Duration::seconds(ahead);
-            assert_eq!(until.should_bootstrap(false, now).ok(), should_bootstrap, "{ahead} s before");
-            assert_eq!(until.should_bootstrap(true, now).ok(), Some(false), "{ahead} s before, with data");
+            assert_eq!(
+                until.should_bootstrap(false, now).ok(),
+                should_bootstrap,
+                "{ahead} s before"
+            );
+            assert_eq!(
+                until.should_bootstrap(true, now).ok(),
+                Some(false),
+                "{ahead} s before, with data"
+            );
         }
     }
 }

@@ -7,7 +7,7 @@ use archive::{BackupSummary, ConvertOptions, ConvertSummary, ConvertTarget};
 use clap::{Args, ValueEnum};
 
 use super::Format;
-use super::snapshot::{progress_bar, format_summary};
+use super::snapshot::{format_summary, progress_bar};
 
 /// Arguments of `synod snapshot convert`.
 #[derive(Debug, Args)]

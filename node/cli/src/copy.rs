@@ -3,10 +3,10 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
-use client::survey::get::{AdminCredentials, fetch, in_keyspace, post};
+use client::survey::admin::{AdminCredentials, fetch, in_keyspace, post};
 use serde::de::DeserializeOwned;
-use server::http::copy::{PATH, StepRequest, StepResponse, ImportInfo};
-use storage::machine::{CopyProgress, CopyChange, CopyStep, MirrorRejection};
+use server::http::import::{ImportInfo, PATH, StepRequest, StepResponse};
+use storage::machine::{CopyChange, CopyProgress, CopyStep, MirrorRejection};
 
 use crate::keyspace::AdminTarget;
 
@@ -46,7 +46,10 @@ impl CopyError {
 }
 
 /// Retries `attempt` after transient errors until `deadline`. The first attempt is always made.
-pub(crate) fn retry_until<A>(deadline: Instant, mut attempt: impl FnMut() -> Result<A, CopyError>) -> Result<A, CopyError> {
+pub(crate) fn retry_until<A>(
+    deadline: Instant,
+    mut attempt: impl FnMut() -> Result<A, CopyError>,
+) -> Result<A, CopyError> {
     loop {
         match attempt() {
             Err(CopyError::Transient(_)) if Instant::now() < deadline => std::thread::sleep(RETRY_DELAY),
@@ -95,7 +98,8 @@ impl<'s> StepSender<'s> {
     /// Proposes a step.
     pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<CopyProgress, CopyError> {
         let json = serde_json::to_string(&StepRequest::of(CopyChange { source, step })).expect("a text is JSON");
-        self.post::<StepResponse>(PATH, &json, timeout)?.map_err(CopyError::Rejected)
+        self.post::<StepResponse>(PATH, &json, timeout)?
+            .map_err(CopyError::Rejected)
     }
 
     /// Posts the request to each node in turn, until one returns a definite result.
@@ -115,7 +119,12 @@ impl<'s> StepSender<'s> {
                 },
                 // A node may not have opened a new keyspace yet.
                 Ok((404 | 500.., text)) => format!("{endpoint}: {}", text.trim()),
-                Ok((_, text)) => return Err(CopyError::Fatal(format!("{name}: {}", text.trim().replace("NAME", name)))),
+                Ok((_, text)) => {
+                    return Err(CopyError::Fatal(format!(
+                        "{name}: {}",
+                        text.trim().replace("NAME", name)
+                    )));
+                }
                 Err(error) => error.to_string(),
             });
             self.endpoints.rotate_left(1);

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use settings::FOUNDED;
 use settings::join::FILE_NAME;
 use settings::keyspace::KEYSPACES_DIR;
-use storage::{InspectError, Inspection, ExtraEntry, InspectionProgress, DiskHealth};
+use storage::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionProgress};
 
 use super::Format;
 use keyspaces::KeyspaceReport;
@@ -97,7 +97,11 @@ impl DiskReport {
     }
 
     fn node(&self) -> Option<NodeId> {
-        self.default_keyspace.journal.identity.as_ref().map(|identity| identity.node)
+        self.default_keyspace
+            .journal
+            .identity
+            .as_ref()
+            .map(|identity| identity.node)
     }
 
     fn damaged(&self) -> Vec<&KeyspaceReport> {
@@ -109,10 +113,18 @@ impl DiskReport {
 
     /// Returns the overall result: its JSON value, its description, and the next step.
     fn verdict(&self) -> (&'static str, String, String) {
-        let (verdict_name, (meaning, next)) = (verdict_name(self.default_keyspace.verdict), verdict_texts(&self.default_keyspace));
+        let (verdict_name, (meaning, next)) = (
+            verdict_name(self.default_keyspace.verdict),
+            verdict_texts(&self.default_keyspace),
+        );
         let damaged = self.damaged();
         // A node that must not vote in `default` is replaced in all keyspaces.
-        if damaged.is_empty() || matches!(self.default_keyspace.verdict, DiskHealth::MustNotVote | DiskHealth::NewerBuild) {
+        if damaged.is_empty()
+            || matches!(
+                self.default_keyspace.verdict,
+                DiskHealth::MustNotVote | DiskHealth::NewerBuild
+            )
+        {
             return (verdict_name, meaning.to_owned(), next);
         }
         let names: Vec<String> = damaged.iter().map(|checked| checked.title()).collect();

@@ -7,12 +7,10 @@
 #[macro_use]
 extern crate base;
 
-mod absence;
 mod bootstrap;
 pub mod certs;
 #[cfg(test)]
 mod compatibility;
-mod complaint;
 mod completions;
 mod convert;
 mod copy;
@@ -22,10 +20,13 @@ mod drain;
 mod environment;
 mod keyspace;
 mod log_level;
-mod manuals;
+mod maintenance;
+mod man_pages;
 mod member;
+mod migrate;
 mod move_leader;
 mod output;
+mod parse;
 mod quorum;
 mod recover;
 #[cfg(test)]
@@ -33,7 +34,6 @@ mod reference;
 mod snapshot;
 mod start;
 mod status;
-mod take_over;
 
 use std::process::ExitCode;
 
@@ -79,10 +79,10 @@ enum Command {
     Member(member::Arguments),
     Keyspace(keyspace::Arguments),
     #[command(alias = "take-over")]
-    Migrate(Box<take_over::Arguments>),
+    Migrate(Box<migrate::Arguments>),
     MoveLeader(move_leader::Arguments),
     #[command(alias = "absence")]
-    Maintenance(absence::Arguments),
+    Maintenance(maintenance::Arguments),
     Drain(drain::Arguments),
     LogLevel(log_level::Arguments),
     Disk(disk::Arguments),
@@ -93,13 +93,13 @@ enum Command {
     Bench(bench::BenchArgs),
     Completions(completions::Arguments),
     #[command(alias = "manuals")]
-    ManPages(manuals::Arguments),
+    ManPages(man_pages::Arguments),
 }
 
 /// Parses the arguments of this process, runs the command, and returns its exit code.
 #[must_use]
 pub fn run() -> ExitCode {
-    base::output::finish(complaint::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
+    base::output::finish(parse::parse::<CommandLine>().map_or_else(|code| code, |line| execute(line.command)))
 }
 
 fn execute(command: Command) -> ExitCode {
@@ -109,9 +109,9 @@ fn execute(command: Command) -> ExitCode {
         Command::Quorum(arguments) => quorum::run(&arguments),
         Command::Member(arguments) => member::run(&arguments),
         Command::Keyspace(arguments) => keyspace::run(&arguments),
-        Command::Migrate(arguments) => take_over::run(&arguments),
+        Command::Migrate(arguments) => migrate::run(&arguments),
         Command::MoveLeader(arguments) => move_leader::run(&arguments),
-        Command::Maintenance(arguments) => absence::run(&arguments),
+        Command::Maintenance(arguments) => maintenance::run(&arguments),
         Command::Drain(arguments) => drain::run(&arguments),
         Command::LogLevel(arguments) => log_level::run(&arguments),
         Command::Disk(arguments) => disk::run(&arguments),
@@ -121,7 +121,7 @@ fn execute(command: Command) -> ExitCode {
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Bench(arguments) => bench::run(&arguments),
         Command::Completions(arguments) => completions::run(&arguments),
-        Command::ManPages(arguments) => manuals::run(&arguments),
+        Command::ManPages(arguments) => man_pages::run(&arguments),
     }
 }
 

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use client::survey::get::{AdminCredentials, split_keyspace, request};
-use client::survey::live::Endpoints;
+use client::survey::admin::{AdminCredentials, request, split_keyspace};
+use client::survey::cluster_status::Endpoints;
 use server::http::log_level::{LogLevel, LogLevelRequest, PATH};
 use settings::parse_log_level;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use client::reach;
+use client::connection;
 use proto::etcdserverpb::cluster_client::ClusterClient;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use proto::etcdserverpb::{MemberListRequest, MoveLeaderRequest, StatusRequest};
@@ -43,9 +43,9 @@ pub(super) struct Arguments {
     #[arg(long, value_parser = parse_duration, default_value = "5s")]
     timeout: Duration,
     #[command(flatten)]
-    trust: reach::TlsOptions,
+    trust: connection::TlsOptions,
     #[command(flatten)]
-    login: reach::LoginOptions,
+    login: connection::LoginOptions,
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
@@ -75,7 +75,7 @@ async fn move_leader(arguments: &Arguments) -> Result<(u64, u64)> {
 /// Returns the leader known to the member at `endpoint`, and that leader's client endpoint.
 async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String)> {
     let named = |error: &dyn std::fmt::Display| anyhow!("{endpoint}: {error}");
-    let channel = reach::channel(endpoint, timeout).await?;
+    let channel = connection::channel(endpoint, timeout).await?;
     let status = MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await;
     let status = status.map_err(|status| named(&status.message()))?.into_inner();
     let me = status.header.map_or(0, |header| header.member_id);
@@ -100,9 +100,11 @@ async fn find_leader(endpoint: &str, timeout: Duration) -> Result<(u64, String)>
 
 async fn request_transfer(leader: u64, endpoint: &str, arguments: &Arguments) -> Result<(u64, u64)> {
     let named = |error: &dyn std::fmt::Display| anyhow!("{endpoint}: {error}");
-    let channel = reach::channel(endpoint, arguments.timeout).await?;
+    let channel = connection::channel(endpoint, arguments.timeout).await?;
     let target_id = match &arguments.to {
-        Some(node) => resolve_member(node, channel.clone()).await.map_err(|error| named(&error))?,
+        Some(node) => resolve_member(node, channel.clone())
+            .await
+            .map_err(|error| named(&error))?,
         None => 0,
     };
     let mut client = MaintenanceClient::new(channel);
@@ -118,7 +120,7 @@ async fn request_transfer(leader: u64, endpoint: &str, arguments: &Arguments) ->
 }
 
 /// Resolves a member's name or number to its number.
-async fn resolve_member(node: &str, channel: reach::AuthenticatedChannel) -> Result<u64> {
+async fn resolve_member(node: &str, channel: connection::AuthenticatedChannel) -> Result<u64> {
     if let Ok(number) = node.parse() {
         return Ok(number);
     }

@@ -6,7 +6,7 @@ use anyhow::{Error, Result};
 use serde_json::{Value, json};
 
 use crate::Format;
-use crate::quorum::danger::UnacceptedRisksError;
+use crate::quorum::risk::UnacceptedRisksError;
 
 /// Prints one step of a change: as plain text, or as a line of JSON.
 pub(crate) fn print_step(format: Format, step: &str, text: &str) {
@@ -52,7 +52,7 @@ mod tests {
     use anyhow::anyhow;
 
     use super::*;
-    use crate::quorum::danger::RiskKind;
+    use crate::quorum::risk::RiskKind;
 
     #[test]
     fn a_rejection_lists_its_risks_in_json_and_in_the_message() {

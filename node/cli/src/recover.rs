@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::recover::{RecoveryResult, LostCluster, recover};
+use archive::recover::{LostCluster, RecoveryResult, recover};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use settings::keyspace::{DEFAULT, KeyspaceRecord};
-use settings::{SettingsLayers, Settings, private};
+use settings::{Settings, SettingsLayers, permissions};
 use storage::{DirectoryStatus, Store};
 
 use super::environment::environment;
@@ -119,7 +119,7 @@ fn recover_snapshot(arguments: &Arguments) -> Result<(RecoveryResult, PathBuf)> 
             .map(|(disk, record)| KeyspaceRecord::dir(disk, record.number()))
             .collect();
     }
-    private::restrict_new_files(&arguments.to);
+    permissions::restrict_new_files(&arguments.to);
     let report = arguments.report.clone().unwrap_or_else(|| {
         let mut name = arguments.to.as_os_str().to_owned();
         name.push(".report");
@@ -178,7 +178,10 @@ fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
     let known: Vec<KeyspaceRecord> = KeyspaceRecord::load_all(disk).into_iter().flatten().collect();
     let shown = disk.display();
     let Some(record) = known.iter().rfind(|record| record.name() == keyspace) else {
-        let names: Vec<&str> = [DEFAULT].into_iter().chain(known.iter().map(KeyspaceRecord::name)).collect();
+        let names: Vec<&str> = [DEFAULT]
+            .into_iter()
+            .chain(known.iter().map(KeyspaceRecord::name))
+            .collect();
         bail!(
             "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data folder of a node; leave out those without it",
             names.join(", ")
@@ -207,7 +210,11 @@ fn check_same_keyspace(disks: &[PathBuf], records: &[KeyspaceRecord]) -> Result<
 
 /// Returns a reminder about the other keyspaces on the disks, if there are any.
 fn others(arguments: &Arguments) -> Option<String> {
-    let records = arguments.from.iter().flat_map(|disk| KeyspaceRecord::load_all(disk)).flatten();
+    let records = arguments
+        .from
+        .iter()
+        .flat_map(|disk| KeyspaceRecord::load_all(disk))
+        .flatten();
     let names: BTreeSet<String> = records.map(|record| record.name().to_owned()).collect();
     let names: Vec<String> = names.into_iter().collect();
     (!names.is_empty()).then(|| {

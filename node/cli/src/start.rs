@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use settings::{SettingsLayers, LogSettings, LogFormat, Settings};
+use settings::{LogFormat, LogSettings, Settings, SettingsLayers};
 use storage::{DirectoryStatus, Store};
 use time::OffsetDateTime;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -83,7 +83,7 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
         Err(error) => return invalid_usage("start", error),
     };
     abort_on_panic();
-    settings::private::restrict(&settings.data_dir);
+    settings::permissions::restrict(&settings.data_dir);
     let start = server::StartOptions {
         bootstrap,
         exit_with_stdin: arguments.exit_with_stdin,
@@ -105,7 +105,8 @@ fn should_bootstrap(arguments: &Arguments, settings: &Settings) -> Result<bool> 
     if bootstrap == BootstrapMode::Now && arguments.join.is_some() {
         bail!("--join cannot be used with --bootstrap: a node either joins a cluster or bootstraps one");
     }
-    let has_data = settings.introduced.is_some() || Store::directory_status(&settings.data_dir) == DirectoryStatus::Something;
+    let has_data =
+        settings.introduced.is_some() || Store::directory_status(&settings.data_dir) == DirectoryStatus::Something;
     bootstrap.should_bootstrap(has_data, OffsetDateTime::now_utc())
 }
 

@@ -4,17 +4,17 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use client::survey::get::RequestError;
+use client::survey::admin::RequestError;
+use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::keyspaces::{self, KeyspaceHealth, KeyspaceSummary};
-use client::survey::one_log::KeyspaceEndpoints;
 use status::{Abstention, NodeStatus, Role};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 use tabled::{Table, Tabled};
 
 use super::Format;
-use super::quorum::live::ClusterStatus;
-use super::quorum::now::Availability;
+use super::quorum::availability::Availability;
+use super::quorum::cluster_status::ClusterStatus;
 
 /// Shows the state of the cluster and of each node
 ///
@@ -146,9 +146,7 @@ fn keyspace_warnings(keyspaces: &[KeyspaceSummary]) -> String {
         (KeyspaceHealth::Unavailable, "WRITES DO NOT WORK"),
         (KeyspaceHealth::Degraded, "NOT EVERY NODE VOTES"),
     ];
-    let worse = faults
-        .into_iter()
-        .filter(|(condition, _)| *condition > default.health);
+    let worse = faults.into_iter().filter(|(condition, _)| *condition > default.health);
     let text = worse.map(
         |(condition, fault)| match others.iter().filter(|line| line.health == condition).count() {
             0 => String::new(),

@@ -9,5 +9,5 @@
 #[macro_use]
 extern crate base;
 
-pub mod reach;
+pub mod connection;
 pub mod survey;

@@ -122,7 +122,9 @@ impl JournalErrorHandler {
 
     /// Returns the recovery instructions for a keyspace other than `default`.
     fn keyspace_remedy(&self) -> Option<String> {
-        self.keyspace.as_ref().map(|name| keyspace_rejoin_instructions(self.node, name))
+        self.keyspace
+            .as_ref()
+            .map(|name| keyspace_rejoin_instructions(self.node, name))
     }
 
     /// Reports that the operation `what` found `damage` in the journal. The node exits, and no later start opens the

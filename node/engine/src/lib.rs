@@ -20,21 +20,21 @@
 //! | [`slow_requests`] | logs slow requests with a breakdown of their time |
 //! | [`metrics`] | all metrics except those of the transport |
 
-pub mod allowance;
-pub mod builds;
 pub mod capacity;
+pub mod current_state;
 pub mod drain;
 pub mod driver;
 pub mod guard;
 pub mod leases;
 pub mod metrics;
-pub mod present;
+pub mod peer_versions;
 pub mod probes;
 pub mod requests;
+pub mod resource_limits;
 pub mod scrub;
-pub mod shares;
 pub mod slow_requests;
 pub mod snapshots;
+pub mod throttle;
 
 // Fail the build if the core has the feature `mutants`, which cargo's feature unification could enable by accident.
 const _: () = assert!(

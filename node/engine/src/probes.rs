@@ -6,15 +6,15 @@
 //!
 //! As in etcd, `?verbose` lists every check, `?exclude=NAME` skips one, and `/livez/NAME` or `/readyz/NAME` runs only one.
 
-mod awaited;
+mod starting_keyspaces;
 
 use std::time::Duration;
 
-pub use awaited::StartingKeyspaces;
 use axum::extract::{Path, Query};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use status::{NodeStatus, DiskStatus};
+pub use starting_keyspaces::StartingKeyspaces;
+use status::{DiskStatus, NodeStatus};
 
 /// A driver that has published nothing for this time counts as stuck.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -175,7 +175,10 @@ pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
         Some(epoch) => Err(ProbeError::Removed(epoch)),
         None => Ok(()),
     };
-    let open = status.closed_reason().map(ProbeError::KeyspaceClosed).map_or(Ok(()), Err);
+    let open = status
+        .closed_reason()
+        .map(ProbeError::KeyspaceClosed)
+        .map_or(Ok(()), Err);
     vec![
         ("recovered", recovered(status)),
         ("caught_up", caught_up(status, ready_lag).and_then(|()| joined(status))),

@@ -26,9 +26,9 @@ use storage::journal::{Journal, LoadError};
 use storage::tables::TablesError;
 use tracing::{error, info};
 
+use crate::current_state::CurrentState;
 use crate::guard::{JournalErrorHandler, StateErrorHandler};
 use crate::metrics::ScrubMetrics;
-use crate::present::CurrentState;
 
 /// The number of bytes read in one step, after which the thread waits for the rate limit.
 const STEP_BYTES: u64 = 256 << 10;
@@ -155,7 +155,11 @@ impl ScrubThread<'_> {
     /// Verifies the journal up to the applied slot. Later slots are still in memory.
     fn pass_journal(&self) -> Result<u64, PassError> {
         let journal = &self.parts.journal;
-        let trimmed = || journal.trimmed().map_err(|error| PassError::Unreadable(error.to_string()));
+        let trimmed = || {
+            journal
+                .trimmed()
+                .map_err(|error| PassError::Unreadable(error.to_string()))
+        };
         let end = self.parts.state.applied();
         let mut next = trimmed()?.next();
         let mut sum = 0;
@@ -247,7 +251,7 @@ mod tests {
     use paxos::{Batch, ClusterId, Command as Logged, CommandId, Entry, Record, Value, Write, WriteId};
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
-    use storage::journal::{JournalHooks, Identity};
+    use storage::journal::{Identity, JournalHooks};
     use storage::machine::{Command, Put};
     use storage::{Store, StoreSettings};
     use tokio::sync::mpsc;

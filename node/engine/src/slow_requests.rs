@@ -213,7 +213,8 @@ impl<'r> RequestTimer<'r> {
             return;
         };
         let quorum = state.longest(self.begun, |step| matches!(step, LogStep::Quorum(_)));
-        let [fsync, apply] = [LogStep::Fsync, LogStep::Apply].map(|kind| state.longest(self.begun, |step| step == kind));
+        let [fsync, apply] =
+            [LogStep::Fsync, LogStep::Apply].map(|kind| state.longest(self.begun, |step| step == kind));
         drop(state);
 
         let read = self.stages[1].unwrap_or(now);

@@ -160,7 +160,9 @@ fn words(cell: &str) -> Vec<String> {
 pub(super) fn round_trip(text: &str, unit: f64) -> Result<Duration, String> {
     let milliseconds = number(text, unit).ok_or_else(|| format!("{text:?} is not a number of milliseconds"))?;
     if !(0.0..=MAX_ROUND_TRIP_MS).contains(&milliseconds) {
-        return Err(format!("a round trip of {text} ms is not between 0 and {MAX_ROUND_TRIP_MS}"));
+        return Err(format!(
+            "a round trip of {text} ms is not between 0 and {MAX_ROUND_TRIP_MS}"
+        ));
     }
     Ok(Duration::from_secs_f64(milliseconds / 1e3))
 }

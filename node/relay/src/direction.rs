@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::line::{Bandwidth, TrafficShaper};
+use super::shaper::{Bandwidth, TrafficShaper};
 
 /// Datagram counters of one direction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

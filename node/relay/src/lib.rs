@@ -30,9 +30,9 @@
 
 mod columns;
 mod direction;
-mod line;
 pub mod rtt;
 mod schedule;
+mod shaper;
 mod sheet;
 
 use std::{
@@ -52,8 +52,8 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use direction::DirectedLink;
 pub use direction::TrafficStats;
-pub use line::Bandwidth;
 use schedule::{Datagram, DeliveryQueue};
+pub use shaper::Bandwidth;
 
 /// The maximum size of a datagram.
 const MAX_DATAGRAM_BYTES: usize = 65_536;

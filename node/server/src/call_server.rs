@@ -7,15 +7,19 @@ use status::NodeStatus;
 use tokio::sync::{Semaphore, mpsc};
 use transport::IncomingCall;
 
-use crate::absence::ClusterLogs;
-use crate::calls::{CallResponse, CallRequest};
+use crate::calls::{CallRequest, CallResponse};
+use crate::maintenance::ClusterLogs;
 use crate::self_join::JoinHandler;
 
 /// Maximum number of calls that are answered at the same time. Further ones wait in the transport's queue.
 const MAX_CONCURRENT_CALLS: usize = 32;
 
 /// Serves calls until the transport shuts down. Without a join handler, this node admits no nodes with empty disks.
-pub(crate) async fn run(mut calls: mpsc::Receiver<IncomingCall>, logs: ClusterLogs, join_handler: Option<Arc<JoinHandler>>) {
+pub(crate) async fn run(
+    mut calls: mpsc::Receiver<IncomingCall>,
+    logs: ClusterLogs,
+    join_handler: Option<Arc<JoinHandler>>,
+) {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_CALLS));
     while let Ok(permit) = permits.clone().acquire_owned().await
         && let Some(mut call) = calls.recv().await
@@ -26,7 +30,9 @@ pub(crate) async fn run(mut calls: mpsc::Receiver<IncomingCall>, logs: ClusterLo
             let answering = async {
                 match (question, &join_handler) {
                     (Ok(CallRequest::HasRun), _) => has_run(&logs.default.status(), from.node),
-                    (Ok(CallRequest::Admit(applicant)), Some(join_handler)) => join_handler.admit(from, applicant).await,
+                    (Ok(CallRequest::Admit(applicant)), Some(join_handler)) => {
+                        join_handler.admit(from, applicant).await
+                    }
                     (Ok(CallRequest::Admit(_)), None) => {
                         CallResponse::Later("self_join.role is not set on that node".to_owned())
                     }
@@ -81,6 +87,10 @@ mod tests {
         status.admitted_in = u64::MAX;
         assert!(matches!(has_run(&status, NodeId(2)), CallResponse::Later(_)));
         status.admitted_in = 0;
-        assert_eq!(has_run(&status, NodeId(2)), CallResponse::HasRun(true), "it was removed");
+        assert_eq!(
+            has_run(&status, NodeId(2)),
+            CallResponse::HasRun(true),
+            "it was removed"
+        );
     }
 }

@@ -8,13 +8,13 @@
 //! This module has the parts that exist once per node. Each log has a [`Group`], which also installs snapshots (C3). A
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
 
-pub mod absence;
 mod call_server;
 mod calls;
-mod edges;
 pub mod group;
 pub mod http;
 pub mod keyspaces;
+mod listeners;
+pub mod maintenance;
 mod options;
 mod peer_port;
 mod renewal;
@@ -27,22 +27,22 @@ use std::time::Duration;
 
 use base::clock::Clock;
 use base::failure::during;
-use engine::builds::PeerVersions;
-use engine::drain::{DrainHandle, TRANSFER_TIMEOUT, DrainTimeouts};
+use engine::drain::{DrainHandle, DrainTimeouts, TRANSFER_TIMEOUT};
 use engine::driver::NodePeers;
 use engine::metrics::{MaintenanceMetrics, RenewalMetrics};
+use engine::peer_versions::PeerVersions;
 use paxos::MemberId;
 use settings::Settings;
 use tokio::sync::watch;
 use tracing::{info, warn};
 use transport::wire::VersionRange;
 
-use crate::absence::{MaintenanceManager, ClusterLogs};
 use crate::calls::CallClient;
-use crate::group::{Group, NodeParts, FrameRouter, disk};
+use crate::group::{FrameRouter, Group, NodeParts, disk};
 use crate::http::KeyspaceDirectory;
-use crate::keyspaces::{KeyspaceSupervisor, KeyspaceRoster};
-use edges::ServiceBuilder;
+use crate::keyspaces::{KeyspaceRoster, KeyspaceSupervisor};
+use crate::maintenance::{ClusterLogs, MaintenanceManager};
+use listeners::ServiceBuilder;
 
 pub use base::failure::FatalError;
 
@@ -69,16 +69,24 @@ pub struct StartOptions {
 /// [`FatalError`] if it cannot start, or if its disk fails.
 pub fn run(mut settings: Settings, start: StartOptions) -> Result<(), FatalError> {
     let stop_signal = stop::listen(start.exit_with_stdin).map_err(during("cannot listen for signals"))?;
-    let bootstrap = self_join::applicant::join_if_empty(&mut settings, start.bootstrap)?;
+    let bootstrap = self_join::joiner::join_if_empty(&mut settings, start.bootstrap)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads())
         .enable_all()
         .thread_name("tokio")
         .build()
         .map_err(during("cannot start the runtime"))?;
-    let ended = runtime.block_on(serve(Arc::new(settings), StartOptions { bootstrap, ..start }, stop_signal));
+    let ended = runtime.block_on(serve(
+        Arc::new(settings),
+        StartOptions { bootstrap, ..start },
+        stop_signal,
+    ));
     // After a failure, do not wait for threads, because a failed disk may block them (A5).
-    runtime.shutdown_timeout(if ended.is_ok() { SHUTDOWN_TIMEOUT } else { Duration::ZERO });
+    runtime.shutdown_timeout(if ended.is_ok() {
+        SHUTDOWN_TIMEOUT
+    } else {
+        Duration::ZERO
+    });
     ended
 }
 
@@ -96,7 +104,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let clock = Clock::with_drift(settings.clock_rate_ppm);
     let me = options::me(&settings)?;
     let registry = options::registry();
-    let ports = edges::bind(&settings)?;
+    let ports = listeners::bind(&settings)?;
     let switch = FrameRouter::default();
     let certified = renewal::content(&settings.certificates).await;
     let transport = peer_port::bind(&settings, switch.clone(), &registry, |options| {
@@ -148,7 +156,11 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
         transport.clone(),
         drain.clone(),
     ));
-    let absence = Arc::new(MaintenanceManager::new(logs.clone(), on_leave, MaintenanceMetrics::new(&registry)));
+    let absence = Arc::new(MaintenanceManager::new(
+        logs.clone(),
+        on_leave,
+        MaintenanceMetrics::new(&registry),
+    ));
     tokio::spawn(absence.clone().run());
     let edges = ServiceBuilder {
         drain: drain.clone(),

@@ -16,8 +16,8 @@ pub(crate) async fn bind(
     adjust: impl FnOnce(&mut TransportSettings),
 ) -> Result<Transport, FatalError> {
     let files = &settings.certificates;
-    let credentials = Credentials::load(&files.ca, &files.certificate, &files.key)
-        .map_err(during("cannot load the certificates"))?;
+    let credentials =
+        Credentials::load(&files.ca, &files.certificate, &files.key).map_err(during("cannot load the certificates"))?;
     let newcomer = settings
         .self_join
         .as_ref()

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use tracing::error;
 use transport::Transport;
 
-use crate::calls::{CallResponse, CallClient, CallRequest};
+use crate::calls::{CallClient, CallRequest, CallResponse};
 
 /// A node without a leader checks after this time, and again at this interval. A node that learns of its removal checks
 /// at once.

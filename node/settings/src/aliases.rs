@@ -31,7 +31,7 @@ mod tests {
     use super::*;
     use crate::keys::variable;
     use crate::tests::MINIMAL;
-    use crate::{SettingsLayers, Settings};
+    use crate::{Settings, SettingsLayers};
 
     const FILE: usize = 0;
     const ENVIRONMENT: usize = 1;

@@ -46,7 +46,9 @@ impl CompactionSettings {
                 .or("compaction.keep", Duration::from_secs(3600), units::duration)
                 .map(Retention::Age),
             // The key is accepted but unused, because it has a meaning only in the other modes.
-            _ => keys.or("compaction.keep", (), |_| Ok(())).map(|()| Retention::Everything),
+            _ => keys
+                .or("compaction.keep", (), |_| Ok(()))
+                .map(|()| Retention::Everything),
         };
         let interval = keys.or("compaction.interval", Duration::from_secs(300), units::duration);
         let compaction = CompactionSettings {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::{SettingsLayers, Settings, document, genesis};
+use super::{Settings, SettingsLayers, document, genesis};
 
 const FIXTURE: &str = include_str!("../testdata/settings-0.2.0.txt");
 

@@ -4,7 +4,7 @@ use config::{Map, Value, ValueKind};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::fault::SettingError;
+use super::validation::SettingError;
 
 /// Parses `text`, and returns the valid values and the syntax errors. `name` is the file name for error messages.
 pub fn parse(name: &str, text: &str) -> (Map<String, Value>, Vec<SettingError>) {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use super::founding::unreadable_message;
+use super::bootstrap::unreadable_message;
 use super::join::JoinDocumentError;
 use super::text::TextError;
 

@@ -5,15 +5,15 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use config::{Map, Value, ValueKind};
-use quorum::{Configuration, Member, NodeId, ErrorLocation, Proposal};
+use quorum::{Configuration, ErrorLocation, Member, NodeId, Proposal};
 
+use super::bootstrap::{self, has_same_quorums};
 use super::document::to_toml;
-use super::fault::SettingError;
-use super::founding::{self, has_same_quorums};
 use super::join::ValidatedJoin;
 use super::keys::{self, SettingsReader, nearest, unknown};
+use super::normalize::{host_and_port, normalize_member};
 use super::restored;
-use super::spelling::{host_and_port, normalize_member};
+use super::validation::SettingError;
 
 /// The keys of a `[[member]]` table. The first `REQUIRED_MEMBER_KEYS` of them are required.
 const MEMBER_KEYS: [&str; 8] = [
@@ -50,7 +50,11 @@ impl InitialConfiguration {
 
 /// Reads the first configuration of the log from the join document, the record in the data directory or the settings,
 /// in this order of precedence. Returns `None` after recording errors in `keys`.
-pub(super) fn read(keys: &mut SettingsReader, join: Option<&ValidatedJoin>, data_dir: Option<&Path>) -> Option<InitialConfiguration> {
+pub(super) fn read(
+    keys: &mut SettingsReader,
+    join: Option<&ValidatedJoin>,
+    data_dir: Option<&Path>,
+) -> Option<InitialConfiguration> {
     let values = take_values(keys);
     // A journal means that the node has run before.
     let has_run = data_dir.is_some_and(|dir| dir.join("journal").exists());
@@ -73,7 +77,7 @@ pub(super) fn read(keys: &mut SettingsReader, join: Option<&ValidatedJoin>, data
         }
         return Some(genesis);
     }
-    let founded = match data_dir.map(founding::load).transpose() {
+    let founded = match data_dir.map(bootstrap::load).transpose() {
         Ok(founded) => founded.flatten(),
         Err(reason) => {
             keys.add_error("data_dir", &format!("cannot be used: {reason}"));
@@ -99,7 +103,7 @@ pub(super) fn read(keys: &mut SettingsReader, join: Option<&ValidatedJoin>, data
             let alike = |written: &Configuration| has_same_quorums(&founded, written);
             let is_alike = alike(&written) || check_untrimmed(&values).is_ok_and(|literal| alike(&literal));
             Some(InitialConfiguration {
-                configuration: founding::effective(&founded, &written),
+                configuration: bootstrap::effective(&founded, &written),
                 overridden: (!is_alike).then_some(written),
             })
         }
@@ -168,7 +172,8 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
         if faults.is_empty()
             && let Err(error) = to_toml(member).try_into::<Member>()
         {
-            let origin = origin_of_message(member, error.message()).unwrap_or_else(|| member.origin().unwrap_or("").to_owned());
+            let origin =
+                origin_of_message(member, error.message()).unwrap_or_else(|| member.origin().unwrap_or("").to_owned());
             faults.push(SettingError::new(
                 &origin,
                 &format!("member {}", position + 1),
@@ -201,7 +206,9 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
     Configuration::new(proposal).map_err(|found| {
         let located = found.iter().map(|fault| {
             let (origin, key) = match fault.locations().first() {
-                Some(ErrorLocation::Member { position, key }) => (origin_in(&members[*position], key), (*key).to_owned()),
+                Some(ErrorLocation::Member { position, key }) => {
+                    (origin_in(&members[*position], key), (*key).to_owned())
+                }
                 Some(ErrorLocation::Key(key)) => (origin(key), (*key).to_owned()),
                 None => (String::new(), String::new()),
             };
@@ -219,7 +226,9 @@ pub fn unknown_keys(values: &Map<String, Value>) -> Vec<SettingError> {
 /// Reads the `[[dial]]` tables, which override the addresses of peers. A peer need not be a member yet.
 pub(super) fn read_dial(keys: &mut SettingsReader) -> BTreeMap<NodeId, String> {
     let mut dial = BTreeMap::new();
-    let Some(value) = keys.take_value("dial") else { return dial };
+    let Some(value) = keys.take_value("dial") else {
+        return dial;
+    };
     let ValueKind::Array(entries) = &value.kind else {
         keys.add_error_at(value.origin().unwrap_or(""), "dial", "is not a list of [[dial]] tables");
         return dial;
@@ -261,7 +270,11 @@ pub(super) fn read_dial(keys: &mut SettingsReader) -> BTreeMap<NodeId, String> {
 }
 
 /// Finds the member that the `node` setting names, by number or by name.
-pub(super) fn find_own_member(keys: &mut SettingsReader, node: Option<String>, genesis: Option<&Configuration>) -> Option<NodeId> {
+pub(super) fn find_own_member(
+    keys: &mut SettingsReader,
+    node: Option<String>,
+    genesis: Option<&Configuration>,
+) -> Option<NodeId> {
     let (node, genesis) = (node?, genesis?);
     let found = match node.parse::<u64>() {
         Ok(number) => genesis.member(NodeId(number)),

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::FileError;
-use super::copies::{self, CredentialDirectory};
+use super::credentials::{self, CredentialDirectory};
 use super::keys::SettingsReader;
 use super::text::{self, TextError};
 
@@ -172,7 +172,10 @@ pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option
         }
     };
     let (invited, kept) = (load(given.as_ref()), load(kept.as_ref()));
-    let latest = [kept?, invited?].into_iter().flatten().max_by_key(ValidatedJoin::version);
+    let latest = [kept?, invited?]
+        .into_iter()
+        .flatten()
+        .max_by_key(ValidatedJoin::version);
     Some(latest.map(|joining| JoinSource { joining, given }))
 }
 
@@ -180,7 +183,7 @@ pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option
 /// the `node` setting; the result is `None` if there is no such file.
 fn resolve_path(named: CredentialDirectory, node: Option<String>) -> Result<Option<PathBuf>, String> {
     let Ok(files) = named.files() else {
-        return Ok(Some(copies::readable_path(named.path, named.copies.as_deref())));
+        return Ok(Some(credentials::readable_path(named.path, named.copies.as_deref())));
     };
     let node = node.ok_or("is a directory, so `node` must be set to select a document in it")?;
     let own = files.into_iter().find(|(name, _)| *name == format!("{node}.toml"));
@@ -271,7 +274,10 @@ mod tests {
             read.map(|invitation| (invitation.joining.version(), invitation.given.is_some()))
         };
         assert_eq!(effective(None), None, "an initial member");
-        assert_eq!(effective(Some(&validated_join(2, 2))), Some(((Incarnation(2), Epoch(2)), true)));
+        assert_eq!(
+            effective(Some(&validated_join(2, 2))),
+            Some(((Incarnation(2), Epoch(2)), true))
+        );
         validated_join(2, 2).save(&data).expect("kept");
         assert_eq!(
             effective(None),
@@ -299,7 +305,11 @@ mod tests {
         assert_eq!(read(), None);
         fs::write(directory.path().join("n3.toml"), "for another node").expect("written");
         assert_eq!(read(), None);
-        fs::write(directory.path().join("n4.toml"), validated_join(2, 2).document().to_text()).expect("written");
+        fs::write(
+            directory.path().join("n4.toml"),
+            validated_join(2, 2).document().to_text(),
+        )
+        .expect("written");
         assert_eq!(
             read().and_then(|invitation| invitation.given),
             Some(directory.path().join("n4.toml"))

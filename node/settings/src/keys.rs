@@ -9,9 +9,9 @@ use config::{Map, Value, ValueKind};
 use transport::identity::check_label;
 
 use super::aliases::{ALIASES, current_name, old_name};
-use super::copies::{self, CredentialDirectory};
-use super::fault::SettingError;
-use super::spelling::{host_and_port, trimmed};
+use super::credentials::{self, CredentialDirectory};
+use super::normalize::{host_and_port, trimmed};
+use super::validation::SettingError;
 
 /// The keys with a single string or number as their value. Environment variables and flags can set them too.
 pub(super) const SCALAR_KEYS: [&str; 73] = [
@@ -230,13 +230,13 @@ impl SettingsReader {
     /// Takes a required file, and returns a readable path for it.
     pub(super) fn file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.path(key)?;
-        Some(copies::readable_path(named, self.copies.as_deref()))
+        Some(credentials::readable_path(named, self.copies.as_deref()))
     }
 
     /// Takes an optional file, and returns a readable path for it.
     pub(super) fn optional_file(&mut self, key: &'static str) -> Option<PathBuf> {
         let named = self.optional_path(key)?;
-        Some(copies::readable_path(named, self.copies.as_deref()))
+        Some(credentials::readable_path(named, self.copies.as_deref()))
     }
 
     /// Takes an optional directory whose files the node reads.
@@ -271,7 +271,8 @@ impl SettingsReader {
     pub(super) fn finish(mut self) -> Vec<SettingError> {
         for (key, value) in std::mem::take(&mut self.remaining) {
             let reason = unknown_key(&key, self.known.iter().copied());
-            self.errors.push(SettingError::new(value.origin().unwrap_or(""), &key, reason));
+            self.errors
+                .push(SettingError::new(value.origin().unwrap_or(""), &key, reason));
         }
         self.errors
     }
@@ -302,8 +303,9 @@ pub(super) fn unknown_keys(values: Map<String, Value>) -> Vec<SettingError> {
     flatten("", values, &mut flat);
     let known = || SCALAR_KEYS.into_iter().chain(CONFIGURATION_KEYS);
     flat.retain(|key, _| known().all(|known| known != current_name(key)));
-    let fault =
-        |(key, value): (String, Value)| SettingError::new(value.origin().unwrap_or(""), &key, unknown_key(&key, known()));
+    let fault = |(key, value): (String, Value)| {
+        SettingError::new(value.origin().unwrap_or(""), &key, unknown_key(&key, known()))
+    };
     flat.into_iter().map(fault).collect()
 }
 

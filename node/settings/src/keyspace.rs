@@ -164,7 +164,8 @@ impl KeyspaceRecord {
         };
         let files = entries.flatten().map(|entry| entry.path());
         let files = files.filter(|path| path.extension().is_some_and(|extension| extension == "toml"));
-        let mut records: Vec<Result<KeyspaceRecord, RecordError>> = files.map(|path| KeyspaceRecord::load(&path)).collect();
+        let mut records: Vec<Result<KeyspaceRecord, RecordError>> =
+            files.map(|path| KeyspaceRecord::load(&path)).collect();
         records.sort_by_key(|record| record.as_ref().map_or(0, |record| record.number));
         records
     }
@@ -222,7 +223,8 @@ fn file_name(number: u64) -> String {
 /// Validates the name of a new keyspace. It must be a lowercase DNS label, and must not be `default`.
 pub fn check_name(name: &str) -> Result<(), KeyspaceNameError> {
     let is_valid = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    if name.is_empty() || name.len() > 63 || !name.bytes().all(is_valid) || name.starts_with('-') || name.ends_with('-') {
+    if name.is_empty() || name.len() > 63 || !name.bytes().all(is_valid) || name.starts_with('-') || name.ends_with('-')
+    {
         return Err(KeyspaceNameError::Invalid(name.to_owned()));
     }
     if name == DEFAULT {

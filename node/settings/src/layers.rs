@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use config::{Config, ConfigError, Map, Source, Value};
 
 use super::aliases::ALIASES;
-use super::fault::SettingError;
+use super::validation::SettingError;
 use super::{FileError, document, keys, text};
 
 /// Prefix of environment variables for settings.
@@ -72,7 +72,9 @@ impl SettingsLayers {
     /// Returns the unknown variables that have the prefix. They are not errors, because other software may use them.
     pub(super) fn ignored(&self) -> impl Iterator<Item = &str> {
         let names = self.environment.iter().map(|(name, _)| name.as_str());
-        names.filter(|name| keys::key_for_variable(&name[PREFIX.len()..]).is_none() && keys::suggest_variable(name).is_none())
+        names.filter(|name| {
+            keys::key_for_variable(&name[PREFIX.len()..]).is_none() && keys::suggest_variable(name).is_none()
+        })
     }
 
     /// Adds a flag's value for a key.
@@ -109,7 +111,9 @@ impl SettingsLayers {
             };
             match value.to_str() {
                 Some(value) => _ = environment.insert(key, Value::new(Some(name), value)),
-                None => merged.errors.push(SettingError::new(name, &key, "is not text in UTF-8")),
+                None => merged
+                    .errors
+                    .push(SettingError::new(name, &key, "is not text in UTF-8")),
             }
         }
         let flags = self.flags.iter().map(|(key, value)| {

@@ -27,12 +27,11 @@
 //! * [`units`]: `100ms`, `64MiB`
 
 mod aliases;
+mod bootstrap;
 mod compaction;
-mod copies;
+mod credentials;
 pub mod document;
 mod error;
-mod fault;
-mod founding;
 pub mod genesis;
 pub mod join;
 mod keys;
@@ -40,18 +39,19 @@ pub mod keyspace;
 mod layers;
 mod limits;
 mod log_level;
+pub mod normalize;
 mod origins;
-pub mod private;
-mod remarks;
+pub mod permissions;
 pub mod reserve;
 pub mod restored;
 mod self_join;
-pub mod spelling;
 pub mod text;
 mod timing;
 mod tls;
 pub mod token;
 mod units;
+mod validation;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -60,14 +60,13 @@ use std::time::Duration;
 
 use base::clock::MAX_RATE_PPM;
 use paxos::LeaseOptions;
-use quorum::everywhere::DEFAULT_MAX_ROUND_TRIP;
+use quorum::local_reads::DEFAULT_MAX_ROUND_TRIP;
 use quorum::{Configuration, NodeId};
 
+pub use bootstrap::FILE_NAME as FOUNDED;
 pub use compaction::{CompactionSettings, Retention};
-pub use copies::CredentialDirectory;
+pub use credentials::CredentialDirectory;
 pub use error::FileError;
-pub use fault::{SettingError, SettingsErrors};
-pub use founding::FILE_NAME as FOUNDED;
 pub use layers::{SettingsLayers, is_setting};
 pub use limits::Limits;
 pub use log_level::{LogLevelError, parse as parse_log_level};
@@ -76,6 +75,7 @@ pub use self_join::SelfJoinSettings;
 pub use timing::{DEFAULT_AUTH_TOKEN_TTL, TimingSettings};
 pub use tls::{ClientCa, PortTlsSettings, TlsVersion};
 pub use units::{ParseUnitError, parse_bytes, parse_duration};
+pub use validation::{SettingError, SettingsErrors};
 
 use base::rate_limit::RateLimit;
 use transport::CongestionControl;
@@ -313,7 +313,8 @@ impl Settings {
         let mut self_join = SelfJoinSettings::read(keys);
         let is_blank = join.is_none() && data_dir.as_ref().is_some_and(|dir| !dir.join("journal").exists());
         let enabled = self_join.as_mut().and_then(Option::as_mut).filter(|_| is_blank);
-        let newcomer = enabled.and_then(|enabled| enabled.identify_new_node(node.as_ref()?, certificates.as_ref()?, members?));
+        let newcomer =
+            enabled.and_then(|enabled| enabled.identify_new_node(node.as_ref()?, certificates.as_ref()?, members?));
         let node = newcomer.or_else(|| genesis::find_own_member(keys, node, members));
         if let (Some(join), Some(cluster), Some(node)) = (&join, &cluster, &node)
             && (&join.cluster, join.node) != (cluster, *node)
@@ -375,7 +376,7 @@ impl Settings {
     /// settings cannot change it.
     pub fn save_initial_configuration(&self) -> std::io::Result<()> {
         let Some(introduced) = &self.introduced else {
-            return founding::save(&self.data_dir, &self.cluster, &self.genesis);
+            return bootstrap::save(&self.data_dir, &self.cluster, &self.genesis);
         };
         let joining = join::ValidatedJoin {
             cluster: self.cluster.clone(),
@@ -404,9 +405,9 @@ impl Settings {
     /// Replaces the initial configuration by the one recorded in the data directory `dir`, because the settings on this
     /// machine may differ from it.
     pub fn load_initial_configuration(&mut self, dir: &Path) -> Result<(), FileError> {
-        self.genesis = match (join::load_saved(dir)?, founding::load(dir)?) {
+        self.genesis = match (join::load_saved(dir)?, bootstrap::load(dir)?) {
             (Some(join), _) => join.genesis,
-            (None, Some(founded)) => founding::effective(&founded, &self.genesis),
+            (None, Some(founded)) => bootstrap::effective(&founded, &self.genesis),
             (None, None) => restored::apply_recorded_epoch(dir, self.genesis.clone())?,
         };
         Ok(())

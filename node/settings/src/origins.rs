@@ -55,7 +55,11 @@ mod tests {
 
     #[test]
     fn origins_are_compared_as_browsers_write_them() {
-        let listed = |origins: &[&str]| Ok(AllowedOrigins::Listed(origins.iter().map(|one| (*one).to_owned()).collect()));
+        let listed = |origins: &[&str]| {
+            Ok(AllowedOrigins::Listed(
+                origins.iter().map(|one| (*one).to_owned()).collect(),
+            ))
+        };
         for (text, origins) in [
             ("", listed(&[])),
             ("*", Ok(AllowedOrigins::Any)),

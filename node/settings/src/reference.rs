@@ -140,7 +140,10 @@ fn the_sample_documents_every_key_and_old_name() {
     let documented: BTreeSet<&str> = settings().map(|setting| setting.key.as_str()).collect();
     assert_eq!(
         documented,
-        SCALAR_KEYS.into_iter().chain(["alpha", "system"]).collect::<BTreeSet<_>>()
+        SCALAR_KEYS
+            .into_iter()
+            .chain(["alpha", "system"])
+            .collect::<BTreeSet<_>>()
     );
     for setting in settings() {
         assert_eq!(setting.old_name, old_name(&setting.key), "{}", setting.key);

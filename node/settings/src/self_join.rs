@@ -5,7 +5,7 @@ use transport::Credentials;
 
 use super::PeerCertificateFiles;
 use super::keys::SettingsReader;
-use super::spelling::normalize_member;
+use super::normalize::normalize_member;
 
 /// The settings of a node that joins by itself and admits other such nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,8 +42,18 @@ impl SelfJoinSettings {
 
     /// Sets up this node as a joining node, and returns the node number from its certificate. Returns `None` if its
     /// name or that number belongs to an initial member.
-    pub(super) fn identify_new_node(&mut self, name: &str, files: &PeerCertificateFiles, initial_members: &Configuration) -> Option<NodeId> {
-        if name.parse::<u64>().is_ok() || initial_members.members().iter().any(|initial_member| initial_member.name == name) {
+    pub(super) fn identify_new_node(
+        &mut self,
+        name: &str,
+        files: &PeerCertificateFiles,
+        initial_members: &Configuration,
+    ) -> Option<NodeId> {
+        if name.parse::<u64>().is_ok()
+            || initial_members
+                .members()
+                .iter()
+                .any(|initial_member| initial_member.name == name)
+        {
             return None;
         }
         let credentials = Credentials::load(&files.ca, &files.certificate, &files.key).ok()?;
@@ -51,7 +61,10 @@ impl SelfJoinSettings {
         if initial_members.member(identity.node).is_some() {
             return None;
         }
-        let usual = initial_members.members().iter().find_map(|initial_member| derive_addresses(initial_member, name));
+        let usual = initial_members
+            .members()
+            .iter()
+            .find_map(|initial_member| derive_addresses(initial_member, name));
         let (address, client_url) = usual.unwrap_or_default();
         let or = |set: &String, usual: String| if set.is_empty() { usual } else { set.clone() };
         let mut member = Member {
@@ -77,8 +90,12 @@ fn derive_addresses(initial_member: &Member, name: &str) -> Option<(String, Stri
     let host = initial_member.address.split(['.', ':']).next()?;
     let pod = format!("{}-{own}", host.strip_suffix(theirs)?.strip_suffix('-')?);
     let renumbered = |text: &str| text.replacen(host, &pod, 1);
-    (stem == own_stem && own.parse::<u32>().is_ok())
-        .then(|| (renumbered(&initial_member.address), renumbered(&initial_member.client_url)))
+    (stem == own_stem && own.parse::<u32>().is_ok()).then(|| {
+        (
+            renumbered(&initial_member.address),
+            renumbered(&initial_member.client_url),
+        )
+    })
 }
 
 #[cfg(test)]
@@ -110,7 +127,11 @@ mod tests {
             );
             let initial_member: Member = toml::from_str(&text).expect("a member");
             let found = found.map(|(address, url)| (address.to_owned(), url.to_owned()));
-            assert_eq!(derive_addresses(&initial_member, name), found, "{name} beside {address}");
+            assert_eq!(
+                derive_addresses(&initial_member, name),
+                found,
+                "{name} beside {address}"
+            );
         }
     }
 }

@@ -106,8 +106,10 @@ fn whitespace_and_schemes_are_ignored_after_a_restart() {
     let text = MINIMAL
         .replace("\"a\"", "\"a \"")
         .replace("127.0.0.1:7401", "http://127.0.0.1:7401/");
-    let read =
-        || Settings::resolve(&layers(&text).with_flag("data_dir", data)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
+    let read = || {
+        Settings::resolve(&layers(&text).with_flag("data_dir", data))
+            .unwrap_or_else(|error_messages| panic!("{error_messages}"))
+    };
     let first = read();
     assert_eq!(first.genesis.members()[0].address, "127.0.0.1:7401");
     first.save_initial_configuration().expect("a healthy disk");
@@ -135,8 +137,10 @@ fn a_cluster_bootstrapped_with_whitespace_keeps_it() {
         )
     });
     let text = format!("system = \"zones 2x1/2x1\"\n{MINIMAL}{}", others.concat());
-    let read =
-        || Settings::resolve(&layers(&text).with_flag("data_dir", data)).unwrap_or_else(|error_messages| panic!("{error_messages}"));
+    let read = || {
+        Settings::resolve(&layers(&text).with_flag("data_dir", data))
+            .unwrap_or_else(|error_messages| panic!("{error_messages}"))
+    };
     let first = read();
     assert_eq!(first.genesis.members()[1].region, "r ");
     first.save_initial_configuration().expect("a healthy disk");

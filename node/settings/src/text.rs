@@ -101,7 +101,10 @@ mod tests {
 
     #[test]
     fn encoding_errors_name_the_encoding() {
-        assert_eq!(decode_utf8(b"\xef\xbb\xbfnode = 1".to_vec()).expect("UTF-8"), "node = 1");
+        assert_eq!(
+            decode_utf8(b"\xef\xbb\xbfnode = 1".to_vec()).expect("UTF-8"),
+            "node = 1"
+        );
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
             for text in ["\u{feff}node = 1", "node = 1"] {
                 let refused = decode_utf8(to_utf16(text, unit)).expect_err("UTF-16").to_string();

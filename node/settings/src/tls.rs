@@ -156,7 +156,7 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::{SettingsLayers, Settings};
+    use crate::{Settings, SettingsLayers};
 
     const NODE: &str = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
         certificates = { authority = \"ca\", certificate = \"c\", key = \"k\" }\n\

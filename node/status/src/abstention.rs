@@ -9,7 +9,7 @@ use std::fmt;
 use quorum::{Configuration, Member, NodeSet, Phase, QuorumSystem as _};
 use serde::{Deserialize, Serialize};
 
-use super::{NodeStatus, DiskStatus};
+use super::{DiskStatus, NodeStatus};
 
 /// An acceptor votes only in slots within this many windows of its chosen prefix (`MAX_WINDOWS_AHEAD` in `paxos`).
 pub const VOTING_WINDOWS: u64 = 2;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{NodeStatus, MigrationStatus};
+use super::{MigrationStatus, NodeStatus};
 
 /// The status of a keyspace, as one node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -5,9 +5,9 @@
 
 mod abstention;
 mod keyspace;
+mod migration;
 mod reads;
 mod summary;
-mod take_over;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 
 pub use abstention::{Abstention, VOTING_WINDOWS, members_where, short_of_votes};
 pub use keyspace::KeyspaceStatus;
+pub use migration::MigrationStatus;
 pub use reads::{NoReadLeaseReason, ReadsStatus};
 pub use summary::{LatencyQuantiles, RequestSummary};
-pub use take_over::MigrationStatus;
 
 /// The alarm that blocks writes that add data. It is raised when a store reaches `storage.quota_bytes`, or by an
 /// administrator.

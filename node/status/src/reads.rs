@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use paxos::ReadLeaseDenial;
-use quorum::everywhere::{LocalReadModel, DEFAULT_MAX_ROUND_TRIP, max_visibility_delay};
+use quorum::local_reads::{DEFAULT_MAX_ROUND_TRIP, LocalReadModel, max_visibility_delay};
 use serde::{Deserialize, Serialize};
 
 use super::NodeStatus;

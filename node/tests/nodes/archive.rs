@@ -1,6 +1,6 @@
 //! Backup files decode from chunks of any size, and a single flipped bit is detected.
 
-use archive::{Decoder, Encoder, DecodeError};
+use archive::{DecodeError, Decoder, Encoder};
 use paxos::ClusterId;
 use proptest::prelude::*;
 use quorum::Epoch;
@@ -82,7 +82,10 @@ fn truncated_or_extended_file_is_rejected() {
 
 #[test]
 fn unknown_and_newer_formats_have_distinct_errors() {
-    assert_eq!(decode(b"SQLite format 3\0 and so on", 4096), Err(DecodeError::NotSnapshot));
+    assert_eq!(
+        decode(b"SQLite format 3\0 and so on", 4096),
+        Err(DecodeError::NotSnapshot)
+    );
     let mut newer = file();
     newer[15] = b'2';
     let fault = decode(&newer, 4096).expect_err("it is newer");

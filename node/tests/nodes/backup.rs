@@ -126,7 +126,11 @@ fn check_restore_rejections(cluster: &Cluster, file: &Path, restored: &Member, d
     let free = cluster.directory.path().join("free");
     let free = free.to_str().expect("a plain path");
     let refused = synod(&["snapshot", "restore", path, "--settings", own, "--data-dir", free]);
-    assert!(output_text(&refused).contains("Give it another name"), "{}", output_text(&refused));
+    assert!(
+        output_text(&refused).contains("Give it another name"),
+        "{}",
+        output_text(&refused)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -157,7 +161,11 @@ async fn backup_saved_under_load_restores_into_another_cluster() {
         let restored = synod(&restore);
         assert!(restored.status.success(), "{}", output_text(&restored));
         let refused = synod(&restore);
-        assert!(output_text(&refused).contains("is not empty"), "{}", output_text(&refused));
+        assert!(
+            output_text(&refused).contains("is not empty"),
+            "{}",
+            output_text(&refused)
+        );
         member.start(false);
     }
     other.leader().await;

@@ -5,7 +5,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::Cluster;
-use crate::support::operator::synod;
+use crate::support::admin::synod;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn prefill_with_large_values_stays_within_the_request_size_limit() {

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
-use status::{SnapshotTransferStatus, NodeStatus};
+use status::{NodeStatus, SnapshotTransferStatus};
 
 use crate::support::{Cluster, TIMEOUT, put, read_prefix};
 

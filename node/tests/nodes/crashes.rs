@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::faulty_disk::FaultyDisk;
 use crate::keyspaces::put_with_retry;
-use crate::support::operator::move_leader;
+use crate::support::admin::move_leader;
 use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, put};
 
@@ -225,7 +225,12 @@ async fn full_disk_raises_an_alarm_that_clears_automatically() {
     cluster.until("the node is ready again", is_ready).await;
     await_page(&cluster, 0, "/metrics", "synod_alarm{alarm=\"NOSPACE\"} 0", true).await;
     assert_eq!(put_through(&cluster, 0, "after").await, Ok(()));
-    let keys: Vec<_> = cluster.await_agreement().await.into_iter().map(|(key, _, _)| key).collect();
+    let keys: Vec<_> = cluster
+        .await_agreement()
+        .await
+        .into_iter()
+        .map(|(key, _, _)| key)
+        .collect();
     assert_eq!(keys, [&b"after"[..], b"before", b"others"]);
 }
 

@@ -54,7 +54,7 @@ use tokio::task::JoinSet;
 use tonic::Code;
 use tonic::transport::{Channel, Uri};
 
-use crate::support::operator::run_ok;
+use crate::support::admin::run_ok;
 use crate::support::{Cluster, TIMEOUT, put};
 
 const RECORDED_RESPONSES_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nodes/semantics/answers.txt");
@@ -157,7 +157,8 @@ async fn a_keyspace_answers_as_etcd_does_beside_a_busy_one() {
     let answers = steps::run_at(at("orders")).await;
     load.shutdown().await;
     let differences = [&DIFFERENCES[..], &CLUSTER_DIFFERENCES].concat();
-    let recorded = std::fs::read_to_string(RECORDED_RESPONSES_PATH).expect("the recorded answers are in the repository");
+    let recorded =
+        std::fs::read_to_string(RECORDED_RESPONSES_PATH).expect("the recorded answers are in the repository");
     compare("a keyspace", &differences, &answers, &recorded);
 }
 

@@ -13,7 +13,7 @@ use proto::etcdserverpb::{
 };
 use tonic::transport::Channel;
 
-use crate::backup::{ETCDCTL, synod, output_text};
+use crate::backup::{ETCDCTL, output_text, synod};
 use crate::etcd_semantics::etcd::EtcdProcess;
 use crate::support::{Cluster, put};
 

@@ -8,7 +8,7 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::support::operator::{issue_certificate, run_ok, synod};
+use crate::support::admin::{issue_certificate, run_ok, synod};
 use crate::support::{Cluster, TIMEOUT};
 
 /// Asserts that a command fails with `advice` and writes no join document.

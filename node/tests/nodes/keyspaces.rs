@@ -1,19 +1,19 @@
 //! Several keyspaces on the same nodes, each an independent store with a home region.
 
-mod burial;
-pub(crate) mod caller;
 mod commands;
-mod everywhere;
-mod folders;
 mod limits;
+mod local_reads;
+mod lost_directories;
+mod migration;
+mod quorum_loss;
+pub(crate) mod raw_client;
 mod restore;
+mod routing;
 mod space;
 mod start;
-mod take_over;
 mod tenants;
 mod values;
 mod votes;
-mod ways;
 
 use std::time::Instant;
 
@@ -24,7 +24,7 @@ use status::{KeyspaceStatus, NodeStatus};
 use tonic::transport::{Channel, Uri};
 use tonic::{Code, Status};
 
-use crate::support::operator::{issue_certificate, run_ok};
+use crate::support::admin::{issue_certificate, run_ok};
 use crate::support::{Cluster, Member, TIMEOUT, put};
 use crate::watches::script::Watcher;
 
@@ -49,7 +49,9 @@ const RELEASED_BUILD_ARGS: [&str; 2] = ["--wire-versions", "5-9"];
 
 /// Starts the nodes, the third with the wire versions of the last release, and creates `orders`.
 async fn start_mixed(cluster: &mut Cluster) {
-    cluster.members[2].arguments.extend(RELEASED_BUILD_ARGS.map(str::to_owned));
+    cluster.members[2]
+        .arguments
+        .extend(RELEASED_BUILD_ARGS.map(str::to_owned));
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
     run_ok(cluster, &["keyspace", "create", "orders", "--home", "region-1"]).await;
@@ -59,14 +61,18 @@ async fn start_mixed(cluster: &mut Cluster) {
 fn upgrade_third(cluster: &mut Cluster) {
     let third = &mut cluster.members[2];
     third.stop();
-    third.arguments.retain(|word| !RELEASED_BUILD_ARGS.contains(&word.as_str()));
+    third
+        .arguments
+        .retain(|word| !RELEASED_BUILD_ARGS.contains(&word.as_str()));
     third.start(false);
 }
 
 async fn keyspace_status(cluster: &Cluster, name: &str) -> KeyspaceStatus {
     let text = run_ok(cluster, &["keyspace", "list", "-o", "json"]).await;
     let all: Vec<KeyspaceStatus> = serde_json::from_str(&text).expect("a list");
-    all.into_iter().find(|keyspace_status| keyspace_status.name == name).expect("it is there")
+    all.into_iter()
+        .find(|keyspace_status| keyspace_status.name == name)
+        .expect("it is there")
 }
 
 async fn client(port: u16) -> Result<KvClient<Channel>, Status> {

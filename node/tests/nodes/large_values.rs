@@ -6,14 +6,14 @@ use archive::Encoder;
 use paxos::{ClusterId, Slot};
 use proto::etcdserverpb::RangeRequest;
 use quorum::Epoch;
-use storage::machine::{StateRow, ApplyProgress, Revision, KeyVersion, progress_row};
+use storage::machine::{ApplyProgress, KeyVersion, Revision, StateRow, progress_row};
 use storage::snapshot::{SnapshotBuilder, SnapshotHeader, SnapshotOrigin};
 use transport::frames::MAX_FRAME;
 
 use crate::backup::output_text;
 use crate::catch_up::await_convergence;
 use crate::support::Cluster;
-use crate::support::operator::{run_ok, synod};
+use crate::support::admin::{run_ok, synod};
 
 /// Writes a backup whose only key, `large`, has this value.
 fn write_backup(path: &Path, value: &[u8]) {

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::holder::LeaseHolder;
+use crate::support::lease_holder::LeaseHolder;
 use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, TIMEOUT, read_prefix};
 

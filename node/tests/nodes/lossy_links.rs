@@ -36,7 +36,10 @@ async fn every_write_is_answered_and_kept_although_links_lose_packets() {
         writers.push(tokio::spawn(async move {
             let mut acknowledged = BTreeMap::new();
             for count in 0..WRITES {
-                let (key, value) = (format!("w/{number}/{count}"), format!("{count:0width$}", width = VALUE_BYTES));
+                let (key, value) = (
+                    format!("w/{number}/{count}"),
+                    format!("{count:0width$}", width = VALUE_BYTES),
+                );
                 if let Err(status) = client.put(put(&key, &value)).await {
                     return Err(format!("{key}: {status}"));
                 }

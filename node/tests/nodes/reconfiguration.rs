@@ -19,7 +19,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::history::RecordingClients;
-use crate::support::operator::{issue_certificate, run_ok, move_leader, synod};
+use crate::support::admin::{issue_certificate, move_leader, run_ok, synod};
 use crate::support::writer::{Writers, assert_all_present};
 use crate::support::{Cluster, Member, TIMEOUT, put};
 use crate::watches::script::Watcher;
@@ -482,9 +482,6 @@ async fn wait_for_change(cluster: &Cluster, epoch: u64) {
                 return;
             }
         }
-        assert!(
-            begin.elapsed() < crate::support::TIMEOUT,
-            "epoch {epoch} does not come"
-        );
+        assert!(begin.elapsed() < crate::support::TIMEOUT, "epoch {epoch} does not come");
     }
 }

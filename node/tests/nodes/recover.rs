@@ -7,7 +7,7 @@ use std::process::Command;
 
 use proto::etcdserverpb::RangeRequest;
 
-use crate::backup::{synod, output_text};
+use crate::backup::{output_text, synod};
 use crate::support::{Cluster, Member, put};
 
 fn text(path: &Path) -> &str {
@@ -118,7 +118,11 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
     }
     assert!(output_text(&done).contains("UNSAFE") && output_text(&done).contains(&report));
     let again = synod(&[&["recover", "--unsafe"], &from[..]].concat());
-    assert!(output_text(&again).contains("exists already"), "{}", output_text(&again));
+    assert!(
+        output_text(&again).contains("exists already"),
+        "{}",
+        output_text(&again)
+    );
 
     let (other, found) = restore_cluster(&file).await;
     let early = (0..300).map(|number| (format!("early/{number}"), "1".to_owned()));
@@ -167,12 +171,20 @@ async fn phase_1_quorum_of_disks_loses_nothing_and_a_viable_cluster_is_rejected(
         output_text(&refused)
     );
     let refused = recover(&[0, 0], &file);
-    assert!(output_text(&refused).contains("a second disk of node 1"), "{}", output_text(&refused));
+    assert!(
+        output_text(&refused).contains("a second disk of node 1"),
+        "{}",
+        output_text(&refused)
+    );
     for pair in [[0, 1], [2, 3]] {
         let file = cluster.directory.path().join(format!("rescued-{}.snap", pair[0]));
         let done = recover(&pair, &file);
         assert!(done.status.success(), "{}", output_text(&done));
-        assert!(output_text(&done).contains("They hold a phase-1 quorum"), "{}", output_text(&done));
+        assert!(
+            output_text(&done).contains("They hold a phase-1 quorum"),
+            "{}",
+            output_text(&done)
+        );
         assert!(!output_text(&done).contains("LOST"), "{}", output_text(&done));
         let (_other, found) = restore_cluster(&file).await;
         assert_eq!(found, expected, "{}", output_text(&done));
@@ -192,7 +204,12 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
         .env("SYNOD_ENDPOINTS", endpoint)
         .output()
         .expect("the binary runs");
-    assert!(changed.status.success(), "{}\n{}", output_text(&changed), cluster.logs());
+    assert!(
+        changed.status.success(),
+        "{}\n{}",
+        output_text(&changed),
+        cluster.logs()
+    );
     let expected = write_and_kill_all(&mut cluster).await;
     let directories: Vec<PathBuf> = cluster.members.iter().map(Member::data).collect();
     let settings = cluster.members[0].settings().to_owned();

@@ -5,7 +5,7 @@ mod identities;
 
 use status::NodeStatus;
 
-use crate::support::operator::{issue_certificate, run_ok, run_until};
+use crate::support::admin::{issue_certificate, run_ok, run_until};
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member};
 
@@ -71,7 +71,9 @@ async fn await_voter(cluster: &Cluster, node: u64, incarnation: u64) {
     for prefix in ["", "/keyspaces/orders"] {
         eventually(cluster, &format!("node {node} votes in {prefix}/"), async || {
             let status = status_in(&cluster.members[node as usize - 1], prefix).await;
-            let is_voter = status.member(node).is_some_and(|me| me.voter && me.incarnation >= incarnation);
+            let is_voter = status
+                .member(node)
+                .is_some_and(|me| me.voter && me.incarnation >= incarnation);
             is_voter && status.votes(node) && status.can_commit() && !status.is_changing()
         })
         .await;

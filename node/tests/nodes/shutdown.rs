@@ -7,7 +7,7 @@ use std::process::Command;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::support::Cluster;
-use crate::support::operator::{run_ok, run_until};
+use crate::support::admin::{run_ok, run_until};
 
 /// Drains a node while systemd has a job of type `job` for its unit. Resolves to whether the command timed out waiting
 /// for a maintenance permit.

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use transport::wire::VERSIONS;
 
-use crate::support::holder::LeaseHolder;
-use crate::support::operator::{run_ok, synod};
+use crate::support::admin::{run_ok, synod};
+use crate::support::lease_holder::LeaseHolder;
 use crate::support::writer::Writers;
 use crate::support::{Cluster, Member, TIMEOUT};
 

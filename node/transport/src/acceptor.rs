@@ -15,13 +15,13 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use super::{
-    Class, InboundFrames, FrameSink, call,
+    Class, FrameSink, InboundFrames, call,
     frames::Decoder,
     handle::SharedState,
     link::peer_identity,
     parity::RecoveringStream,
     quic::{CLOSE_MALFORMED, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN},
-    refusal::Rejection,
+    rejection::Rejection,
     wire::{HELLO_LEN, Hello, StreamKind, WireError},
 };
 
@@ -131,7 +131,12 @@ async fn send_welcome(shared: &SharedState, connection: &Connection) -> Result<(
     stream.finish().map_err(|_| closed())
 }
 
-fn reject(shared: &SharedState, connection: Option<&Connection>, rejection: &Rejection, address: &std::net::SocketAddr) {
+fn reject(
+    shared: &SharedState,
+    connection: Option<&Connection>,
+    rejection: &Rejection,
+    address: &std::net::SocketAddr,
+) {
     if let Some(connection) = connection {
         connection.close(CLOSE_REFUSED, rejection.to_string().as_bytes());
     }
@@ -233,7 +238,11 @@ impl StreamReader {
             StreamEnd::Malformed(error) => {
                 self.shared.metrics.decode_error(&error);
                 let peer = self.peer.0;
-                if let Some(suppressed) = self.shared.log_limiter.admit(&format!("garbage {peer}"), Instant::now()) {
+                if let Some(suppressed) = self
+                    .shared
+                    .log_limiter
+                    .admit(&format!("garbage {peer}"), Instant::now())
+                {
                     warn!(peer, suppressed, %error, "peer sent invalid data, closing connection");
                 }
                 self.connection.close(CLOSE_MALFORMED, error.to_string().as_bytes());
@@ -263,7 +272,9 @@ impl StreamReader {
             );
             return Err(StreamEnd::Rejected(Rejection::WrongIdentity(text)));
         }
-        self.shared.check_cluster(hello.cluster_id).map_err(StreamEnd::Rejected)?;
+        self.shared
+            .check_cluster(hello.cluster_id)
+            .map_err(StreamEnd::Rejected)?;
         let parity = parities.lock().unwrap_or_else(PoisonError::into_inner)[class.index()].take();
         // The receiver is gone if the peer has already opened a stream of this class.
         let parity = parity.ok_or(WireError::StreamKind(bytes[6]))?;

@@ -21,7 +21,7 @@ use super::handle::SharedState;
 use super::identity::server_name;
 use super::link::peer_identity;
 use super::quic::{CLOSE_REFUSED, CLOSE_SHUTDOWN};
-use super::refusal::Rejection;
+use super::rejection::Rejection;
 use super::{Credentials, Identity, IdentityError, PeerAddress, Transport, TransportError};
 
 /// The ALPN protocol of calls.
@@ -174,7 +174,11 @@ pub(super) async fn serve(shared: Arc<SharedState>, connection: Connection) {
             .map_err(|_elapsed| PeerCallError::Timeout)??;
         let (answer, answered) = oneshot::channel();
         let from = peer_identity(&connection)?;
-        place.send(IncomingCall { from, request: question, response: answer });
+        place.send(IncomingCall {
+            from,
+            request: question,
+            response: answer,
+        });
         send(&connection, &answered.await.map_err(|_closed| PeerCallError::Dropped)?).await?;
         // Let the caller close the connection. Closing it here would discard data that is not delivered yet.
         let _ = timeout(CALL_STEP_TIMEOUT, connection.closed()).await;

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
-    packing::{MAX_PACKED_BYTES, FrameCompressor, FrameDecompressor},
+    packing::{FrameCompressor, FrameDecompressor, MAX_PACKED_BYTES},
     wire::WireError,
 };
 
@@ -249,7 +249,8 @@ mod tests {
 
     #[test]
     fn a_frame_in_pieces_arrives_whole() {
-        let pieces = [3, MAX_COPIED_BYTES + 1, 0, MAX_COPIED_BYTES, 100_000].map(|length| Bytes::from(vec![length as u8; length]));
+        let pieces = [3, MAX_COPIED_BYTES + 1, 0, MAX_COPIED_BYTES, 100_000]
+            .map(|length| Bytes::from(vec![length as u8; length]));
         let mut encoder = Encoder::default();
         encoder.push(Frame {
             before: pieces[..4].to_vec(),
@@ -288,7 +289,8 @@ mod tests {
     }
 
     fn frames() -> impl Strategy<Value = Vec<Bytes>> {
-        let length = prop_oneof![4 => 0..400usize, 1 => MAX_COPIED_BYTES - 2..MAX_COPIED_BYTES + 3, 1 => 0..200_000usize];
+        let length =
+            prop_oneof![4 => 0..400usize, 1 => MAX_COPIED_BYTES - 2..MAX_COPIED_BYTES + 3, 1 => 0..200_000usize];
         vec(
             (length, any::<u8>()).prop_map(|(length, byte)| Bytes::from(vec![byte; length])),
             0..20,

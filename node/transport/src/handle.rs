@@ -18,12 +18,13 @@ use tokio::{
 use tracing::info;
 
 use super::{
-    IncomingCall, Class, Credentials, CredentialsError, PeerAddress, FrameSink, TransportError, TransportSettings, acceptor,
+    Class, Credentials, CredentialsError, FrameSink, IncomingCall, PeerAddress, TransportError, TransportSettings,
+    acceptor,
     frames::Frame,
     link::PeerLink,
     metrics::TransportMetrics,
     quic,
-    refusal::{Rejection, LogRateLimiter},
+    rejection::{LogRateLimiter, Rejection},
     tls::CertificateExpiry,
     wire::{Hello, StreamKind},
 };

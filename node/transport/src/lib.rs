@@ -61,7 +61,7 @@ mod parity;
 pub mod pem;
 mod queue;
 mod quic;
-pub mod refusal;
+pub mod rejection;
 mod settings;
 pub mod tls;
 pub mod wire;
@@ -78,7 +78,7 @@ pub use error::{CredentialsError, InvalidSettingError, TransportError};
 pub use handle::Transport;
 pub use identity::{Identity, IdentityError};
 pub use settings::{CongestionControl, PeerAddress, QueueLimits, TransportSettings};
-pub use tls::{Credentials, CertificateExpiry};
+pub use tls::{CertificateExpiry, Credentials};
 
 /// The priority class of a frame. Each class has its own queue and its own stream, so classes never block each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -22,10 +22,10 @@ use super::{
     handle::SharedState,
     identity::{IdentityError, server_name},
     metrics::{DropReason, PeerMetrics},
-    queue::{PushOutcome, FrameQueue},
+    queue::{FrameQueue, PushOutcome},
     quic::{self, CLOSE_REFUSED, CLOSE_REPLACED, CLOSE_SHUTDOWN, PacketOrdering},
-    refusal::Rejection,
-    wire::{HELLO_LEN, Hello, StreamKind, PACKING_SINCE, WireError},
+    rejection::Rejection,
+    wire::{HELLO_LEN, Hello, PACKING_SINCE, StreamKind, WireError},
     writer::write,
 };
 
@@ -345,7 +345,12 @@ impl PeerLink {
 
     /// Sends queued frames until the connection closes, or until reordering shows that `order` was the wrong setting
     /// for it.
-    async fn run_connection(self: &Arc<Self>, shared: &SharedState, outbound: OutboundConnection, order: PacketOrdering) {
+    async fn run_connection(
+        self: &Arc<Self>,
+        shared: &SharedState,
+        outbound: OutboundConnection,
+        order: PacketOrdering,
+    ) {
         let connection = outbound.connection.clone();
         let address = connection.remote_address();
         let streams = match self.open_streams(shared, &connection).await {
@@ -398,7 +403,11 @@ impl PeerLink {
         }
     }
 
-    async fn open_streams(&self, shared: &SharedState, connection: &Connection) -> Result<Vec<SendStream>, ConnectionError> {
+    async fn open_streams(
+        &self,
+        shared: &SharedState,
+        connection: &Connection,
+    ) -> Result<Vec<SendStream>, ConnectionError> {
         let mut streams = Vec::with_capacity(Class::ALL.len());
         for class in Class::ALL {
             let mut stream = connection.open_uni().await?;
@@ -431,7 +440,10 @@ impl PeerLink {
         if let Some(rejection) = Rejection::from_connection(error) {
             shared.metrics.rejected(&rejection);
         }
-        if let Some(suppressed) = shared.log_limiter.admit(&format!("lost {}", self.node.0), Instant::now()) {
+        if let Some(suppressed) = shared
+            .log_limiter
+            .admit(&format!("lost {}", self.node.0), Instant::now())
+        {
             warn!(peer = self.node.0, %error, suppressed, "connection to peer lost, reconnecting");
         }
     }

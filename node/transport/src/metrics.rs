@@ -7,7 +7,7 @@ use prometheus::{
 };
 use quorum::NodeId;
 
-use super::{Class, refusal::Rejection, wire::WireError};
+use super::{Class, rejection::Rejection, wire::WireError};
 
 /// The bucket bounds in seconds, dense in the range of round trips between regions. One bound equals the threshold of
 /// etcd's alert, so that shorter round trips do not trigger the alert.

@@ -85,10 +85,7 @@ pub fn expiry(certificate: &CertificateDer<'_>) -> Result<i64, PemError> {
 
 /// Returns the expiry of the CA that issued `chain`. A CA may have been renewed with the same key, so the latest
 /// matching CA certificate counts. If none matches, the latest of all counts. `cas` must not be empty.
-pub(crate) fn ca_expiry(
-    cas: &[CertificateDer<'static>],
-    chain: &[CertificateDer<'static>],
-) -> Result<i64, PemError> {
+pub(crate) fn ca_expiry(cas: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Result<i64, PemError> {
     let (mut own, mut any) = (None, i64::MIN);
     for authority in cas {
         let end = expiry(authority)?;
@@ -180,7 +177,10 @@ mod tests {
         let year = |year| expiry(&make_certificate("c", &old, year, None)).expect("an end");
         // Both CAs have the same name, as successive CAs of one cluster do.
         let expired = make_certificate("c", &old, 2021, None);
-        let (good, longest) = (make_certificate("c", &new, 2095, None), make_certificate("c", &old, 2099, None));
+        let (good, longest) = (
+            make_certificate("c", &new, 2095, None),
+            make_certificate("c", &old, 2099, None),
+        );
         for others in [
             vec![],
             vec![expired.clone()],

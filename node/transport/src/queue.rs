@@ -155,7 +155,11 @@ mod tests {
     fn both_bounds_hold() {
         let queue = queue();
         assert_eq!(queue.push(Bytes::from_static(b"12345678")), PushOutcome::Queued);
-        assert_eq!(queue.push(Bytes::from_static(b"123")), PushOutcome::Full, "11 bytes of 10");
+        assert_eq!(
+            queue.push(Bytes::from_static(b"123")),
+            PushOutcome::Full,
+            "11 bytes of 10"
+        );
         let queue = self::queue();
         for _ in 0..3 {
             assert_eq!(queue.push(Bytes::new()), PushOutcome::Queued);

@@ -18,7 +18,7 @@ use tracing::info;
 
 use super::{
     CongestionControl, Credentials, TransportError, TransportSettings,
-    congestion::{RateConfig, ACK_THRESHOLD, has_reordering},
+    congestion::{ACK_THRESHOLD, RateConfig, has_reordering},
 };
 
 /// Flow-control window of a stream: 1 Gbit/s at a round trip of 250 ms.
@@ -105,7 +105,11 @@ pub(super) fn client_config(credentials: &Credentials) -> Result<ClientConfig, T
 }
 
 /// Adds the transport settings for a path with this packet ordering to `config`.
-pub(super) fn with_transport_config(mut config: ClientConfig, settings: &TransportSettings, order: PacketOrdering) -> ClientConfig {
+pub(super) fn with_transport_config(
+    mut config: ClientConfig,
+    settings: &TransportSettings,
+    order: PacketOrdering,
+) -> ClientConfig {
     let mut transport = transport_config(settings.idle_timeout, settings.congestion, order);
     // Only the dialler sends keep-alives. If both did, a path that is cut in one direction would look alive to the
     // side that still receives the other's pings.
@@ -131,7 +135,11 @@ pub(super) fn server_config(
     Ok(config)
 }
 
-fn transport_config(idle_timeout: Duration, congestion: CongestionControl, order: PacketOrdering) -> quinn::TransportConfig {
+fn transport_config(
+    idle_timeout: Duration,
+    congestion: CongestionControl,
+    order: PacketOrdering,
+) -> quinn::TransportConfig {
     let idle = IdleTimeout::try_from(idle_timeout).expect("settings bound the idle timeout to ten minutes");
     let control: Arc<dyn ControllerFactory + Send + Sync> = match congestion {
         CongestionControl::Rate => Arc::new(RateConfig {

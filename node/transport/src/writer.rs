@@ -9,7 +9,7 @@ use super::{
     Class,
     frames::Encoder,
     link::PeerLink,
-    packing::{MIN_RTT_FOR_COMPRESSION, FrameCompressor},
+    packing::{FrameCompressor, MIN_RTT_FOR_COMPRESSION},
     parity::ParityEncoder,
     quic::CLOSE_MALFORMED,
     wire::HELLO_LEN,
@@ -19,7 +19,13 @@ use super::{
 const WRITE_BYTES: usize = 256 << 10;
 
 /// Writes one class's queue to its stream, combining all queued frames into a few large chunks.
-pub(super) async fn write(link: Arc<PeerLink>, class: Class, mut stream: SendStream, connection: Connection, packs: bool) {
+pub(super) async fn write(
+    link: Arc<PeerLink>,
+    class: Class,
+    mut stream: SendStream,
+    connection: Connection,
+    packs: bool,
+) {
     let queue = &link.queues[class.index()];
     let mut batch = Vec::new();
     let mut encoder = Encoder::default();

@@ -55,7 +55,9 @@ impl Encoder {
 
     pub(super) fn put_value(&mut self, value: &Bytes) {
         match &mut self.before {
-            Some(before) if value.len() >= MIN_SHARED_BYTES => before.extend([self.last.split().freeze(), value.clone()]),
+            Some(before) if value.len() >= MIN_SHARED_BYTES => {
+                before.extend([self.last.split().freeze(), value.clone()])
+            }
             _ => self.last.extend_from_slice(value),
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{CommandId, Input, Outcome, RejectionReason, RequestId, Slot, Time, Value, RiskWaivers};
+use paxos::{CommandId, Input, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, Value};
 use quorum::{Configuration, NodeId};
 
 use crate::cluster::Cluster;
@@ -42,7 +42,10 @@ impl Cluster {
         let mut payload = text.as_bytes().to_vec();
         payload.resize(bytes.max(text.len()), 0);
         self.record(name, Step::Asked(Some(text.to_owned())));
-        let ((id, deadline), payload) = (self.request(name, PendingRequest::Write(text.to_owned())), payload.into());
+        let ((id, deadline), payload) = (
+            self.request(name, PendingRequest::Write(text.to_owned())),
+            payload.into(),
+        );
         self.step(name, Input::Propose { id, payload, deadline });
     }
 
@@ -80,7 +83,11 @@ impl Cluster {
     }
 
     fn request(&mut self, name: u64, request: PendingRequest) -> (RequestId, Time) {
-        let timeout = if self.setup.untimed { UNTIMED_CLIENT_TIMEOUT } else { CLIENT_TIMEOUT };
+        let timeout = if self.setup.untimed {
+            UNTIMED_CLIENT_TIMEOUT
+        } else {
+            CLIENT_TIMEOUT
+        };
         let node = self.node(name);
         node.last_request += 1;
         node.requests.insert(node.last_request, request);

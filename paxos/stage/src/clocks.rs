@@ -47,7 +47,14 @@ impl Cluster {
         let shown = self.steps.len();
         for _ in 0..span.as_millis() / TICK_INTERVAL.as_millis() {
             for name in self.names() {
-                self.advance_clock(name, if name == odd { TICK_INTERVAL * rate / 1000 } else { TICK_INTERVAL });
+                self.advance_clock(
+                    name,
+                    if name == odd {
+                        TICK_INTERVAL * rate / 1000
+                    } else {
+                        TICK_INTERVAL
+                    },
+                );
             }
             for name in self.names() {
                 self.tick(name, Duration::ZERO);
@@ -99,7 +106,9 @@ impl Cluster {
     /// Advances all clocks and starts a pre-vote at the node. Only the peers in `asked` receive it. They respond
     /// immediately, and no delivery step is recorded.
     pub(crate) fn pre_vote(&mut self, name: u64, asked: &[u64]) {
-        self.names().into_iter().for_each(|other| self.advance_clock(other, LEADER_EXPIRY));
+        self.names()
+            .into_iter()
+            .for_each(|other| self.advance_clock(other, LEADER_EXPIRY));
         let older = self.network.len();
         self.tick_until(name, |wake, standing| {
             wake == WakeReason::Election && standing != Some(ReplicaRole::Follower)

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use paxos::{
-    Ballot, Configurations, Entry, Envelope, DiskWatermark, Input, MemberId, Message, Replica, Slot, ReplicaRole, Time, Write,
-    message,
+    Ballot, Configurations, DiskWatermark, Entry, Envelope, Input, MemberId, Message, Replica, ReplicaRole, Slot, Time,
+    Write, message,
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId};
 
+use crate::checker::InvariantChecker;
 use crate::clients::PendingRequest;
 use crate::disk::{Disk, StateMachine};
 use crate::driver::DriverMutant;
-use crate::judge::InvariantChecker;
 use crate::setup::{CLUSTER, ClusterSetup};
 use crate::snapshots::SnapshotState;
 use crate::step::Step;
@@ -179,7 +179,10 @@ impl Cluster {
         let node = self.nodes.get_mut(&name).expect("only a node that exists starts");
         assert!(node.replica.is_none(), "node {name} runs already");
         node.starts += 1;
-        if let Some(slot) = node.snapshots.install(node.disk.state.applied, node.disk.metadata.trimmed) {
+        if let Some(slot) = node
+            .snapshots
+            .install(node.disk.state.applied, node.disk.metadata.trimmed)
+        {
             node.disk.install(self.checker.state(slot), self.checker.as_of(slot));
         }
         node.machine = node.disk.state.clone();

@@ -8,10 +8,10 @@ use quorum::{NodeId, Role};
 use crate::cluster::Cluster;
 use crate::error::{CommandError, ParseError, PreconditionError};
 use crate::network::endpoints;
-use crate::setup::{number, next_configuration};
+use crate::notation::Notation;
+use crate::setup::{next_configuration, number};
 use crate::step::Step;
 use crate::transcript::envelopes;
-use crate::words::Notation;
 
 /// The reference of all commands. In a file, each command is on a line that begins with `> `.
 pub const COMMANDS: &str = "
@@ -253,7 +253,8 @@ impl Cluster {
         let (from, to) = parse_link(link)?;
         let fits = |pattern: &str, name: u64| pattern == "*" || pattern.parse() == Ok(name);
         let on_link = |(a, b): (u64, u64)| a != b && fits(from, a) && fits(to, b);
-        let meant = |each: &Envelope| on_link(endpoints(each)) && kind.is_none_or(|kind| is_of_kind(&each.message, kind));
+        let meant =
+            |each: &Envelope| on_link(endpoints(each)) && kind.is_none_or(|kind| is_of_kind(&each.message, kind));
         let mut picked = Vec::new();
         match verb {
             "cut" => {

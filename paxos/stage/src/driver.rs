@@ -130,7 +130,9 @@ impl Cluster {
         let node = self.node(name);
         let (held, first) = (node.writes_held, node.writes.is_empty());
         self.record(name, Step::Wrote(write.clone(), held));
-        if self.has_mutant(DriverMutant::AcknowledgeBeforeSync) || (self.has_mutant(DriverMutant::SyncOffByOne) && held && first) {
+        if self.has_mutant(DriverMutant::AcknowledgeBeforeSync)
+            || (self.has_mutant(DriverMutant::SyncOffByOne) && held && first)
+        {
             write.then.drain(..).for_each(|envelope| self.send(envelope));
         }
         self.node(name).writes.push_back(write);
@@ -195,7 +197,10 @@ impl Cluster {
 
     /// Makes the state machine of a node durable, if the node runs.
     pub fn flush(&mut self, name: u64) {
-        let (claims, twice) = (self.has_mutant(DriverMutant::ClaimFlushed), self.has_mutant(DriverMutant::ApplyTwice));
+        let (claims, twice) = (
+            self.has_mutant(DriverMutant::ClaimFlushed),
+            self.has_mutant(DriverMutant::ApplyTwice),
+        );
         let node = self.node(name);
         if node.replica.is_none() {
             return;

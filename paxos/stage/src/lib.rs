@@ -20,6 +20,7 @@
 //!
 //! Random faults, the key-value store and damaged disks are left to the simulator.
 
+mod checker;
 mod clients;
 mod clocks;
 mod cluster;
@@ -27,20 +28,19 @@ mod commands;
 mod disk;
 mod driver;
 mod error;
-mod judge;
 mod network;
+mod notation;
 mod setup;
 mod snapshots;
 mod step;
 mod transcript;
-mod words;
 
+pub use checker::{Invariant, InvariantChecker};
 pub use cluster::{Cluster, Node, watermark_confirmation};
 pub use commands::COMMANDS;
 pub use disk::Disk;
 pub use driver::DriverMutant;
 pub use error::{CommandError, ParseError, PreconditionError};
-pub use judge::{Invariant, InvariantChecker};
+pub use notation::{Notation, format_list};
 pub use setup::{ClusterSetup, next_configuration};
 pub use step::Step;
-pub use words::{Notation, format_list};

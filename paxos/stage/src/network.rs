@@ -7,8 +7,8 @@ use paxos::{Envelope, Input, JournalEntry, Message};
 use quorum::NodeId;
 
 use crate::cluster::Cluster;
+use crate::notation::Notation;
 use crate::step::Step;
-use crate::words::Notation;
 
 /// Returns the numbers of the sender and the receiver.
 pub(crate) fn endpoints(envelope: &Envelope) -> (u64, u64) {
@@ -79,7 +79,11 @@ impl Cluster {
             let same = pairs.take_while(|(said, wanted)| bare(said) == bare(wanted)).count();
             (same, said == whole)
         };
-        let on_link = self.network.iter().enumerate().filter(|(_, each)| endpoints(each) == link);
+        let on_link = self
+            .network
+            .iter()
+            .enumerate()
+            .filter(|(_, each)| endpoints(each) == link);
         let best = on_link.map(|(at, each)| (likeness(each), Reverse(at))).max();
         best.filter(|((same, _), _)| *same > 0).map(|(_, Reverse(at))| at)
     }

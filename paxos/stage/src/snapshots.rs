@@ -4,7 +4,7 @@
 use paxos::{Input, Output, Slot, SnapshotId};
 
 use crate::cluster::Cluster;
-use crate::words;
+use crate::notation;
 
 /// Pieces of every snapshot.
 const PIECES_PER_SNAPSHOT: u64 = 3;
@@ -86,7 +86,7 @@ impl Cluster {
                 assert_eq!(staged, number, "pieces are staged in order");
                 if std::mem::take(&mut snapshots.corrupt_next) {
                     snapshots.staged = None;
-                    self.add_line(name, format!("cannot verify a piece {}", words::snapshot(snapshot)));
+                    self.add_line(name, format!("cannot verify a piece {}", notation::snapshot(snapshot)));
                     return self.step_once(name, Input::SnapshotRefused { snapshot });
                 }
                 snapshots.staged = Some((snapshot, number + 1));

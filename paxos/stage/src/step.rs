@@ -1,6 +1,6 @@
 //! The steps of a node, as recorded by the cluster.
 
-use paxos::{Ballot, Envelope, Event, DiskWatermark, JournalEntry, Outcome, Record, Slot, Value, Write};
+use paxos::{Ballot, DiskWatermark, Envelope, Event, JournalEntry, Outcome, Record, Slot, Value, Write};
 use quorum::NodeId;
 
 /// Something that a node did, or that happened to it.

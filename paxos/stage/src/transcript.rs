@@ -1,10 +1,13 @@
 //! Formats the nodes' steps as the lines of a script.
 
-use paxos::{Envelope, Event, DiskWatermark, JournalEntry, Outcome, Record, RejectionReason, ReadSource, ReplicaRole, Status, Value, Write};
+use paxos::{
+    DiskWatermark, Envelope, Event, JournalEntry, Outcome, ReadSource, Record, RejectionReason, ReplicaRole, Status,
+    Value, Write,
+};
 
 use crate::cluster::{Cluster, Node};
+use crate::notation::{Notation, snapshot};
 use crate::step::Step;
-use crate::words::{Notation, snapshot};
 
 impl Cluster {
     /// Takes the steps so far, and returns the lines of those that a script shows.

@@ -1,10 +1,10 @@
 //! The latency and fault tolerance of a quorum system under a given leader.
 
-use super::field::{Topology, QuorumCheck, LeaderCandidate};
 use super::load::{NodeCapacity, capacity};
-use super::wish::{FailureCounts, PlanRequest};
-use crate::everywhere::{LocalReadModel, ReadModeComparison};
+use super::request::{FailureCounts, PlanRequest};
+use super::topology::{LeaderCandidate, QuorumCheck, Topology};
 use crate::latency::RoundTrips;
+use crate::local_reads::{LocalReadModel, ReadModeComparison};
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeId, Phase, QuorumSystem, SystemSpec};
 use alloc::format;
@@ -112,20 +112,32 @@ pub(super) fn client_latency(wish: &PlanRequest, from: usize, to: usize, commit:
 }
 
 /// Returns the write and read latency of a client in region `from` with local reads. The client uses the nearest node.
-fn client_latency_with_local_reads(wish: &PlanRequest, everywhere: &LocalReadModel, from: usize, to: usize, commit: u64) -> (u64, u64) {
+fn client_latency_with_local_reads(
+    wish: &PlanRequest,
+    everywhere: &LocalReadModel,
+    from: usize,
+    to: usize,
+    commit: u64,
+) -> (u64, u64) {
     let places = || wish.members.iter().map(|member| wish.region_index(&member.region));
     let way = |one: usize, other: usize| if one == other { 0 } else { wish.round_trips[one][other] };
     let node = places().min_by_key(|place| way(from, *place)).unwrap_or(to);
     let client_latency = everywhere.latency(way(to, node), commit, places().map(|place| way(to, place)));
     let hop = way(from, node);
-    (hop.saturating_add(client_latency.write), hop.saturating_add(client_latency.read))
+    (
+        hop.saturating_add(client_latency.write),
+        hop.saturating_add(client_latency.read),
+    )
 }
 
 impl PlanChoice {
     /// Compares the latency with and without local reads. Returns `None` unless the request has local reads.
     #[must_use]
     pub fn compare_read_modes(&self, wish: &PlanRequest) -> Option<Vec<ReadModeComparison>> {
-        let (everywhere, configuration) = (wish.everywhere?, super::build_configuration(wish, self.system.clone()).ok()?);
+        let (everywhere, configuration) = (
+            wish.everywhere?,
+            super::build_configuration(wish, self.system.clone()).ok()?,
+        );
         let (members, mut trips) = (configuration.members(), RoundTrips::default());
         for (from, to) in members.iter().flat_map(|from| members.iter().map(move |to| (from, to))) {
             trips.record(
@@ -173,7 +185,12 @@ pub(super) struct ChoiceBuilder<'a> {
 }
 
 impl ChoiceBuilder<'_> {
-    pub(super) fn build(&self, configuration: &Configuration, seat: &LeaderCandidate, reason: ChoiceReason) -> PlanChoice {
+    pub(super) fn build(
+        &self,
+        configuration: &Configuration,
+        seat: &LeaderCandidate,
+        reason: ChoiceReason,
+    ) -> PlanChoice {
         let costs = self.topology.costs(&QuorumCheck::Rules(configuration), seat);
         let leader = &configuration.members()[usize::from(seat.leader)];
         let ever = |micros: u64| (micros != u64::MAX).then_some(micros);

@@ -3,7 +3,8 @@
 
 use crate::resilience::FailureDomain;
 use crate::{
-    Area, Clause, Configuration, Count, GridLayout, GridQuorum, NodeId, NodeSet, Proposal, QuorumSystem, SystemSpec, ZoneCount,
+    Area, Clause, Configuration, Count, GridLayout, GridQuorum, NodeId, NodeSet, Proposal, QuorumSystem, SystemSpec,
+    ZoneCount,
 };
 use alloc::vec;
 use alloc::vec::Vec;
@@ -13,7 +14,12 @@ use core::iter::once;
 const MAX_COMBINATIONS: usize = 512;
 /// Maximum number of combinations of weights with counts: enough for every cluster in seven regions.
 const MAX_WEIGHT_COUNT_PAIRS: usize = 1 << 16;
-const LINES: [GridQuorum; 4] = [GridQuorum::Row, GridQuorum::Column, GridQuorum::EachRow, GridQuorum::EachColumn];
+const LINES: [GridQuorum; 4] = [
+    GridQuorum::Row,
+    GridQuorum::Column,
+    GridQuorum::EachRow,
+    GridQuorum::EachColumn,
+];
 
 /// Returns every safe system of these families for the given members, the simplest first. The systems are built lazily,
 /// because they may not all fit into memory.

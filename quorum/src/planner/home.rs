@@ -4,7 +4,7 @@
 //! directly, only the order of the regions by their distance from the home region, quantized to steps that a user would
 //! notice.
 
-use super::{PlanChoice, ClientShare, PlanError, FailureCounts, PlanRequest, evaluate, plan};
+use super::{ClientShare, FailureCounts, PlanChoice, PlanError, PlanRequest, evaluate, plan};
 use crate::latency::RoundTrips;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, SystemSpec};

@@ -63,7 +63,10 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[NodeCapacity], phase1: f6
                 takes[index] = work(index, phase);
             }
             takes[rows + phase] = -1.0;
-            columns.push(Column { gain: 0.0, coefficients: takes });
+            columns.push(Column {
+                gain: 0.0,
+                coefficients: takes,
+            });
         }
         let worth = |column: &Column| {
             let cost: f64 = column

@@ -13,19 +13,19 @@
 
 mod choice;
 mod families;
-mod field;
 mod home;
 mod load;
 mod outage;
+mod request;
 mod shapes;
 mod simplex;
-mod wish;
+mod topology;
 
-pub use choice::{PlanChoice, Plan, ChoiceReason, ClientLatency};
+pub use choice::{ChoiceReason, ClientLatency, Plan, PlanChoice};
 pub use home::plan_for_home;
 pub use load::{NodeCapacity, capacity};
 pub use outage::{OutageReport, outage};
-pub use wish::{ClientShare, FailureCounts, PlanRequest};
+pub use request::{ClientShare, FailureCounts, PlanRequest};
 
 //ALIAS pub use crate::deprecated::in_planner::*;
 
@@ -38,9 +38,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use choice::ChoiceBuilder;
 use core::fmt;
-use field::{SystemCosts, Topology, QuorumCheck, LeaderCandidate};
+use request::counted;
 use shapes::SurvivingCells;
-use wish::counted;
+use topology::{LeaderCandidate, QuorumCheck, SystemCosts, Topology};
 
 /// The error for a request that has no plan, with an explanation for the user.
 #[derive(Clone, Eq, PartialEq, Debug)]
@@ -155,7 +155,11 @@ fn find_conflict(wish: &PlanRequest, members: &Configuration) -> Option<String> 
         let there = members.units(domain).len();
         let needed = electing as usize + committing as usize + 1;
         if needed > there {
-            let place = if domain == FailureDomain::Node { "" } else { " with voters" };
+            let place = if domain == FailureDomain::Node {
+                ""
+            } else {
+                " with voters"
+            };
             return Some(format!(
                 "to survive the loss of {} while electing and of {} while committing takes {needed} {domain}s{place}, and there are \
                  {there}: with fewer, an election and a commit could go on without a node in common",
@@ -206,7 +210,13 @@ fn losses(members: &Configuration, domain: FailureDomain, count: u32) -> Vec<Nod
 }
 
 /// Explains why commits cannot be as fast as required. `quickest` is the choice with the fastest commits.
-fn explain_latency_limit(wish: &PlanRequest, members: &Configuration, field: &Topology, quickest: &PlanChoice, allowed: u64) -> String {
+fn explain_latency_limit(
+    wish: &PlanRequest,
+    members: &Configuration,
+    field: &Topology,
+    quickest: &PlanChoice,
+    allowed: u64,
+) -> String {
     let allowed = choice::millis(allowed);
     for domain in FailureDomain::ALL.into_iter().rev() {
         let fatal = losses(members, domain, wish.electing.of(domain));
@@ -398,7 +408,13 @@ impl<'a> PlanSearch<'a> {
         }
     }
 
-    fn rank(&self, costs: &SystemCosts, seat: &LeaderCandidate, [electing, committing]: [FailureCounts; 2], class: u64) -> SortKey {
+    fn rank(
+        &self,
+        costs: &SystemCosts,
+        seat: &LeaderCandidate,
+        [electing, committing]: [FailureCounts; 2],
+        class: u64,
+    ) -> SortKey {
         let requests: u64 = self.demand.iter().map(|(_, share)| share).sum();
         let waits = self.demand.iter().map(|(region, share)| {
             let (write, read) = choice::client_latency(self.wish, *region, seat.region, costs.commit);
@@ -469,7 +485,7 @@ impl<'a> PlanSearch<'a> {
 
 /// Returns the cells that hold a phase 2 quorum, if the system treats the nodes of a region alike and phase 1 is the
 /// dual.
-fn cells(shape: &field::RegionShape, configuration: &Configuration) -> Option<u64> {
+fn cells(shape: &topology::RegionShape, configuration: &Configuration) -> Option<u64> {
     let alike = match configuration.spec() {
         SystemSpec::Majority | SystemSpec::Counts { .. } | SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => {
             true

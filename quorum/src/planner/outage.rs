@@ -1,7 +1,7 @@
 //! Which operations still work when some members are down, and at what latency.
 
 use super::choice::client_latency;
-use super::{PlanError, FailureCounts, ClientLatency, PlanRequest, build_configuration};
+use super::{ClientLatency, FailureCounts, PlanError, PlanRequest, build_configuration};
 use crate::latency::commit_cost;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeId, NodeSet, Phase, QuorumSystem, SystemSpec};
@@ -39,7 +39,12 @@ pub struct OutageReport {
 ///
 /// # Errors
 /// [`PlanError`] if the request or the system is invalid.
-pub fn outage(wish: &PlanRequest, system: &SystemSpec, leader: Option<NodeId>, gone: &[NodeId]) -> Result<OutageReport, PlanError> {
+pub fn outage(
+    wish: &PlanRequest,
+    system: &SystemSpec,
+    leader: Option<NodeId>,
+    gone: &[NodeId],
+) -> Result<OutageReport, PlanError> {
     let configuration = build_configuration(wish, system.clone())?;
     let members = configuration.members();
     let index = |node: NodeId| {

@@ -2,8 +2,8 @@
 //! if cell `c` of the shape holds a phase 2 quorum. Phase 1 is the dual. Three regions of three nodes have 232 846 such
 //! systems.
 
-use super::field::RegionShape;
-use super::wish::FailureCounts;
+use super::request::FailureCounts;
+use super::topology::RegionShape;
 use crate::resilience::FailureDomain;
 use crate::{Area, Clause, Configuration, Count, NodeSet, SystemSpec};
 use alloc::string::String;

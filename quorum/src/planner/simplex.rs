@@ -17,7 +17,12 @@ pub(super) struct Column {
 
 impl Column {
     fn reduced_gain(&self, prices: &[f64]) -> f64 {
-        let cost: f64 = self.coefficients.iter().zip(prices).map(|(coefficients, price)| coefficients * price).sum();
+        let cost: f64 = self
+            .coefficients
+            .iter()
+            .zip(prices)
+            .map(|(coefficients, price)| coefficients * price)
+            .sum();
         self.gain - cost
     }
 }

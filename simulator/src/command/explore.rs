@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 use clap::{Args, ValueEnum};
 use quorum::SystemSpec;
 use serde_json::json;
-use simulator::explorer::{Bounds, CoverageGoal, SearchOutcome, Exploration, MutantSearchResult, explore, search_mutant};
+use simulator::explorer::{
+    Bounds, CoverageGoal, Exploration, MutantSearchResult, SearchOutcome, explore, search_mutant,
+};
 use simulator::{Mutant, Property};
 
 use super::plan_options;
@@ -149,7 +151,9 @@ fn search_all_mutants(only: Option<Property>) -> ExitCode {
                 let (steps, by) = (path.len(), violation.property.name());
                 println!("| {name} | {rule} | `{instance}` | {states} | {steps} | {by} |");
             }
-            Ok(MutantSearchResult::Survived { triggered: 0, .. }) => println!("| {name} | {rule} | – | | | never triggered |"),
+            Ok(MutantSearchResult::Survived { triggered: 0, .. }) => {
+                println!("| {name} | {rule} | – | | | never triggered |")
+            }
             Ok(MutantSearchResult::Survived { exhausted, .. }) => {
                 let (seen, of) = exhausted;
                 println!("| {name} | {rule} | – | | | survives; {seen} of {of} exhausted |");

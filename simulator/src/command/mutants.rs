@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::{Args, ValueEnum};
-use simulator::{CatalogueEntry, ExpectedResult, BUGS_WITHOUT_MUTANTS, Mutant, MutantResult, entries, record, recorded};
+use simulator::{
+    BUGS_WITHOUT_MUTANTS, CatalogueEntry, ExpectedResult, Mutant, MutantResult, entries, record, recorded,
+};
 
 #[derive(Args)]
 pub(super) struct Arguments {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use simulator::{Counts, CoveragePoint, CrashPoint, RunFailure, Fault, ShrunkFailure, RunSummary, RunCounters};
+use simulator::{Counts, CoveragePoint, CrashPoint, Fault, RunCounters, RunFailure, RunSummary, ShrunkFailure};
 
 use super::host::cpu_time;
 

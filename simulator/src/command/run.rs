@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, ensure};
 use clap::{Args, ValueEnum};
-use simulator::{RunFailure, MUTANTS_ENABLED, Plan, Reduction, run, shrink, run_traced};
+use simulator::{MUTANTS_ENABLED, Plan, Reduction, RunFailure, run, run_traced, shrink};
 
 use super::host::{clock_seed, revision};
 use super::plan_options::PlanOptions;

@@ -1,9 +1,9 @@
 //! The bounds of an exploration.
 
-use quorum::{Configuration, Epoch, ConfigurationErrors, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
+use quorum::{Configuration, ConfigurationErrors, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 
-use crate::judge::checker::Property;
 use crate::mutant::Mutant;
+use crate::verification::checker::Property;
 
 /// The kinds of events that an exploration includes, and a limit for each. Every execution within these bounds is
 /// checked; the result says nothing about executions beyond them.

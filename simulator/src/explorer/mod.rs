@@ -49,17 +49,17 @@
 //! | `fingerprint` | hashing and interning of states |
 
 mod bounds;
+mod checker;
+mod coverage;
 mod fingerprint;
-mod hunt;
-mod judge;
+mod mutant_search;
 mod node;
-mod reached;
-mod rules;
 mod search;
-mod story;
-mod world;
+mod state;
+mod transcript;
+mod transitions;
 
 pub use bounds::{Bounds, BoundsError};
-pub use hunt::{MutantSearchResult, search_mutant, instances};
-pub use reached::CoverageGoal;
-pub use search::{SearchOutcome, Exploration, explore};
+pub use coverage::CoverageGoal;
+pub use mutant_search::{MutantSearchResult, instances, search_mutant};
+pub use search::{Exploration, SearchOutcome, explore};

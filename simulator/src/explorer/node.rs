@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use paxos::{
     Ballot, ClusterId, CommandId, Entry, Envelope, Event, Input, Message, Options, Output, PeerPath, Record, Replica,
-    RequestId, Slot, ReplicaRole, Time, RiskWaivers, Write, message,
+    ReplicaRole, RequestId, RiskWaivers, Slot, Time, Write, message,
 };
 use quorum::Configuration;
 
@@ -89,7 +89,12 @@ impl Node {
         Node::start(host, environment, (JournalContents::default(), 1), &mut Vec::new())
     }
 
-    fn start(host: NodeIndex, environment: NodeEnvironment, (disk, boot): (JournalContents, u64), facts: &mut Vec<Observation>) -> Node {
+    fn start(
+        host: NodeIndex,
+        environment: NodeEnvironment,
+        (disk, boot): (JournalContents, u64),
+        facts: &mut Vec<Observation>,
+    ) -> Node {
         let options = Options {
             heartbeat_interval: Duration::ZERO,
             election_timeout: Duration::ZERO,
@@ -197,7 +202,9 @@ impl Node {
             let mut canvass = Vec::new();
             for fact in said {
                 match fact {
-                    Observation::Sent(envelope) if matches!(envelope.message, Message::Canvass(_)) => canvass.push(envelope),
+                    Observation::Sent(envelope) if matches!(envelope.message, Message::Canvass(_)) => {
+                        canvass.push(envelope)
+                    }
                     Observation::Sent(envelope) if matches!(envelope.message, Message::Fetch(_)) => {}
                     other => facts.push(other),
                 }

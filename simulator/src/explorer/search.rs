@@ -4,12 +4,12 @@ use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use crate::explorer::bounds::{Bounds, BoundsError};
 use crate::explorer::fingerprint::{BuildIdentityHasher, Fingerprint};
-use crate::explorer::rules::{StepResult, TransitionTable};
-use crate::explorer::story;
-use crate::explorer::world::{Action, GlobalState};
-use crate::judge::checker::Violation;
-use crate::judge::coverage::Counts;
+use crate::explorer::state::{Action, GlobalState};
+use crate::explorer::transcript;
+use crate::explorer::transitions::{StepResult, TransitionTable};
 use crate::mutant::Mutant;
+use crate::verification::checker::Violation;
+use crate::verification::coverage::Counts;
 
 /// The reason why an exploration ended.
 #[derive(Clone, Debug)]
@@ -128,7 +128,7 @@ pub fn explore(bounds: &Bounds, mut should_continue: impl FnMut(u64, u32) -> boo
                     deepest = depth + 1;
                     let mut actions = paths.path_to(number);
                     actions.push(action);
-                    let lines = story::format_path(&mut rules, &start, &actions);
+                    let lines = transcript::format_path(&mut rules, &start, &actions);
                     ending = SearchOutcome::Violated(violation, lines);
                     break 'search;
                 }

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use super::catalogue::{CATALOGUE, CatalogueEntry, ExpectedResult, BUGS_WITHOUT_MUTANTS};
+use super::catalogue::{BUGS_WITHOUT_MUTANTS, CATALOGUE, CatalogueEntry, ExpectedResult};
 use super::matrix::recorded;
 use super::{CatalogueError, Mutant};
-use crate::judge::checker::{Property, Violation};
-use crate::scene::play;
+use crate::scenario::play;
+use crate::verification::checker::{Property, Violation};
 
 const INTRODUCTION: &str = "\
 # Paxos made wrong
@@ -108,7 +108,11 @@ pub fn book() -> Result<String, CatalogueError> {
     for name in ["docs/protocol.md", "docs/watches.md"] {
         protocol += &std::fs::read_to_string(file(name)).map_err(CatalogueError::io(name))?;
     }
-    let mut page = format!("{INTRODUCTION}{}{NORMAL_CASE}{}{READING_GUIDE}", contents()?, normal_case_diagram()?);
+    let mut page = format!(
+        "{INTRODUCTION}{}{NORMAL_CASE}{}{READING_GUIDE}",
+        contents()?,
+        normal_case_diagram()?
+    );
     let mut told = BTreeSet::new();
     for chapter in CATALOGUE {
         page += &format!("## {}\n\n{}\n\n", chapter.title, chapter.introduction);
@@ -204,7 +208,12 @@ fn normal_case_diagram() -> Result<String, CatalogueError> {
 }
 
 /// Returns the section of one mutant. `again` means that it violates the same property as the previous one.
-fn section(entry: &CatalogueEntry, protocol: &str, told: &mut BTreeSet<String>, again: bool) -> Result<String, CatalogueError> {
+fn section(
+    entry: &CatalogueEntry,
+    protocol: &str,
+    told: &mut BTreeSet<String>,
+    again: bool,
+) -> Result<String, CatalogueError> {
     let (name, heading) = heading(entry)?;
     let mut text = format!("### {heading}\n\n");
     if told.insert(name.to_owned()) {
@@ -247,7 +256,11 @@ fn expected(entry: &CatalogueEntry, before: bool) -> String {
     match entry.expected {
         ExpectedResult::Stuck => "**Broken: progress.** A healed cluster makes no progress. ".to_owned(),
         ExpectedResult::Survives(_) => "**Nothing breaks.** ".to_owned(),
-        ExpectedResult::Elsewhere(property) => format!("**{}** Tests of `{}` show it. ", describe_property(property), owning_crate(entry)),
+        ExpectedResult::Elsewhere(property) => format!(
+            "**{}** Tests of `{}` show it. ",
+            describe_property(property),
+            owning_crate(entry)
+        ),
         ExpectedResult::Killed(_) if before => String::new(),
         ExpectedResult::Killed(property) => format!("**{}** ", describe_property(property)),
     }
@@ -313,7 +326,9 @@ fn mutant_table() -> Result<String, CatalogueError> {
             (None, _) => "too rare for random faults".to_owned(),
         };
         let verdict = match entry.expected {
-            ExpectedResult::Killed(property) | ExpectedResult::Elsewhere(property) => format!("killed: {}", property.name()),
+            ExpectedResult::Killed(property) | ExpectedResult::Elsewhere(property) => {
+                format!("killed: {}", property.name())
+            }
             ExpectedResult::Stuck => "no progress".to_owned(),
             ExpectedResult::Survives(_) => "survives".to_owned(),
         };

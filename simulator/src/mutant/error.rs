@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::scene::{ParseScenarioError, ParseSketchError};
+use crate::scenario::{ParseScenarioError, ParseSketchError};
 
 /// An error from reading, writing or replaying the files that belong to the mutant catalogue.
 #[derive(Debug, thiserror::Error)]

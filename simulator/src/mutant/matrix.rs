@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::catalogue::{CatalogueEntry, ExpectedResult};
-use super::hunts::hunt;
+use super::search_profiles::hunt;
 use super::{CatalogueError, Mutant};
-use crate::judge::checker::Property;
 use crate::plan::swarm::Plan;
 use crate::run::run;
-use crate::scene::{ScenarioResult, Scenario, play, shrink};
+use crate::scenario::{Scenario, ScenarioResult, play, shrink};
+use crate::verification::checker::Property;
 
 /// The maximum number of random attempts in a search for a scenario.
 const MAX_SEARCH_ATTEMPTS: u64 = 20_000;
@@ -71,7 +71,8 @@ pub struct RecordedKill {
 /// # Errors
 /// [`CatalogueError::Io`] or [`CatalogueError::InvalidSeedLine`].
 pub fn recorded() -> Result<BTreeMap<String, RecordedKill>, CatalogueError> {
-    let text = std::fs::read_to_string(data_file("mutants.csv")).map_err(CatalogueError::io("simulator/mutants.csv"))?;
+    let text =
+        std::fs::read_to_string(data_file("mutants.csv")).map_err(CatalogueError::io("simulator/mutants.csv"))?;
     let lines = text.lines().skip(1).filter(|line| !line.is_empty());
     lines
         .map(|line| {
@@ -242,7 +243,9 @@ impl MutantResult {
         match (harm, violation) {
             (Some(_), Some(violation)) => self.scenario = Some((scenario.len(), violation.detail)),
             (Some(_), None) => self.mismatch = Some(format!("the scenario of {name} no longer violates its property")),
-            (None, Some(violation)) => self.mismatch = Some(format!("{name} must survive its scenario, but: {violation}")),
+            (None, Some(violation)) => {
+                self.mismatch = Some(format!("{name} must survive its scenario, but: {violation}"))
+            }
             (None, None) => self.scenario = Some((scenario.len(), String::new())),
         }
         if let Some(violation) = play(scenario, None, None).violation {

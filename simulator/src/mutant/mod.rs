@@ -6,14 +6,16 @@
 mod book;
 mod catalogue;
 mod error;
-mod hunts;
 mod matrix;
+mod search_profiles;
 mod sketches;
 
 pub use book::{book, book_file};
-pub use catalogue::{CATALOGUE, Chapter, CatalogueEntry, ExpectedResult, BUGS_WITHOUT_MUTANTS, BugWithoutMutant, entries};
+pub use catalogue::{
+    BUGS_WITHOUT_MUTANTS, BugWithoutMutant, CATALOGUE, CatalogueEntry, Chapter, ExpectedResult, entries,
+};
 pub use error::CatalogueError;
-pub use matrix::{MutantKill, RecordedKill, MutantResult, record, recorded};
+pub use matrix::{MutantKill, MutantResult, RecordedKill, record, recorded};
 
 use storage::machine::slip::Slip;
 

@@ -1,7 +1,7 @@
 //! Reads `simulator/sketches.txt`, which has hand-written diagrams for the mutants without a scenario.
 
-use super::{CatalogueError, CatalogueEntry};
-use crate::scene::Transcript;
+use super::{CatalogueEntry, CatalogueError};
+use crate::scenario::Transcript;
 
 const SKETCHES: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/sketches.txt"));
 

@@ -10,12 +10,12 @@
 //! | [`local_reads`] | local reads |
 //! | [`reduction`], [`shrink`](mod@shrink) | removes parts of a plan, and searches for the smallest plan that still fails |
 
-pub(crate) mod adversary;
-pub(crate) mod electorate;
-pub(crate) mod favour;
-pub(crate) mod holding;
-pub(crate) mod lending;
+pub(crate) mod client_leases;
+pub(crate) mod fault_scheduler;
+pub(crate) mod focus;
+pub(crate) mod leader_leases;
+pub(crate) mod local_reads;
+pub(crate) mod membership;
 pub(crate) mod reduction;
 pub(crate) mod shrink;
 pub(crate) mod swarm;
-pub(crate) mod tenure;

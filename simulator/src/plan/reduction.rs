@@ -9,7 +9,7 @@ use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::swarm::Plan;
 use crate::world::network::NetworkProfile;
 use crate::world::workload::WorkloadKind;

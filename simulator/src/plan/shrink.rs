@@ -4,11 +4,11 @@
 //! whole kinds of faults, then individual faults (halves, quarters and so on, as in delta debugging), and finally the
 //! length of the fault phase. It undoes any reduction after which the failure disappears. The seed never changes.
 
-use crate::judge::checker::Property;
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::reduction::Reduction;
 use crate::plan::swarm::Plan;
 use crate::run::{RunFailure, find_violation, run};
+use crate::verification::checker::Property;
 
 /// The result of shrinking a failed run.
 #[derive(Clone, Debug)]

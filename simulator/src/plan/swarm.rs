@@ -9,19 +9,19 @@ use std::time::Duration;
 use paxos::{Ballot, ClusterId};
 use quorum::{Configuration, Epoch, Member, Proposal, SystemSpec};
 
-use crate::judge::checker::Property;
 use crate::mutant::Mutant;
-use crate::plan::adversary::FaultKind;
-use crate::plan::electorate::{configuration, members};
-use crate::plan::favour::FaultFocus;
-use crate::plan::holding::ClientLeasePlan;
-use crate::plan::lending::LocalReadPlan;
+use crate::plan::client_leases::ClientLeasePlan;
+use crate::plan::fault_scheduler::FaultKind;
+use crate::plan::focus::FaultFocus;
+use crate::plan::leader_leases::LeaderLeasePlan;
+use crate::plan::local_reads::LocalReadPlan;
+use crate::plan::membership::{configuration, members};
 use crate::plan::reduction::Reduction;
-use crate::plan::tenure::LeaderLeasePlan;
-use crate::random::{RandomStream, Random};
+use crate::random::{Random, RandomStream};
+use crate::verification::checker::Property;
 use crate::world::disk::DiskSpeed;
 use crate::world::network::NetworkProfile;
-use crate::world::workload::{WorkloadKind, OperationMix};
+use crate::world::workload::{OperationMix, WorkloadKind};
 
 /// The ID of the cluster that every simulated node belongs to.
 pub(crate) const CLUSTER: ClusterId = ClusterId(0x0053_594E_4F44);
@@ -323,12 +323,16 @@ impl Plan {
 
     pub(crate) fn checked_properties(&self) -> PropertySet {
         let excused = self.leader_leases.exempt_properties().iter();
-        PropertySet(excused.fold(self.checked_properties.0, |checked_properties, property| checked_properties & !(1 << *property as u32)))
+        PropertySet(excused.fold(self.checked_properties.0, |checked_properties, property| {
+            checked_properties & !(1 << *property as u32)
+        }))
     }
 
     /// Returns the maximum drift that a clock fault may cause, if leader or client leases depend on clocks.
     pub(crate) fn drift_bound(&self) -> Option<u64> {
-        self.leader_leases.drift_bound().or(self.client_leases.map(|_| self.drift))
+        self.leader_leases
+            .drift_bound()
+            .or(self.client_leases.map(|_| self.drift))
     }
 
     pub(crate) fn nodes(&self) -> usize {
@@ -437,7 +441,13 @@ fn load(random: &mut Random, far: Duration, election_timeout: Duration, heavy: b
 }
 
 fn mix(random: &mut Random, heavy: bool) -> OperationMix {
-    let kind = *random.pick(&[WorkloadKind::SingleKey, WorkloadKind::SingleKey, WorkloadKind::Wide, WorkloadKind::Wide, WorkloadKind::Puts]);
+    let kind = *random.pick(&[
+        WorkloadKind::SingleKey,
+        WorkloadKind::SingleKey,
+        WorkloadKind::Wide,
+        WorkloadKind::Wide,
+        WorkloadKind::Puts,
+    ]);
     let often = |random: &mut Random| *random.pick(&[0, 50, 200, 600]);
     OperationMix {
         kind,

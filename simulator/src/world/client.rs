@@ -2,8 +2,8 @@
 
 use paxos::Slot;
 
-use crate::judge::linearizable::CallId;
 use crate::node_index::NodeIndex;
+use crate::verification::linearizable::CallId;
 use crate::world::workload::{OpId, Request};
 
 /// Whether an operation writes or reads.

@@ -7,14 +7,16 @@ use bytes::Bytes;
 use paxos::{Batch, CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use storage::machine::watch::WatchHub;
-use storage::machine::{CommandResult, Keyspaces, Lease, LeaseEvent, StateMachine as Store, Reader, Revision, GcLimits, GarbageCollector};
+use storage::machine::{
+    CommandResult, GarbageCollector, GcLimits, Keyspaces, Lease, LeaseEvent, Reader, Revision, StateMachine as Store,
+};
 use storage::tables::Tables;
 
 use crate::mutant::Mutant;
 use crate::world::tables::{DiskTables, MUTANT_ORIGIN};
 use crate::world::users;
 use crate::world::watcher::WATCH_LIMITS;
-use crate::world::workload::{QueryResult, Query};
+use crate::world::workload::{Query, QueryResult};
 
 /// The size of the cache of recently used keys. It is small, so that some lookups miss.
 const HEAD_CACHE_BYTES: usize = 2 << 10;
@@ -101,7 +103,11 @@ impl Machine {
     }
 
     /// Applies entries, and returns the replies to the commands that `wanted` selects.
-    pub(crate) fn apply(&mut self, entries: &[Entry], wanted: impl Fn(CommandId) -> bool) -> Vec<(CommandId, CommandResult)> {
+    pub(crate) fn apply(
+        &mut self,
+        entries: &[Entry],
+        wanted: impl Fn(CommandId) -> bool,
+    ) -> Vec<(CommandId, CommandResult)> {
         let mut answers = Vec::new();
         let renamed: Vec<Entry>;
         let entries = match &mut self.deduplication_mutant {

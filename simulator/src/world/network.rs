@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
-use crate::judge::coverage::{Fault, RunCounters};
 use crate::node_index::NodeIndex;
 use crate::random::Random;
+use crate::verification::coverage::{Fault, RunCounters};
 use crate::world::clock::TrueTime;
 
 /// The background fault rates of a run, which apply to all links.

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use paxos::{Ballot, Entry, Lessor, Replica, Slot, Time, WakeReason};
 use quorum::{Configuration, Incarnation};
 
-use crate::judge::coverage::CrashPoint;
+use crate::verification::coverage::CrashPoint;
 use crate::world::client::OpenOp;
 use crate::world::clock::{Clock, TrueTime};
 use crate::world::cluster::event::NodeEvent;
-use crate::world::cluster::holders::PendingTask;
+use crate::world::cluster::lease_clients::PendingTask;
 use crate::world::cluster::snapshots::SnapshotTransfers;
 use crate::world::disk::Disk;
 use crate::world::machine::Machine;
@@ -118,7 +118,11 @@ impl Node {
     /// disk before the leader receives the report. The cluster is designed to survive that, because the node is then in
     /// no phase-1 quorum any more (R6).
     pub(crate) fn max_durable_chosen(&self) -> Slot {
-        self.disk.store().chosen.max(self.flushed).max(self.former_chosen_prefix)
+        self.disk
+            .store()
+            .chosen
+            .max(self.flushed)
+            .max(self.former_chosen_prefix)
     }
 
     /// Returns whether any of the node's data is lost, corrupt or outdated.

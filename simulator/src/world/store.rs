@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use paxos::{Ballot, Configurations, DiskWatermark, JournalEntry, MemberId, Record, RecoveredState, Slot};
 
-use crate::judge::slots::SlotMap;
+use crate::verification::slots::SlotMap;
 
 /// The durable contents of a journal.
 #[derive(Clone, Hash, Debug, Default)]

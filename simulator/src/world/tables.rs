@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use quorum::NodeId;
 use storage::machine::{CompactionFilter, is_session};
-use storage::tables::{MemorySnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, TableBatch, Tables, TablesError};
+use storage::tables::{LOCAL_PREFIX, MemorySnapshot, MemoryTables, ScanStep, TableBatch, Tables, TablesError};
 
-use crate::judge::trace::digest;
+use crate::verification::trace::digest;
 
 /// The key under which the state machine stores its applied slot.
 const PROGRESS_KEY: &[u8] = b"m";

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use storage::machine::auth::{AuthState, AuthChange, ROOT};
+use storage::machine::auth::{AuthChange, AuthState, ROOT};
 use storage::machine::{Command, GuardedCommand, KvError};
 
 use crate::random::Random;

@@ -8,13 +8,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use storage::machine::watch::{WatchLimits, CloseReason, MailboxDelivery, WatchHub, WatchMessage, Mailbox, WatchSpec, WatchPayload, EventFilter};
+use storage::machine::watch::{
+    CloseReason, EventFilter, Mailbox, MailboxDelivery, WatchHub, WatchLimits, WatchMessage, WatchPayload, WatchSpec,
+};
 
-use crate::judge::checker::{CheckResult, watches};
-use crate::judge::coverage::{CoveragePoint, RunCounters};
-use crate::judge::reference::ReferenceStore;
 use crate::node_index::NodeIndex;
-use crate::random::{RandomStream, Random};
+use crate::random::{Random, RandomStream};
+use crate::verification::checker::{CheckResult, watches};
+use crate::verification::coverage::{CoveragePoint, RunCounters};
+use crate::verification::reference::ReferenceStore;
 use crate::world::tables::DiskTables;
 
 /// Limits that are so low that watches constantly fall behind.
@@ -86,7 +88,11 @@ impl Watchers {
     }
 
     /// Lets the watchers act after a process has applied entries. `lives` returns whether a process is still running.
-    pub(crate) fn on_applied(&mut self, mut teller: WatchServer<'_>, lives: impl Fn(NodeIndex, u64) -> bool) -> CheckResult {
+    pub(crate) fn on_applied(
+        &mut self,
+        mut teller: WatchServer<'_>,
+        lives: impl Fn(NodeIndex, u64) -> bool,
+    ) -> CheckResult {
         for watcher in &mut self.all {
             if watcher.connection.as_ref().is_some_and(|at| !lives(at.host, at.boot)) {
                 teller.tally.coverage.hit(CoveragePoint::WatchResumed);
@@ -185,12 +191,13 @@ impl Watcher {
     }
 
     /// Receives one response from this process. Returns whether there was one.
-    fn receive(&mut self, teller: &mut WatchServer<'_>) -> Result<bool, crate::judge::checker::Violation> {
+    fn receive(&mut self, teller: &mut WatchServer<'_>) -> Result<bool, crate::verification::checker::Violation> {
         let here = |connection: &&Connection| (connection.host, connection.boot) == (teller.host, teller.boot);
         let Some(connection) = self.connection.as_ref().filter(here) else {
             return Ok(false);
         };
-        let Poll::Ready(Ok(MailboxDelivery { letter, room })) = connection.mailbox.poll(&mut Context::from_waker(Waker::noop()))
+        let Poll::Ready(Ok(MailboxDelivery { letter, room })) =
+            connection.mailbox.poll(&mut Context::from_waker(Waker::noop()))
         else {
             return Ok(false);
         };

@@ -6,8 +6,8 @@ use std::path::Path;
 
 use ring::digest::{Context, SHA256};
 
-use crate::fault::EtcdBackupError;
-use crate::page::{BRANCH, HEADER_LEN, LEAF, MetaPage, Page, LeafElement, has_magic, u64_at};
+use crate::error::EtcdBackupError;
+use crate::page::{BRANCH, HEADER_LEN, LEAF, LeafElement, MetaPage, Page, has_magic, u64_at};
 
 /// Length of the checksum at the end.
 pub(crate) const CHECKSUM_LEN: u64 = 32;
@@ -181,7 +181,10 @@ struct TreeWalker<'w> {
 }
 
 impl<'w> TreeWalker<'w> {
-    fn new(backup: &'w Backup, take: &'w mut dyn FnMut(&LeafElement<'_>) -> Result<(), EtcdBackupError>) -> TreeWalker<'w> {
+    fn new(
+        backup: &'w Backup,
+        take: &'w mut dyn FnMut(&LeafElement<'_>) -> Result<(), EtcdBackupError>,
+    ) -> TreeWalker<'w> {
         TreeWalker {
             backup,
             take,

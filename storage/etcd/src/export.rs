@@ -10,7 +10,7 @@ use crate::backup::CHECKSUM_LEN;
 use crate::messages::{KeyValue, Lease, Role, User};
 use crate::page::{MetaPage, PAGE_SIZE};
 use crate::rows::{AUTH, COMPACTED, ENABLED, INDEX, KEY, LEASE, META, REVISION, ROLES, USERS, revision_key};
-use crate::sorter::{SortedRuns, ExternalSorter, SpaceCheck};
+use crate::sorter::{ExternalSorter, SortedRuns, SpaceCheck};
 use crate::tree::{BucketWriter, PageWriter};
 
 /// The buckets, sorted by name. Rows are sorted by their bucket's index in this list, and then by key.
@@ -237,7 +237,9 @@ mod tests {
     #[test]
     fn a_store_that_was_never_compacted_still_has_the_meta_bucket() {
         let dir = tempfile::tempdir().expect("a folder");
-        let prepared = BackupExporter::new(dir.path(), 1 << 20).finish().expect("an empty store");
+        let prepared = BackupExporter::new(dir.path(), 1 << 20)
+            .finish()
+            .expect("an empty store");
         let path = dir.path().join("empty.db");
         let mut file = std::fs::File::create(&path).expect("a file");
         prepared.write(&mut file).expect("enough disk space");

@@ -19,8 +19,8 @@
 //! This crate knows nothing about Synod's own state or files.
 
 mod backup;
+mod error;
 mod export;
-mod fault;
 pub mod messages;
 mod page;
 mod rows;
@@ -28,7 +28,7 @@ mod sorter;
 mod tree;
 
 pub use backup::{Backup, ChecksumMode};
+pub use error::EtcdBackupError;
 pub use export::{BackupExporter, PreparedBackup};
-pub use fault::EtcdBackupError;
 pub use rows::Change;
-pub use sorter::{MergeReader, SortedRuns, ExternalSorter, SpaceCheck};
+pub use sorter::{ExternalSorter, MergeReader, SortedRuns, SpaceCheck};

@@ -3,7 +3,7 @@
 use prost::Message;
 
 use crate::backup::Backup;
-use crate::fault::EtcdBackupError;
+use crate::error::EtcdBackupError;
 use crate::messages::{Alarm, KeyValue, Lease, Role, User};
 
 pub(crate) const ALARM: &str = "alarm";
@@ -99,7 +99,10 @@ impl Backup {
     }
 
     /// Visits every stored change with its revision, oldest first.
-    pub fn changes(&self, take: &mut dyn FnMut(i64, Change) -> Result<(), EtcdBackupError>) -> Result<(), EtcdBackupError> {
+    pub fn changes(
+        &self,
+        take: &mut dyn FnMut(i64, Change) -> Result<(), EtcdBackupError>,
+    ) -> Result<(), EtcdBackupError> {
         self.rows(KEY, &mut |key, value| {
             let (revision, deleted) = revision(key)?;
             if value.is_empty() {

@@ -154,7 +154,10 @@ impl Write for CheckedFile {
 impl RunWriter {
     fn new(dir: &Path, space_check: &SpaceCheck) -> io::Result<RunWriter> {
         let (file, space_check) = (tempfile::tempfile_in(dir)?, space_check.clone());
-        Ok(RunWriter(BufWriter::with_capacity(BUFFER_BYTES, CheckedFile { file, space_check })))
+        Ok(RunWriter(BufWriter::with_capacity(
+            BUFFER_BYTES,
+            CheckedFile { file, space_check },
+        )))
     }
 
     fn push(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -181,7 +184,10 @@ impl SortedRuns {
     /// # Errors
     /// Returns the I/O error if a run cannot be read.
     pub fn rows(&self) -> io::Result<MergeReader<'_>> {
-        let readers = self.runs.iter().map(|run| BufReader::with_capacity(BUFFER_BYTES, OffsetReader(run, 0)));
+        let readers = self
+            .runs
+            .iter()
+            .map(|run| BufReader::with_capacity(BUFFER_BYTES, OffsetReader(run, 0)));
         let mut merge = MergeReader {
             runs: readers.collect(),
             heads: BinaryHeap::new(),

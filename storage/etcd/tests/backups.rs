@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use etcd_backup::messages::{Alarm, KeyValue, Lease, Permission, Role, User, UserOptions};
-use etcd_backup::{Backup, Change, BackupExporter, EtcdBackupError, ChecksumMode};
+use etcd_backup::{Backup, BackupExporter, Change, ChecksumMode, EtcdBackupError};
 use proptest::prelude::*;
 use ring::digest::{SHA256, digest};
 

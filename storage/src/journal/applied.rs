@@ -50,7 +50,11 @@ impl Journal {
     /// # Errors
     /// Returns an [`OpenError`] if the journal cannot be read.
     pub fn restore_applied_mark(&self, recovered: &mut RecoveredState) -> Result<(), OpenError> {
-        let last = self.engine.metadata().map_err(|error| self.engine_error(&error))?.process;
+        let last = self
+            .engine
+            .metadata()
+            .map_err(|error| self.engine_error(&error))?
+            .process;
         let mark = fs::read(self.dir.join(FILE_NAME)).ok();
         if let Some((process, slot)) = mark.as_deref().and_then(decode)
             && process == last

@@ -4,7 +4,7 @@
 //! or the block of another slot, independently of the engine's checks.
 
 use bytes::{Bytes, BytesMut};
-use paxos::{JournalEntry, EncodedPieces, Slot};
+use paxos::{EncodedPieces, JournalEntry, Slot};
 
 use crate::values::ValueLocation;
 

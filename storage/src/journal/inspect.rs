@@ -8,7 +8,7 @@ use rocksdb::DB;
 
 use super::error::OpenError;
 use super::identity::Identity;
-use super::opening::{ReadOnlyDb, check_synced_mark, open_read_only, check_exists, read_identity};
+use super::opening::{ReadOnlyDb, check_exists, check_synced_mark, open_read_only, read_identity};
 use super::rows::{read_metadata, scan_entries};
 use super::value_log::{RecoveredValueLog, UnindexedCommits};
 use super::{entry, synced, tail};
@@ -152,7 +152,12 @@ impl JournalReport {
             reason,
         };
         let mark = synced::read(&dir.join(synced::FILE)).map_err(|error| engine(error.to_string()))?;
-        if let synced::MarkFile::Mark { number, single_cell: alone, .. } = mark {
+        if let synced::MarkFile::Mark {
+            number,
+            single_cell: alone,
+            ..
+        } = mark
+        {
             self.synced = Some(number);
             if alone {
                 self.notes.push(format!(
@@ -205,7 +210,8 @@ impl JournalReport {
             ControlFlow::Continue(())
         });
         if bad > MAX_LISTED_ERRORS {
-            self.faults.push(format!("{} more slots cannot be read", bad - MAX_LISTED_ERRORS));
+            self.faults
+                .push(format!("{} more slots cannot be read", bad - MAX_LISTED_ERRORS));
         }
         if let Err(reason) = scanned {
             let behind = self.last.max(self.trimmed);

@@ -24,17 +24,17 @@
 //!
 //! The journal only stores ballots and makes no protocol decisions. The core decides which slots to trim and to load.
 
-mod ahead;
-mod alarm;
 mod applied;
 mod engine;
 mod entry;
 mod error;
+mod failure;
+mod flush_policy;
 mod identity;
 mod inspect;
 mod metrics;
-mod needed;
 mod opening;
+mod preallocation;
 mod queue;
 mod rocks;
 mod rows;
@@ -60,8 +60,8 @@ use std::time::{Duration, Instant};
 use paxos::{Configurations, Envelope, JournalEntry, RecoveredState, Slot, Value, Write, WriteId};
 use prometheus::Registry;
 
-use alarm::Watchdog;
-use engine::{WriteSet, StorageEngine, EngineError};
+use engine::{EngineError, StorageEngine, WriteSet};
+use failure::Watchdog;
 use metrics::Metrics;
 pub(crate) use opening::holder;
 use queue::WriteQueue;
@@ -254,7 +254,12 @@ impl Journal {
 
     /// Returns the entries above both `trimmed` and `applied`, and the total size of the entries between those two
     /// slots. Fails if an entry between `trimmed` and `chosen` is missing.
-    fn scan_log(&self, trimmed: Slot, applied: Slot, chosen: Slot) -> Result<(Vec<(Slot, JournalEntry)>, u64), OpenError> {
+    fn scan_log(
+        &self,
+        trimmed: Slot,
+        applied: Slot,
+        chosen: Slot,
+    ) -> Result<(Vec<(Slot, JournalEntry)>, u64), OpenError> {
         let mut next = trimmed.next();
         let mut log = Vec::new();
         let mut log_bytes = 0;

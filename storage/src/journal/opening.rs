@@ -9,7 +9,7 @@ use rocksdb::{DB, DBRecoveryMode};
 
 use super::JournalSettings;
 use super::error::OpenError;
-use super::identity::{DecodedIdentity, FORMAT, JournalFormat, Identity};
+use super::identity::{DecodedIdentity, FORMAT, Identity, JournalFormat};
 use super::rocks::options;
 use super::rows::IDENTITY;
 use super::synced;

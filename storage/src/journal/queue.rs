@@ -98,7 +98,8 @@ impl WriteQueue {
     /// writes as fit into one commit.
     pub(super) fn take(&self, trim: Slot) -> WorkBatch {
         let mut waiting = self.lock();
-        let idle = |waiting: &QueueState| waiting.writes.is_empty() && waiting.trim <= trim && waiting.idle_waiter.is_none();
+        let idle =
+            |waiting: &QueueState| waiting.writes.is_empty() && waiting.trim <= trim && waiting.idle_waiter.is_none();
         while idle(&waiting) && waiting.closed.is_none() {
             waiting = self
                 .arrived

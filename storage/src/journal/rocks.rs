@@ -25,12 +25,14 @@ use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, FlushOptions, Options, WriteBatch, WriteOptions,
 };
 
-use super::ahead::WalPreallocator;
-use super::engine::{WriteSet, StorageEngine, EngineError, JournalMetadata};
+use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
 use super::error::OpenError;
-use super::identity::{FORMAT, JournalFormat, Identity};
-use super::needed::FlushPolicy;
-use super::opening::{holder, check_identity, check_synced_mark, open_read_only, check_exists, open_error, manifest_error};
+use super::flush_policy::FlushPolicy;
+use super::identity::{FORMAT, Identity, JournalFormat};
+use super::opening::{
+    check_exists, check_identity, check_synced_mark, holder, manifest_error, open_error, open_read_only,
+};
+use super::preallocation::WalPreallocator;
 use super::rows::{CHOSEN, IDENTITY, log_key, put_metadata, read_metadata, scan_entries};
 use super::synced::{self, SyncedMark};
 use super::value_log::{AppendedCommit, RecoveredValueLog, UnindexedCommits, ValueLog, large_batch};
@@ -191,7 +193,8 @@ impl RocksEngine {
         let Some(found) = found else { return Ok(()) };
         *lock(&self.unindexed) = found.unindexed.clone();
         let owner = synced::owner(&self.identity);
-        let values = ValueLog::resume(Arc::clone(&self.files), self.file_bytes, owner, found).map_err(value_log_error)?;
+        let values =
+            ValueLog::resume(Arc::clone(&self.files), self.file_bytes, owner, found).map_err(value_log_error)?;
         self.value_log_bytes.store(values.size(), Ordering::Relaxed);
         lock(&self.scratch).values = Some(values);
         self.files.allow();

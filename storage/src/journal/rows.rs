@@ -8,10 +8,10 @@ use paxos::{Ballot, Configurations, DiskWatermark, MemberId, Slot};
 use quorum::NodeId;
 use rocksdb::{DB, ReadOptions, WriteBatch};
 
-use super::engine::{WriteSet, EngineError, JournalMetadata};
+use super::engine::{EngineError, JournalMetadata, WriteSet};
 use super::entry;
 use super::value_log::UnindexedCommits;
-use crate::values::{ValueLogError, ValueLocation, ValueReader};
+use crate::values::{ValueLocation, ValueLogError, ValueReader};
 
 const LOG: &[u8; 4] = b"log/";
 /// The end of the range of entries.

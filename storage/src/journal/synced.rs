@@ -136,7 +136,9 @@ fn decode(cell: &[u8]) -> Option<(u32, u64)> {
     if crc32c::crc32c(checked) != u32::from_le_bytes(*checksum) {
         return None;
     }
-    let rest = checked.strip_prefix(MAGIC)?.strip_prefix(&FORMAT_VERSION.to_le_bytes())?;
+    let rest = checked
+        .strip_prefix(MAGIC)?
+        .strip_prefix(&FORMAT_VERSION.to_le_bytes())?;
     let (owner, number) = rest.split_first_chunk::<4>()?;
     Some((u32::from_le_bytes(*owner), u64::from_le_bytes(number.try_into().ok()?)))
 }

@@ -16,7 +16,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::error::OpenError;
-use crate::records::{self, ParsedRecord, FIRST, FULL, LAST, TornTail, MIDDLE};
+use crate::records::{self, FIRST, FULL, LAST, MIDDLE, ParsedRecord, TornTail};
 
 /// A summary of all log files in a directory.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

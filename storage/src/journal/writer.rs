@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use paxos::{JournalEntry, Record, Slot, Write, WriteId};
 
 use super::JournalHooks;
-use super::alarm::FailureReporter;
-use super::engine::{WriteSet, StorageEngine, EngineError, JournalMetadata};
+use super::engine::{EngineError, JournalMetadata, StorageEngine, WriteSet};
 use super::error::JournalError;
+use super::failure::FailureReporter;
 use super::metrics::Metrics;
-use super::queue::{WriteQueue, WorkBatch};
+use super::queue::{WorkBatch, WriteQueue};
 use crate::step::{CrashPoint, reached};
 
 /// The number of trimmable slots that triggers a trim. Trims are batched, because deleting a range costs about the same
@@ -458,7 +458,7 @@ mod tests {
             metrics,
         )
         .expect("a thread");
-        let watch = super::super::alarm::Watchdog::start(disk, alarm).expect("a thread");
+        let watch = super::super::failure::Watchdog::start(disk, alarm).expect("a thread");
         queue.push(vec![vote(1)]).expect("an empty queue");
         engine.failed.wait();
         let error = JournalError::Write("test disk: a file could not be written".to_owned());

@@ -7,32 +7,32 @@ use paxos::{CommandId, Configurations, Entry, Slot, Value};
 use quorum::{Configuration, NodeId};
 use thiserror::Error;
 
-use super::absence::PermitState;
 use super::alarms::AlarmState;
 use super::auth::AuthStore;
-use super::census::KeyChange;
 use super::command::Command;
+use super::configurations::ConfigurationState;
 use super::copying::CopyState;
 use super::digest::Digest;
 use super::encoding::CommandDecodeError;
 use super::error::KvError;
-use super::governance::ConfigurationState;
-use super::heads::{KeyMetadata, KeyMetadataCache};
+use super::garbage_collector::GarbageCollector;
+use super::key_count_index::KeyChange;
 use super::keys;
 use super::keyspaces::KeyspaceState;
 use super::leases::LeaseState;
+use super::maintenance::PermitState;
+use super::metadata_cache::{KeyMetadata, KeyMetadataCache};
 use super::mutant::{StorageMutant, mutated};
 use super::pending::{LargeValue, PendingVersions};
-use super::progress::{PROGRESS_ROW_LEN, ApplyProgress, SharedState};
+use super::progress::{ApplyProgress, PROGRESS_ROW_LEN, SharedState};
 use super::reader::{Flusher, Reader};
 use super::record::VersionRecord;
 use super::reply::{CommandResult, Revision};
-use super::sessions::{Sessions, DedupResult};
-use super::sweeper::GarbageCollector;
-use super::view::{ValueMode, ReadView};
+use super::sessions::{DedupResult, Sessions};
+use super::view::{ReadView, ValueMode};
 use super::write::CommandExecutor;
 use crate::step::{CrashPoint, reached};
-use crate::tables::{RowFinder, ValueSource, TableBatch, Tables, TablesError};
+use crate::tables::{RowFinder, TableBatch, Tables, TablesError, ValueSource};
 
 /// The state machine: the only writer of its tables.
 pub struct StateMachine<T: Tables> {
@@ -329,7 +329,10 @@ impl<T: Tables> StateMachine<T> {
 
     /// Encodes the progress row in the oldest format that supports everything in this state.
     fn encode_progress(&self, progress: ApplyProgress) -> [u8; PROGRESS_ROW_LEN] {
-        if self.copying.progress.is_some() || self.keyspace_state.has_extended_settings() || self.permit_state.was_ever_used() {
+        if self.copying.progress.is_some()
+            || self.keyspace_state.has_extended_settings()
+            || self.permit_state.was_ever_used()
+        {
             progress.encode_with_copy()
         } else if self.keyspace_state.was_ever_used() {
             progress.encode_with_keyspaces()

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::absence::PermitChange;
 use super::alarms::AlarmChange;
 use super::auth::AuthChange;
 use super::copying::CopyChange;
 use super::encoding::nested;
 use super::keyspaces::KeyspaceChange;
+use super::maintenance::PermitChange;
 
 /// A request that changes the state, and so goes through the log.
 ///

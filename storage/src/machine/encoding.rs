@@ -195,8 +195,8 @@ mod tests {
 
     use super::*;
     use crate::machine::{
-        Compact, Compare, CompareResult, CompareTarget, DeleteRange, GuardedCommand, LeaseExpire, LeaseGrant, LeaseRevoke,
-        LeaseTerm, Op, Range,
+        Compact, Compare, CompareResult, CompareTarget, DeleteRange, GuardedCommand, LeaseExpire, LeaseGrant,
+        LeaseRevoke, LeaseTerm, Op, Range,
     };
 
     fn decode(payload: &[u8]) -> Result<Command, CommandDecodeError> {

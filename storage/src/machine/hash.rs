@@ -13,7 +13,7 @@ use super::progress::ApplyProgress;
 use super::reader::ReadError;
 use super::reply::Revision;
 use super::view::StillWanted;
-use crate::tables::{TablesSnapshot, ScanStep, Tables, TablesError};
+use crate::tables::{ScanStep, Tables, TablesError, TablesSnapshot};
 
 /// Number of rows between two checks for cancellation.
 const CANCEL_CHECK_ROWS: u64 = 4096;

@@ -10,7 +10,7 @@ use super::progress::ApplyProgress;
 use super::reader::Reader;
 use super::record::VersionRecord;
 use super::sessions::{self, is_session};
-use crate::tables::{TablesSnapshot, ScanStep, Tables, TablesError};
+use crate::tables::{ScanStep, Tables, TablesError, TablesSnapshot};
 
 /// The result of inspecting a state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -73,7 +73,9 @@ impl StateReport {
         });
         findings.faults.append(&mut faults);
         if bad > MAX_LISTED_ERRORS {
-            findings.faults.push(format!("{} more rows are damaged", bad - MAX_LISTED_ERRORS));
+            findings
+                .faults
+                .push(format!("{} more rows are damaged", bad - MAX_LISTED_ERRORS));
         }
         if let Err(error) = scanned {
             findings.faults.push(failed(error));
@@ -149,7 +151,7 @@ fn row(table_key: &[u8], value: &[u8], newest: i64, key: &mut Vec<u8>) -> Result
     if !keyspaces::is_valid_row(table_key, value) {
         return Err("does not hold keyspaces".to_owned());
     }
-    if table_key == keys::PERMITS && super::absence::decode(value).is_none() {
+    if table_key == keys::PERMITS && super::maintenance::decode(value).is_none() {
         return Err("does not hold maintenance permits".to_owned());
     }
     if table_key == keys::COPY && copying::decode(value).is_err() {

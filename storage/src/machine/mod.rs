@@ -40,41 +40,41 @@
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
 //! may stop.
 
-mod absence;
 mod alarms;
 mod apply;
 pub mod auth;
-mod census;
+mod bootstrap;
 mod command;
-mod contents;
+mod compaction_filter;
+pub(crate) mod configurations;
 mod copying;
 pub(crate) mod digest;
 mod encoding;
 mod error;
-mod founding;
-pub(crate) mod governance;
+mod garbage_collector;
 mod hash;
-mod heads;
 #[cfg(feature = "rocks")]
 mod inspect;
+mod key_count_index;
+mod key_counter;
 pub(crate) mod keys;
 mod keyspaces;
 mod leases;
-mod leftovers;
+mod maintenance;
+mod metadata_cache;
 #[doc(hidden)]
 pub mod mutant;
-mod newest;
 mod pending;
 mod progress;
 mod published;
 mod range;
+mod read_cache;
 mod reader;
 mod record;
 mod reply;
 mod sessions;
 mod span;
-mod surveyor;
-mod sweeper;
+mod state_row;
 #[cfg(test)]
 mod testing;
 mod validate;
@@ -82,28 +82,32 @@ mod view;
 pub mod watch;
 mod write;
 
-pub use absence::{LogAvailability, PermitRejection, MaintenancePermit, PermitChange, PermitKind, MaintenancePermits};
 pub use alarms::{Alarm, AlarmChange, Alarms};
 pub use apply::{ApplyError, HEAD_CACHE_BYTES, StateMachine};
+pub use bootstrap::BootstrapOptions;
 pub use command::{
     Command, Compact, Compare, CompareResult, CompareTarget, DeleteRange, GuardedCommand, LeaseExpire, LeaseGrant,
     LeaseRevoke, LeaseTerm, Op, Put, Range, SortOrder, SortTarget, Txn,
 };
-pub use contents::{StateRow, KeyVersion, progress_row};
+pub use compaction_filter::{CompactionFilter, LiveKeyCount};
+pub use configurations::is_configurations_row;
 pub use copying::{
-    CopyProgress, CopiedPut, CopiedVersion, CopyChange, CopyStep, MirrorRange, Fingerprint, CopyTotals, Mirror, MirrorChange,
-    MirrorPage, MirrorStep, MirrorRejection, MirrorOrigin, SwitchOutcome, SyncRound, SourceObservation, SwitchStep,
+    CopiedPut, CopiedVersion, CopyChange, CopyProgress, CopyStep, CopyTotals, Fingerprint, Mirror, MirrorChange,
+    MirrorOrigin, MirrorPage, MirrorRange, MirrorRejection, MirrorStep, SourceObservation, SwitchOutcome, SwitchStep,
+    SyncRound,
 };
-pub use encoding::{FORMAT, MAX_DEPTH, CommandDecodeError};
+pub use encoding::{CommandDecodeError, FORMAT, MAX_DEPTH};
 pub use error::KvError;
-pub use founding::BootstrapOptions;
-pub use governance::is_configurations_row;
+pub use garbage_collector::{GarbageCollector, GcLimits, GcStepResult};
 pub use hash::StoreHash;
 #[cfg(feature = "rocks")]
-pub use inspect::{StateReport, ScrubResult};
-pub use keyspaces::{KeyspaceDiskState, Keyspace, KeyspaceChange, Keyspaces, Participation, ReadMode};
+pub use inspect::{ScrubResult, StateReport};
+pub use key_counter::KeyCounter;
+pub use keyspaces::{Keyspace, KeyspaceChange, KeyspaceDiskState, Keyspaces, Participation, ReadMode};
 pub use leases::{Lease, LeaseEvent, is_lease_term};
-pub use leftovers::{LiveKeyCount, CompactionFilter};
+pub use maintenance::{
+    LogAvailability, MaintenancePermit, MaintenancePermits, PermitChange, PermitKind, PermitRejection,
+};
 pub use progress::ApplyProgress;
 pub use range::{Page, RangeSummary};
 pub use reader::{Flusher, ReadError, Reader};
@@ -111,8 +115,7 @@ pub use reply::{
     CommandResult, DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply,
 };
 pub use sessions::is_session;
-pub use surveyor::KeyCounter;
-pub use sweeper::{GcLimits, GarbageCollector, GcStepResult};
+pub use state_row::{KeyVersion, StateRow, progress_row};
 pub use validate::{RequestLimits, validate, validate_range, validate_txn};
 pub use view::{KeyValueRef, StillWanted};
 

@@ -112,7 +112,11 @@ pub(in crate::machine) fn assert_killed(cases: &[KillCase<StorageMutant>]) {
 
 /// Like [`assert_killed`], for any list of mutants, given the functions that activate a mutant and count its hits.
 #[cfg(test)]
-pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(cases: &[KillCase<M>], set: fn(Option<M>), hits: fn() -> u64) {
+pub(crate) fn assert_killed_with<M: Copy + std::fmt::Debug>(
+    cases: &[KillCase<M>],
+    set: fn(Option<M>),
+    hits: fn() -> u64,
+) {
     let mut errors = Vec::new();
     for &(mutant, case, expected) in cases {
         assert!(!expected.is_empty(), "{mutant:?} has no expected failure");

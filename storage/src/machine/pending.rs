@@ -9,7 +9,7 @@ use super::keys;
 use super::record::VersionRecord;
 use super::span::KeySpan;
 use super::watch::feed::FeedChange;
-use crate::tables::{ValueSource, TableBatch};
+use crate::tables::{TableBatch, ValueSource};
 
 /// The versions of one batch. Commands of the batch see them in addition to the tables.
 #[derive(Default)]

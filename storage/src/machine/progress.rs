@@ -5,21 +5,21 @@ use std::sync::{Arc, RwLock};
 
 use paxos::Slot;
 
-use super::absence::MaintenancePermits;
 use super::alarms::Alarms;
 use super::auth::AuthState;
-use super::census::KeyCountIndex;
 use super::copying::CopyProgress;
 use super::digest::Digest;
+use super::key_count_index::KeyCountIndex;
 use super::keys;
 use super::keyspaces::Keyspaces;
-use super::newest::ReadCache;
+use super::maintenance::MaintenancePermits;
 use super::published::PublishedProgress;
+use super::read_cache::ReadCache;
 use super::reply::Revision;
 use super::watch::feed::ChangeFeed;
 use super::watch::mutant::{StorageMutant, mutated};
 use crate::step::{self, reached};
-use crate::tables::{CachePolicy, TablesSnapshot, ScanStep, Tables, TablesError};
+use crate::tables::{CachePolicy, ScanStep, Tables, TablesError, TablesSnapshot};
 
 /// The progress of the state machine; part of every table batch, so that it is durable together with the changes (C2).
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -279,14 +279,20 @@ impl<T: Tables> SharedState<T> {
 
     /// Returns the progress of the copy, if this store is one.
     pub(super) fn copy_progress(&self) -> Option<Arc<CopyProgress>> {
-        let copy_progress = self.copy_progress.read().expect("no thread panics while it holds the lock");
+        let copy_progress = self
+            .copy_progress
+            .read()
+            .expect("no thread panics while it holds the lock");
         copy_progress.clone()
     }
 
     /// Publishes the progress of the copy.
     pub(super) fn publish_copy_progress(&self, copy_progress: Option<&Arc<CopyProgress>>) {
         if self.copy_progress().as_ref() != copy_progress {
-            *self.copy_progress.write().expect("no thread panics while it holds the lock") = copy_progress.cloned();
+            *self
+                .copy_progress
+                .write()
+                .expect("no thread panics while it holds the lock") = copy_progress.cloned();
         }
     }
 
@@ -314,9 +320,11 @@ impl<T: Tables> SharedState<T> {
     pub(super) fn oldest_watchable_revision(&self) -> i64 {
         let compacted = self.progress().compacted;
         // A backup lacks the deletions of its compacted revision, like a peer's snapshot.
-        let restored = self.copy_progress().is_some_and(|copy_progress| copy_progress.compacted == compacted);
-        let bare =
-            (restored || compacted == self.deletions_missing_at.load(Ordering::Acquire)) && !mutated(StorageMutant::PeerTrusted);
+        let restored = self
+            .copy_progress()
+            .is_some_and(|copy_progress| copy_progress.compacted == compacted);
+        let bare = (restored || compacted == self.deletions_missing_at.load(Ordering::Acquire))
+            && !mutated(StorageMutant::PeerTrusted);
         compacted + i64::from(bare)
     }
 
@@ -391,7 +399,10 @@ mod tests {
             error.contains("format 8, and this build reads formats up to 7"),
             "{error}"
         );
-        assert!(load(&progress.encode()[..ROW_LEN_FORMAT_1]).is_err(), "too short for its format");
+        assert!(
+            load(&progress.encode()[..ROW_LEN_FORMAT_1]).is_err(),
+            "too short for its format"
+        );
         assert!(load(b"").is_err());
     }
 }

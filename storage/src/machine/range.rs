@@ -8,7 +8,7 @@ use super::command::{Range, SortOrder, SortTarget};
 use super::error::KvError;
 use super::reply::{KeyValue, RangeReply};
 use super::span::KeySpan;
-use super::view::{KeyValueRef, ValueMode, ReadView};
+use super::view::{KeyValueRef, ReadView, ValueMode};
 use crate::tables::{Tables, TablesError};
 
 impl Range {

@@ -3,7 +3,7 @@
 use paxos::{Batch, Command as Logged, CommandId, Entry, Value};
 use quorum::NodeId;
 
-use super::{CommandResult, Command, StateMachine};
+use super::{Command, CommandResult, StateMachine};
 use crate::tables::{MemoryTables, ScanStep, TableBatch, Tables};
 
 /// Applies one command in the next slot.

@@ -310,7 +310,10 @@ mod tests {
             "an empty range deletes nothing"
         );
         assert_eq!(validate_ops(vec![delete("a", "c"), delete("b", "d")], vec![]), Ok(()));
-        assert_eq!(validate_ops(vec![nested(vec![put("a")], vec![put("a")])], vec![]), Ok(()));
+        assert_eq!(
+            validate_ops(vec![nested(vec![put("a")], vec![put("a")])], vec![]),
+            Ok(())
+        );
         assert_eq!(
             validate_ops(vec![nested(vec![put("a")], vec![put("b")]), put("b")], vec![]),
             duplicate

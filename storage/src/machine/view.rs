@@ -5,11 +5,11 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::census::{KeyCountIndex, KeyChange, RangeCount};
 use super::command::{Compare, CompareResult, CompareTarget, Op, Txn};
+use super::key_count_index::{KeyChange, KeyCountIndex, RangeCount};
 use super::keys;
-use super::newest::ReadCache;
 use super::pending::PendingVersions;
+use super::read_cache::ReadCache;
 use super::record::VersionRecord;
 use super::reply::KeyValue;
 use super::span::KeySpan;

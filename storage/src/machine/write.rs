@@ -7,12 +7,12 @@ use bytes::Bytes;
 use super::apply::StateMachine;
 use super::command::{Command, DeleteRange, Op, Put, Range, Txn};
 use super::error::KvError;
-use super::heads::KeyMetadata;
+use super::metadata_cache::KeyMetadata;
 use super::mutant::{StorageMutant, mutated};
 use super::record::VersionRecord;
 use super::reply::{DeleteRangeReply, KeyValue, OpReply, OpResult, PutReply, RangeReply, Reply, Revision, TxnReply};
 use super::span::KeySpan;
-use super::view::{ValueMode, ReadView};
+use super::view::{ReadView, ValueMode};
 use crate::tables::{RowFinder, Tables, TablesError};
 
 /// Executes one command. All its changes share one revision, which is consumed only if there is a change.
@@ -33,7 +33,11 @@ type ExecResult<V> = Result<Result<V, KvError>, TablesError>;
 type BranchPath = std::vec::IntoIter<bool>;
 
 impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
-    pub(super) fn new(machine: &'m mut StateMachine<T>, finder: &'m mut RowFinder<'t>, needs_reply: bool) -> CommandExecutor<'m, 't, T> {
+    pub(super) fn new(
+        machine: &'m mut StateMachine<T>,
+        finder: &'m mut RowFinder<'t>,
+        needs_reply: bool,
+    ) -> CommandExecutor<'m, 't, T> {
         let revision = machine.revision + 1;
         CommandExecutor {
             machine,
@@ -225,7 +229,8 @@ impl<'m, 't, T: Tables> CommandExecutor<'m, 't, T> {
             })?;
         }
         for (key, lease) in &keys {
-            self.machine.record_change(key, self.revision, VersionRecord::Deleted, *lease);
+            self.machine
+                .record_change(key, self.revision, VersionRecord::Deleted, *lease);
         }
         self.changed |= !keys.is_empty();
         Ok(DeleteRangeReply {

@@ -22,7 +22,7 @@
 //!
 //! The core handles the exchange of pieces between nodes. Backup files and threads are in the node's crates.
 
-mod composer;
+mod builder;
 mod error;
 mod header;
 pub(crate) mod installed;
@@ -34,16 +34,16 @@ mod source;
 mod staging;
 mod verifier;
 
-pub use composer::SnapshotBuilder;
+pub use builder::SnapshotBuilder;
 pub use error::SnapshotError;
 pub use header::{SnapshotHeader, SnapshotOrigin, SnapshotSummary};
 pub use installed::installed;
 pub use piece::{FORMAT, Piece};
 #[cfg(feature = "rocks")]
 pub use rocks::{RocksSink, RocksSinkOptions, discard_staged};
-pub use slices::{PieceJoiner, MAX_PIECE_BYTES, PieceSlicer};
+pub use slices::{MAX_PIECE_BYTES, PieceJoiner, PieceSlicer};
 pub use source::{PIECE_BYTES, SnapshotSource};
 pub use staging::{MemorySink, Sink, SnapshotStager};
-pub use verifier::{RowVisitor, AcceptedPiece, SnapshotVerifier};
+pub use verifier::{AcceptedPiece, RowVisitor, SnapshotVerifier};
 
 //ALIAS pub use crate::deprecated::snapshot::*;

@@ -17,7 +17,7 @@ use crate::journal::Identity;
 use crate::machine::BootstrapOptions;
 use crate::step::{CrashPoint, reached};
 use crate::store::{incoming_dir, put_owner};
-use crate::tables::rocks::{rocks_error, options};
+use crate::tables::rocks::{options, rocks_error};
 use crate::tables::{RocksTables, StateSettings, Tables, TablesError};
 
 /// The size after which a new SST file is started.
@@ -167,7 +167,8 @@ impl Sink for RocksSink<'_> {
     fn finish(mut self, summary: &SnapshotSummary) -> Result<Slot, TablesError> {
         let slot = summary.header.progress.applied;
         let building = self.build(slot)?;
-        self.publish(&building).map_err(|error| write_error(&self.place, &error))?;
+        self.publish(&building)
+            .map_err(|error| write_error(&self.place, &error))?;
         reached(CrashPoint::Staged);
         Ok(slot)
     }

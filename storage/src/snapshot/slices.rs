@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 use super::error::SnapshotError;
 use super::piece::Piece;
 use super::source::{PIECE_BYTES, SnapshotSource};
-use crate::tables::{TablesSnapshot, TablesError};
+use crate::tables::{TablesError, TablesSnapshot};
 
 /// The prefix of a slice. Builds without slices read it as a piece in a newer format, and report that.
 const SLICE_PREFIX: &[u8; 6] = b"syns\0\x80";

@@ -1,10 +1,10 @@
 //! Reads a snapshot of the tables piece by piece.
 
-use super::header::{SnapshotHeader, SnapshotOrigin, RunningTotals};
+use super::header::{RunningTotals, SnapshotHeader, SnapshotOrigin};
 use super::piece::{Piece, PieceWriter};
 use crate::machine::auth::{SecretHasher, seal_row};
-use crate::machine::{CompactionFilter, ApplyProgress, governance};
-use crate::tables::{TablesSnapshot, LOCAL_PREFIX, ScanStep, TablesError};
+use crate::machine::{ApplyProgress, CompactionFilter, configurations};
+use crate::tables::{LOCAL_PREFIX, ScanStep, TablesError, TablesSnapshot};
 
 /// Approximate size of a piece. A single row may be longer.
 pub const PIECE_BYTES: usize = 1 << 20;
@@ -45,7 +45,7 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
         piece_bytes: usize,
     ) -> Result<SnapshotSource<F>, TablesError> {
         let progress = ApplyProgress::from_snapshot(&frozen)?;
-        if let Some(configurations) = governance::read_from_snapshot(&frozen)? {
+        if let Some(configurations) = configurations::read_from_snapshot(&frozen)? {
             origin.epoch = configurations.of(progress.applied).epoch();
         }
         let header = SnapshotHeader {

@@ -1,10 +1,10 @@
 //! Verifies the pieces of a snapshot in order.
 
 use super::error::SnapshotError;
-use super::header::{SnapshotHeader, SnapshotSummary, RunningTotals};
+use super::header::{RunningTotals, SnapshotHeader, SnapshotSummary};
 use super::piece::{self, DecodedPiece};
 use crate::machine::keys::META;
-use crate::machine::{CompactionFilter, ApplyProgress};
+use crate::machine::{ApplyProgress, CompactionFilter};
 use crate::tables::{LOCAL_PREFIX, TablesError};
 
 /// A callback that receives the key and value of each row.
@@ -91,7 +91,8 @@ impl SnapshotVerifier {
             });
         }
         if number == 0 {
-            let header = SnapshotHeader::decode(parts.head).ok_or_else(|| damaged("its header is invalid".to_owned()))?;
+            let header =
+                SnapshotHeader::decode(parts.head).ok_or_else(|| damaged("its header is invalid".to_owned()))?;
             self.state = Some(VerifierState {
                 sums: RunningTotals::start(&header),
                 last_key: Vec::new(),
@@ -118,7 +119,12 @@ impl SnapshotVerifier {
 }
 
 impl VerifierState {
-    fn verify_rows(&mut self, parts: &DecodedPiece<'_>, number: u64, row: &mut RowVisitor<'_>) -> Result<(), SnapshotError> {
+    fn verify_rows(
+        &mut self,
+        parts: &DecodedPiece<'_>,
+        number: u64,
+        row: &mut RowVisitor<'_>,
+    ) -> Result<(), SnapshotError> {
         let slot = self.header.progress.applied;
         if parts.slot != slot.0 {
             return Err(SnapshotError::Foreign {

@@ -1,11 +1,11 @@
 //! A node's data folder: journal and state, opened together.
 
-mod making;
+mod create;
 mod state;
 mod volume;
 
-pub use making::DirectoryStatus;
-pub(crate) use making::{CREATION_DIR, interrupted_message};
+pub use create::DirectoryStatus;
+pub(crate) use create::{CREATION_DIR, interrupted_message};
 pub(crate) use state::{DAMAGED_STATE_DIR, STATE_DAMAGED_FILE};
 pub(crate) use volume::is_file_system_entry;
 
@@ -16,7 +16,7 @@ use prometheus::Registry;
 use quorum::NodeId;
 use thiserror::Error;
 
-use crate::journal::{JournalHooks, Identity, Journal, JournalSettings, JournalView, OpenError};
+use crate::journal::{Identity, Journal, JournalHooks, JournalSettings, JournalView, OpenError};
 use crate::machine::{HEAD_CACHE_BYTES, StateMachine};
 use crate::snapshot::installed;
 use crate::tables::{RocksTables, StateSettings, TableBatch, Tables, TablesError};
@@ -142,7 +142,7 @@ impl Store {
     /// Returns what the directory `dir` contains.
     #[must_use]
     pub fn directory_status(dir: &Path) -> DirectoryStatus {
-        making::status(dir)
+        create::status(dir)
     }
 
     /// Creates an empty store for a new node in `dir`, which must be empty, missing or [partly
@@ -165,7 +165,7 @@ impl Store {
         identity: &Identity,
         stage: impl FnOnce(&Path) -> Result<(), String>,
     ) -> Result<(), StoreError> {
-        making::create_store(dir, identity, stage)
+        create::create_store(dir, identity, stage)
     }
 
     /// Returns the identity of the node that owns the directory `dir`. No node may have the directory open.
@@ -200,7 +200,7 @@ impl Store {
             return Err(StoreError::Condemned { dir, why });
         }
         let journal = Journal::open(&journal_dir(dir), expected, settings.journal, hooks, registry)?;
-        making::finish(dir).map_err(|error| StoreError::Folder {
+        create::finish(dir).map_err(|error| StoreError::Folder {
             dir: dir.to_owned(),
             reason: error.to_string(),
         })?;

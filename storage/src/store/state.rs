@@ -25,8 +25,8 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 use tracing::{info, warn};
 
-use super::making::build_empty;
-use super::{StoreError, owner_mismatch, incoming_dir, state_dir};
+use super::create::build_empty;
+use super::{StoreError, incoming_dir, owner_mismatch, state_dir};
 use crate::journal::{Identity, Journal};
 use crate::machine::ApplyProgress;
 use crate::snapshot::installed;
@@ -197,7 +197,12 @@ fn replace(dir: &Path) -> std::io::Result<()> {
 }
 
 /// Moves the current state aside, and creates an empty one.
-fn reset_to_empty(dir: &Path, expected: &Identity, settings: StateSettings, why: &str) -> Result<RocksTables, StoreError> {
+fn reset_to_empty(
+    dir: &Path,
+    expected: &Identity,
+    settings: StateSettings,
+    why: &str,
+) -> Result<RocksTables, StoreError> {
     let present = state_dir(dir);
     let kept = move_aside(dir).map_err(|error| directory(dir, &error))?;
     match kept {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
-use super::{TablesSnapshot, SUFFIX_LEN, ScanStep, TableBatch, Tables, TablesError};
+use super::{SUFFIX_LEN, ScanStep, TableBatch, Tables, TablesError, TablesSnapshot};
 
 /// Tables in an ordered map.
 #[derive(Default, Debug)]

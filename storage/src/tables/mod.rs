@@ -22,11 +22,11 @@ mod memory;
 #[cfg(feature = "rocks")]
 pub(crate) mod rocks;
 #[cfg(feature = "rocks")]
-mod unwritten;
+mod write_buffer;
 
 pub use memory::{MemorySnapshot, MemoryTables};
 #[cfg(feature = "rocks")]
-pub use rocks::{RocksSnapshot, RocksBatch, RocksTables, StateSettings};
+pub use rocks::{RocksBatch, RocksSnapshot, RocksTables, StateSettings};
 
 //ALIAS pub use crate::deprecated::tables::*;
 
@@ -197,7 +197,8 @@ pub trait TablesSnapshot {
 }
 
 /// A function that looks up keys in one state of the tables.
-pub type RowFinder<'t> = Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &mut dyn StoredRow)) -> Result<(), TablesError> + 't>;
+pub type RowFinder<'t> =
+    Box<dyn FnMut(&[u8], &mut dyn FnMut(&[u8], &mut dyn StoredRow)) -> Result<(), TablesError> + 't>;
 
 /// Whether the rows of a scan are worth caching.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]

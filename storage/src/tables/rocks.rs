@@ -26,7 +26,7 @@ use rocksdb::{
 use self::links::ValueLogLinks;
 use self::options::filter_bytes;
 use self::references::ValueReference;
-use super::unwritten::{FillLevel, Row, WriteBuffer};
+use super::write_buffer::{FillLevel, Row, WriteBuffer};
 use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
 use crate::{background, manifest};
@@ -247,7 +247,11 @@ impl RocksTables {
         };
         let files = self.property("rocksdb.live-blob-file-size");
         let garbage = self.property("rocksdb.live-blob-file-garbage-size");
-        let bound = if *collecting { BLOB_GC_STOP_PERCENT } else { BLOB_GC_START_PERCENT };
+        let bound = if *collecting {
+            BLOB_GC_STOP_PERCENT
+        } else {
+            BLOB_GC_START_PERCENT
+        };
         let much = garbage * 100 > files * bound;
         if much != *collecting {
             self.set_blob_gc_cutoff(if much { BLOB_GC_AGE_CUTOFF } else { 0.0 })?;

@@ -11,11 +11,13 @@ use tempfile::TempDir;
 
 use super::mutant::{self, ValueLogMutant};
 use super::*;
-use crate::journal::{JournalHooks, Identity, JournalSettings, OpenError};
+use crate::journal::{Identity, JournalHooks, JournalSettings, OpenError};
 use crate::machine::mutant::{KillCase, assert_killed_with};
-use crate::machine::{Command, Compact, GuardedCommand, LeaseGrant, StateMachine, Op, Put, Range, ReadError, GcLimits, Txn};
-use crate::tables::{TablesSnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, Tables, TablesError};
-use crate::{Inspection, Store, StoreError, StoreSettings, RecoveredDisk, DiskHealth};
+use crate::machine::{
+    Command, Compact, GcLimits, GuardedCommand, LeaseGrant, Op, Put, Range, ReadError, StateMachine, Txn,
+};
+use crate::tables::{LOCAL_PREFIX, MemoryTables, ScanStep, Tables, TablesError, TablesSnapshot};
+use crate::{DiskHealth, Inspection, RecoveredDisk, Store, StoreError, StoreSettings};
 
 const VALUE_BYTES: usize = 10_000;
 /// The number of values in one file.

@@ -183,7 +183,8 @@ fn garbage_collection_does_not_affect_snapshots() {
             epoch: Epoch(1),
         };
         // Short pieces, so that many begin in the middle of a key's versions.
-        let mut source = SnapshotSource::new(store.machine.tables().freeze(), origin, 0, 40).expect("memory does not fail");
+        let mut source =
+            SnapshotSource::new(store.machine.tables().freeze(), origin, 0, 40).expect("memory does not fail");
         let next = |number| source.piece(number).expect("memory does not fail");
         let pieces: Vec<Bytes> = (0..).map_while(next).map(|piece| piece.payload).collect();
         pieces

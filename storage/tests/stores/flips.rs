@@ -16,14 +16,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
-use crate::common::folder::{self, copy, entry_of};
+use crate::common::directory::{self, copy, entry_of};
 use crate::common::{await_write, ballot, hooks, identity, write};
-use paxos::{Entry, DiskWatermark, JournalEntry, MemberId, Record, Slot};
+use paxos::{DiskWatermark, Entry, JournalEntry, MemberId, Record, Slot};
 use prometheus::Registry;
 use quorum::{Incarnation, NodeId};
 use storage::journal::{Journal, JournalSettings};
 use storage::machine::StateMachine;
-use storage::tables::{RocksTables, StateSettings, ScanStep, Tables};
+use storage::tables::{RocksTables, ScanStep, StateSettings, Tables};
 use storage::{Store, StoreSettings};
 
 /// The total number of slots, and the number of chosen ones: few enough to flip every byte, and enough to produce every
@@ -77,11 +77,11 @@ fn entry(slot: u64) -> Entry {
 fn create_crashed_store(dir: &Path) {
     let live = tempfile::tempdir().expect("a folder");
     Store::create(live.path(), &identity()).expect("an empty folder");
-    let (mut store, mut heard) = folder::open(live.path(), settings()).expect("a fresh store");
+    let (mut store, mut heard) = directory::open(live.path(), settings()).expect("a fresh store");
     for slot in 1..=SLOTS {
         if slot == RESTART_SLOT {
             drop(store);
-            (store, heard) = folder::open(live.path(), settings()).expect("its own store");
+            (store, heard) = directory::open(live.path(), settings()).expect("its own store");
             store.journal.allow_value_files();
             replay(&mut store.machine, &store.recovered).expect("a healthy disk");
         }
@@ -255,22 +255,23 @@ impl Baseline {
 
     /// Flips a bit and checks the result.
     fn check(&self, flip: &BitFlip) -> FlipOutcome {
-        let check_with = |read: fn(&Path) -> Result<ObservedData, String>, expected: &ObservedData, part: Option<&str>| {
-            let scratch = scratch();
-            match part {
-                Some(part) => copy(&self.dir.join(part), &scratch.path().join(part)),
-                None => copy(&self.dir, scratch.path()),
-            }
-            let path = scratch.path().join(&flip.file);
-            let mut bytes = std::fs::read(&path).expect("readable");
-            bytes[flip.byte] ^= 1 << flip.bit;
-            std::fs::write(path, bytes).expect("writable");
-            match read(scratch.path()) {
-                Err(_) => FlipOutcome::Detected,
-                Ok(content) if content == *expected => FlipOutcome::Harmless,
-                Ok(_) => FlipOutcome::Wrong,
-            }
-        };
+        let check_with =
+            |read: fn(&Path) -> Result<ObservedData, String>, expected: &ObservedData, part: Option<&str>| {
+                let scratch = scratch();
+                match part {
+                    Some(part) => copy(&self.dir.join(part), &scratch.path().join(part)),
+                    None => copy(&self.dir, scratch.path()),
+                }
+                let path = scratch.path().join(&flip.file);
+                let mut bytes = std::fs::read(&path).expect("readable");
+                bytes[flip.byte] ^= 1 << flip.bit;
+                std::fs::write(path, bytes).expect("writable");
+                match read(scratch.path()) {
+                    Err(_) => FlipOutcome::Detected,
+                    Ok(content) if content == *expected => FlipOutcome::Harmless,
+                    Ok(_) => FlipOutcome::Wrong,
+                }
+            };
         if flip.file.starts_with("journal") {
             return check_with(read_journal, &self.journal, Some("journal"));
         }

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::sync::mpsc::Receiver;
 use std::time::SystemTime;
 
-use crate::common::folder::{self, copy, run};
+use crate::common::directory::{self, copy, run};
 use crate::common::{JournalEvent, identity};
 use paxos::Slot;
 use quorum::NodeId;
-use storage::{InspectError, Inspection, Store, StoreSettings, DiskHealth};
+use storage::{DiskHealth, InspectError, Inspection, Store, StoreSettings};
 
 fn open(dir: &Path) -> (Store, Receiver<JournalEvent>) {
-    folder::open(dir, StoreSettings::default()).expect("an intact store")
+    directory::open(dir, StoreSettings::default()).expect("an intact store")
 }
 
 /// A data folder with `slots` slots, all chosen and applied; the state has a file for the first `flushed`.
@@ -72,7 +72,12 @@ fn an_intact_directory_is_healthy_and_inspection_changes_nothing() {
         assert_eq!(inspection.verdict, DiskHealth::Healthy, "{inspection:?}");
         let journal = &inspection.journal;
         assert_eq!(
-            (journal.entries, journal.chosen, journal.last, journal.contiguous_end(Slot(0))),
+            (
+                journal.entries,
+                journal.chosen,
+                journal.last,
+                journal.contiguous_end(Slot(0))
+            ),
             (200, Slot(200), Slot(200), Slot(200))
         );
         assert_eq!(journal.synced, Some(journal.last_change));
@@ -97,7 +102,10 @@ fn the_directory_of_each_keyspace_is_checked_by_itself() {
     assert_eq!(leftovers, ["keyspaces"]);
     assert!(inspection.leftovers[0].what.starts_with("the other keyspaces"));
     let inspection = inspect(&keyspace);
-    assert_eq!((inspection.verdict, inspection.journal.entries), (DiskHealth::Healthy, 20));
+    assert_eq!(
+        (inspection.verdict, inspection.journal.entries),
+        (DiskHealth::Healthy, 20)
+    );
 }
 
 #[test]
@@ -136,7 +144,9 @@ const DIRECTORY_VAR: &str = "SYNOD_TEST_HOLD";
 
 #[test]
 fn child() {
-    let Some(dir) = std::env::var_os(DIRECTORY_VAR) else { return };
+    let Some(dir) = std::env::var_os(DIRECTORY_VAR) else {
+        return;
+    };
     let _store = open(Path::new(&dir));
     println!("it is open");
     let _ = std::io::stdin().read_line(&mut String::new());
@@ -171,11 +181,23 @@ fn damage_is_reported_and_classified() {
     };
     let remove = |path: &'static str| move |dir: &Path| std::fs::remove_file(dir.join(path)).expect("a file");
     let remove_all = |path: &'static str| move |dir: &Path| std::fs::remove_dir_all(dir.join(path)).expect("a folder");
-    of_journal(&inspect_damaged("no mark", &remove("journal/SYNCED")), "SYNCED is missing");
+    of_journal(
+        &inspect_damaged("no mark", &remove("journal/SYNCED")),
+        "SYNCED is missing",
+    );
     of_journal(&inspect_damaged("no current", &remove("journal/CURRENT")), "CURRENT");
-    of_journal(&inspect_damaged("no journal", &remove_all("journal")), "holds no journal");
-    of_state(&inspect_damaged("no state", &remove_all("state")), "the state is missing");
-    of_state(&inspect_damaged("no state's current", &remove("state/CURRENT")), "CURRENT");
+    of_journal(
+        &inspect_damaged("no journal", &remove_all("journal")),
+        "holds no journal",
+    );
+    of_state(
+        &inspect_damaged("no state", &remove_all("state")),
+        "the state is missing",
+    );
+    of_state(
+        &inspect_damaged("no state's current", &remove("state/CURRENT")),
+        "CURRENT",
+    );
     let short = |dir: &Path| {
         let log = crate::common::log_file(&dir.join("journal"));
         let bytes = std::fs::read(&log).expect("the log file");

@@ -5,12 +5,12 @@ use std::fs;
 use std::path::Path;
 use std::sync::mpsc::Receiver;
 
-use crate::common::folder::{self, copy, entry, run};
+use crate::common::directory::{self, copy, entry, run};
 use crate::common::{JournalEvent, await_write, ballot, identity, voted, write};
 use paxos::{ClusterId, Entry, JournalEntry, Record, Slot};
 use quorum::{Epoch, NodeId};
-use storage::machine::{StateMachine, ApplyProgress};
-use storage::snapshot::{SnapshotOrigin, RocksSink, RocksSinkOptions, SnapshotSource, SnapshotStager};
+use storage::machine::{ApplyProgress, StateMachine};
+use storage::snapshot::{RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{MemoryTables, RocksTables, StateSettings, TableBatch, Tables};
 use storage::{Store, StoreError, StoreSettings};
 
@@ -29,7 +29,7 @@ fn open_with_events(dir: &Path) -> Result<(Store, Receiver<JournalEvent>), Store
         state: SETTINGS,
         ..StoreSettings::default()
     };
-    folder::open(dir, settings)
+    directory::open(dir, settings)
 }
 
 /// Returns a peer that has applied this many slots.
@@ -416,7 +416,7 @@ fn the_only_copy_of_a_state_stays_in_its_place() {
             alone,
             ..StoreSettings::default()
         };
-        folder::open(&live, settings).map(|(store, _)| store)
+        directory::open(&live, settings).map(|(store, _)| store)
     };
     drop(open_as(true).expect("an intact store"));
     Store::mark_state_damaged(&live, "a block's checksum is wrong").expect("a healthy disk");

@@ -1,6 +1,6 @@
 //! The journal's guarantees (A3 to A7), on a real disk.
 
-use crate::common::folder::copy;
+use crate::common::directory::copy;
 use crate::common::*;
 use paxos::{Configurations, JournalEntry, Record, RecoveredState, Slot, Value};
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
@@ -89,7 +89,9 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
     await_write(&events, 3);
     drop(journal);
     let (journal, _events) = open(dir.path()).expect("an intact journal");
-    let recovered = journal.recover_with_snapshot(Slot(9), Slot(9)).expect("an intact journal");
+    let recovered = journal
+        .recover_with_snapshot(Slot(9), Slot(9))
+        .expect("an intact journal");
     assert_eq!((recovered.trimmed, recovered.configurations), (Slot(9), Some(known(7))));
 }
 

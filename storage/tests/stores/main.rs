@@ -10,9 +10,9 @@ mod naive;
 
 mod background;
 mod compaction;
+mod configurations;
 mod crash;
 mod flips;
-mod governance;
 mod inspect;
 mod install;
 mod journal;

@@ -3,12 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use crate::common::folder::{copy, open as open_store, run};
+use crate::common::directory::{copy, open as open_store, run};
 use crate::common::*;
 use crate::faulty_disk::FaultyDisk;
 use paxos::{Record, Slot};
 use storage::journal::{Journal, OpenError};
-use storage::{Inspection, StoreSettings, DiskHealth};
+use storage::{DiskHealth, Inspection, StoreSettings};
 
 const PAGE_SIZE: usize = 4096;
 

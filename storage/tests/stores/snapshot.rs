@@ -3,11 +3,14 @@
 use paxos::{ClusterId, Entry, Slot};
 use proptest::prelude::*;
 use quorum::{Epoch, NodeId};
-use storage::machine::{Command, DeleteRange, KvError, StateMachine, ApplyProgress, Put};
-use storage::snapshot::{FORMAT, MemorySink, SnapshotOrigin, Piece, SnapshotError, SnapshotSource, SnapshotStager, SnapshotSummary, SnapshotVerifier};
-use storage::tables::{MemorySnapshot, LOCAL_PREFIX, MemoryTables, ScanStep, TableBatch, Tables};
+use storage::machine::{ApplyProgress, Command, DeleteRange, KvError, Put, StateMachine};
+use storage::snapshot::{
+    FORMAT, MemorySink, Piece, SnapshotError, SnapshotOrigin, SnapshotSource, SnapshotStager, SnapshotSummary,
+    SnapshotVerifier,
+};
+use storage::tables::{LOCAL_PREFIX, MemorySnapshot, MemoryTables, ScanStep, TableBatch, Tables};
 
-use crate::common::folder::entry_with;
+use crate::common::directory::entry_with;
 
 const CLUSTER: ClusterId = ClusterId(7);
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::mpsc::Receiver;
 
-use crate::common::folder::{copy, open, run};
+use crate::common::directory::{copy, open, run};
 use crate::common::{JournalEvent, identity};
 use paxos::{Entry, Slot};
 use quorum::NodeId;

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
-use storage::tables::{CachePolicy, TablesSnapshot, MemoryTables, RocksTables, StateSettings, ScanStep, TableBatch, Tables};
+use storage::tables::{
+    CachePolicy, MemoryTables, RocksTables, ScanStep, StateSettings, TableBatch, Tables, TablesSnapshot,
+};
 
-use crate::common::folder::copy;
+use crate::common::directory::copy;
 
 fn rocks(dir: &std::path::Path) -> RocksTables {
     let settings = StateSettings {

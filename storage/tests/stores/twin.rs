@@ -1,6 +1,6 @@
 //! Compares the state machine with a naive reference implementation, which keeps all versions in a list.
 
-use crate::common::folder::copy;
+use crate::common::directory::copy;
 use crate::naive::ReferenceStore;
 use bytes::Bytes;
 use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
@@ -254,7 +254,10 @@ fn check<T: Tables>(
     let reader = machine.reader();
     prop_assert_eq!(reader.revision(), reference.revision());
     for lease in 1..4 {
-        prop_assert_eq!(reader.lease_keys(lease).expect("a healthy disk"), reference.keys_of(lease));
+        prop_assert_eq!(
+            reader.lease_keys(lease).expect("a healthy disk"),
+            reference.keys_of(lease)
+        );
     }
     for query in queries {
         let expected = reference

@@ -26,7 +26,10 @@ impl Host {
 
     /// Returns the words of the host (names, addresses, schemes, ports and path segments) without trailing dots.
     pub fn words(&self) -> impl DoubleEndedIterator<Item = &str> + Clone {
-        let words = self.0.split(char::from(SEPARATOR)).map(|word| word.trim_end_matches('.'));
+        let words = self
+            .0
+            .split(char::from(SEPARATOR))
+            .map(|word| word.trim_end_matches('.'));
         words.filter(|word| !word.is_empty())
     }
 
@@ -40,7 +43,10 @@ impl Host {
     #[must_use]
     pub fn keyspace_in_path(&self) -> Option<&str> {
         let mut keyspace_in_path = self.words().skip_while(|word| word.parse::<u16>().is_err()).skip(1);
-        keyspace_in_path.next().filter(|word| *word == "keyspaces").and(keyspace_in_path.next())
+        keyspace_in_path
+            .next()
+            .filter(|word| *word == "keyspaces")
+            .and(keyspace_in_path.next())
     }
 
     /// Returns the normalized bytes. They are no longer than the input, and parse to the same words.
@@ -68,7 +74,9 @@ pub fn strip_domain<'w>(word: &'w str, domain: &str) -> Option<&'w str> {
 #[must_use]
 pub fn find_subdomain(host: &str, domain: &str) -> Option<String> {
     let host = Host::parse(host.as_bytes());
-    host.words().find_map(|word| strip_domain(word, domain)).map(str::to_owned)
+    host.words()
+        .find_map(|word| strip_domain(word, domain))
+        .map(str::to_owned)
 }
 
 /// Returns all hosts of a request: the one in its URI or `:authority`, and each `Host` header.

@@ -116,12 +116,15 @@ impl hyper::body::Body for CompressedBody {
 /// Compresses a prefixed message. Returns the original if compression does not make it shorter.
 fn compress_message(message: Bytes) -> Bytes {
     let mut encoder = GzEncoder::new(vec![0; PREFIX_LEN], Compression::fast());
-    let written = encoder.write_all(&message[PREFIX_LEN..]).and_then(|()| encoder.finish());
+    let written = encoder
+        .write_all(&message[PREFIX_LEN..])
+        .and_then(|()| encoder.finish());
     let mut compressed = written.expect("writing to a vector does not fail");
     if compressed.len() >= message.len() {
         return message;
     }
-    let length = u32::try_from(compressed.len() - PREFIX_LEN).expect("the compressed message is shorter than the original");
+    let length =
+        u32::try_from(compressed.len() - PREFIX_LEN).expect("the compressed message is shorter than the original");
     compressed[0] = 1;
     compressed[1..PREFIX_LEN].copy_from_slice(&length.to_be_bytes());
     compressed.into()
@@ -145,7 +148,17 @@ mod tests {
 
     #[tokio::test]
     async fn messages_round_trip_with_any_chunk_size() {
-        let lengths = [0, 10, 1000, MIN_COMPRESSED_BYTES, OFFLOAD_THRESHOLD_BYTES, 100_000, 3, MAX_COMPRESSED_BYTES + 1, 5000];
+        let lengths = [
+            0,
+            10,
+            1000,
+            MIN_COMPRESSED_BYTES,
+            OFFLOAD_THRESHOLD_BYTES,
+            100_000,
+            3,
+            MAX_COMPRESSED_BYTES + 1,
+            5000,
+        ];
         let plain = lengths.map(message).concat();
         for cut in [900, 70_000, usize::MAX] {
             let pieces = plain

@@ -17,14 +17,14 @@ use tonic::codec::CompressionEncoding::Gzip;
 use tonic::codegen::{BoxFuture, Service as _, StdError};
 use tonic::{Request, Status};
 
-use super::fast_path::call::{self, Message, KvReply, KvReplyFuture};
-use super::intake::RequestBudget;
+use super::fast_path::call::{self, KvReply, KvReplyFuture, Message};
+use super::request_budget::RequestBudget;
 use crate::Api;
-use crate::reads::answer;
+use crate::reads::range_encoder;
+use crate::services::admission::DelayedMarker;
 use crate::services::auth::AuthGuard;
 use crate::services::client_url::RequestHost;
-use crate::services::holding::DelayedMarker;
-use crate::services::open_stream::{needs_leader, headers_need_leader};
+use crate::services::open_stream::{headers_need_leader, needs_leader};
 
 /// How far tonic's message limit exceeds the maximum request size. With this margin, a request that is slightly too
 /// large gets etcd's error instead of tonic's.
@@ -109,7 +109,7 @@ impl<A: Kv + Lease + Cluster + Maintenance + Watch + Lock + Election + Clone> Se
         let path = request.uri().path();
         if matches!(path, "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/RangeStream") {
             let call = self.kv.clone().call(request);
-            Box::pin(async move { call.await.map(answer::use_encoded_body) })
+            Box::pin(async move { call.await.map(range_encoder::use_encoded_body) })
         } else if path.starts_with("/etcdserverpb.KV/") {
             self.kv.clone().call(request)
         } else if path.starts_with("/etcdserverpb.Lease/") {
@@ -167,7 +167,10 @@ impl ServiceRouter {
 
     /// Handles a KV call whose message the fast path has already decoded.
     pub(crate) fn call_kv(&self, request: Request<Message>) -> KvReplyFuture {
-        let Some(held) = self.api.admission_delay("/etcdserverpb.KV/", needs_leader(request.metadata())) else {
+        let Some(held) = self
+            .api
+            .admission_delay("/etcdserverpb.KV/", needs_leader(request.metadata()))
+        else {
             return self.call_kv_now(request);
         };
         let this = self.clone();

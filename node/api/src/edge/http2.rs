@@ -17,10 +17,10 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
 use super::dispatch::ServiceRouter;
-use super::fast_path::call::{KvService, Message, KvReply, KvReplyFuture};
+use super::fast_path::call::{KvReply, KvReplyFuture, KvService, Message};
 use super::fast_path::{CallHeaders, FastPathService};
-use super::intake::{BudgetedBody, larger_than_max};
-use super::served::ConnectionRouter;
+use super::request_budget::{BudgetedBody, larger_than_max};
+use super::routing::ConnectionRouter;
 use super::{compression, reflection};
 use crate::context::host::hosts;
 use crate::context::{CertificateName, ConnectionInfo};
@@ -70,9 +70,7 @@ impl KvService for Http2Service {
             extensions.insert(name.clone());
         }
         let metadata = MetadataMap::from_headers(call.metadata.clone());
-        served
-            .grpc
-            .call_kv(Request::from_parts(metadata, extensions, message))
+        served.grpc.call_kv(Request::from_parts(metadata, extensions, message))
     }
 }
 
@@ -84,12 +82,12 @@ fn deadline_exceeded() -> Status {
 }
 
 impl Http2Service {
-    pub(crate) fn new(router: ConnectionRouter, reached: ConnectionInfo, name: Option<CertificateName>) -> Http2Service {
-        Http2Service {
-            router,
-            reached,
-            name,
-        }
+    pub(crate) fn new(
+        router: ConnectionRouter,
+        reached: ConnectionInfo,
+        name: Option<CertificateName>,
+    ) -> Http2Service {
+        Http2Service { router, reached, name }
     }
 
     /// Handles a gRPC call that hyper has read.

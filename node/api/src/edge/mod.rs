@@ -14,11 +14,11 @@
 pub(crate) mod compression;
 pub(crate) mod connection;
 pub(crate) mod dispatch;
-pub(crate) mod entrance;
 pub(crate) mod fast_path;
 pub(crate) mod gateway;
 pub(crate) mod http2;
-pub(crate) mod intake;
+pub(crate) mod keyspace_selector;
 pub(crate) mod reflection;
-pub(crate) mod refusal;
-pub(crate) mod served;
+pub(crate) mod rejection;
+pub(crate) mod request_budget;
+pub(crate) mod routing;

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::{AcceptedConnection, RequestRejection, HttpVersion};
+use super::{AcceptedConnection, HttpVersion, RequestRejection};
 use crate::context::ConnectionGuard;
 pub use crate::context::host::is_address;
 
@@ -91,7 +91,9 @@ pub async fn reject(guest: AcceptedConnection, refusal: RequestRejection) {
             let served = http1::Builder::new()
                 .keep_alive(false)
                 .serve_connection(socket, service);
-            timeout(REJECTION_TIMEOUT, served).await.map(|served| served.map_err(Into::into))
+            timeout(REJECTION_TIMEOUT, served)
+                .await
+                .map(|served| served.map_err(Into::into))
         }
         HttpVersion::Http2 => timeout(REJECTION_TIMEOUT, refusal.reject_http2(guest.socket, guest.read)).await,
     };
@@ -103,7 +105,7 @@ mod tests {
     use bytes::BytesMut;
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::super::{ConnectionInfo, ClientSocket};
+    use super::super::{ClientSocket, ConnectionInfo};
     use super::*;
 
     #[tokio::test]

@@ -7,7 +7,7 @@
 //!
 //! One port accepts all protocols of etcd's clients. The first bytes identify the protocol: a TLS handshake, the HTTP/2
 //! preface, or an HTTP/1.1 request. These bytes must arrive within a timeout, and the number of connections is limited
-//! ([`allowance`]).
+//! ([`resource_limits`]).
 //!
 //! * [`http`]: serves HTTP/1.1, and rejects connections
 //! * [`tls`]: a port's certificates; `client_verifier` verifies client certificates, and `tenants` loads the CAs of
@@ -15,13 +15,13 @@
 //! * [`RejectionMetrics`]: counts rejected connections by reason
 //! * [`TrafficMetrics`]: counts the bytes from and to clients
 
-mod clients;
+mod client_verifier;
 pub mod http;
+mod rejection_metrics;
 mod socket;
 mod tenants;
 pub mod tls;
 mod traffic;
-mod turned_away;
 
 use std::future::Future;
 use std::io;
@@ -32,8 +32,8 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::BytesMut;
-use client::reach::TLS_REQUIRED_MESSAGE;
-use engine::allowance;
+use client::connection::TLS_REQUIRED_MESSAGE;
+use engine::resource_limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
@@ -42,18 +42,18 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use crate::context::{CertificateName, TlsHandshake};
-use crate::edge::entrance::{KeyspaceResolver, DefaultKeyspaceResolver};
+use crate::edge::keyspace_selector::{DefaultKeyspaceResolver, KeyspaceResolver};
 use ::http::StatusCode;
 
-pub use crate::context::host::{Host, strip_domain, hosts, find_subdomain};
+pub use crate::context::host::{Host, find_subdomain, hosts, strip_domain};
 pub use crate::context::{ConnectionInfo, stopped};
-pub use crate::edge::refusal::RequestRejection;
-pub use clients::CrlError;
+pub use crate::edge::rejection::RequestRejection;
+pub use client_verifier::CrlError;
+pub use rejection_metrics::{RejectReason, RejectionCounter, RejectionMetrics};
 pub use socket::ClientSocket;
 pub use tenants::forget_keyspace_cas;
 pub use tls::{PortTls, TlsError, TlsLoadError};
-pub use traffic::{TrafficMetrics, TrafficCounter};
-pub use turned_away::{RejectionMetrics, RejectionCounter, RejectReason};
+pub use traffic::{TrafficCounter, TrafficMetrics};
 
 /// The length of the accept queue. It is long because all clients of a cluster may reconnect at once. The kernel may
 /// cap it (`net.core.somaxconn`).
@@ -141,8 +141,11 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Calls `serve` for each client until `stop` becomes true. Then stops accepting, and returns when all connections have
 /// closed.
-pub async fn accept<F>(port: Port, stop: watch::Receiver<bool>, serve: impl Fn(AcceptedConnection) -> F + Clone + Send + 'static)
-where
+pub async fn accept<F>(
+    port: Port,
+    stop: watch::Receiver<bool>,
+    serve: impl Fn(AcceptedConnection) -> F + Clone + Send + 'static,
+) where
     F: Future<Output = ()> + Send,
 {
     let Port {
@@ -159,7 +162,7 @@ where
     let mut full = None;
     let mut stopping = pin!(stopped(stop.clone()));
     loop {
-        let has_room = allowance::can_accept_connection(connections.len());
+        let has_room = resource_limits::can_accept_connection(connections.len());
         if !has_room && full.is_none() {
             let connections = *full.insert(connections.len());
             warn!(
@@ -179,7 +182,7 @@ where
                     let (tls, rejections, serve) = (tls.clone(), rejections.clone(), serve.clone());
                     let traffic = traffic.clone();
                     let stop = stopped(stop.clone());
-                    let counted = allowance::ConnectionGuard::register();
+                    let counted = resource_limits::ConnectionGuard::register();
                     connections.spawn(async move {
                         let _counted = counted;
                         // The future is boxed, so that the memory for the handshake is freed afterwards.
@@ -251,7 +254,11 @@ impl NegotiationError {
 }
 
 /// Performs the TLS handshake, if any, and detects the client's protocol.
-async fn negotiate(stream: TcpStream, from: SocketAddr, tls: Option<&PortTls>) -> Result<AcceptedConnection, NegotiationError> {
+async fn negotiate(
+    stream: TcpStream,
+    from: SocketAddr,
+    tls: Option<&PortTls>,
+) -> Result<AcceptedConnection, NegotiationError> {
     let at = stream.local_addr().map_err(NegotiationError::Disconnected)?;
     let mut first = [0];
     let there = stream.peek(&mut first).await.map_err(NegotiationError::Disconnected)?;
@@ -278,7 +285,12 @@ async fn negotiate(stream: TcpStream, from: SocketAddr, tls: Option<&PortTls>) -
     };
     let mut read = BytesMut::with_capacity(DETECTION_BUFFER_BYTES);
     while read.len() < PREFACE.len() && PREFACE.starts_with(&read) {
-        if socket.read_buf(&mut read).await.map_err(NegotiationError::Disconnected)? == 0 {
+        if socket
+            .read_buf(&mut read)
+            .await
+            .map_err(NegotiationError::Disconnected)?
+            == 0
+        {
             return Err(NegotiationError::Disconnected(io::ErrorKind::UnexpectedEof.into()));
         }
     }
@@ -291,7 +303,11 @@ async fn negotiate(stream: TcpStream, from: SocketAddr, tls: Option<&PortTls>) -
         socket,
         read,
         version,
-        info: ConnectionInfo { remote: from, local: at, encrypted },
+        info: ConnectionInfo {
+            remote: from,
+            local: at,
+            encrypted,
+        },
         certificate_name,
         handshake,
     })

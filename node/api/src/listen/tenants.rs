@@ -16,7 +16,7 @@ use settings::keyspace::DEFAULT;
 use tracing::warn;
 
 use super::TlsError;
-use crate::edge::entrance::KeyspaceResolver;
+use crate::edge::keyspace_selector::KeyspaceResolver;
 
 /// The file in the data directory that lists the keyspaces that have had a CA, one per line.
 const TENANTS_FILE: &str = "tenants.txt";
@@ -73,8 +73,13 @@ impl KeyspaceCaDirectory {
         record.required.retain(|name| !is_ca_removed(name) && !is_erased(name));
         let mut found = KeyspaceCas::default();
         for name in &record.required {
-            let reason = format!("{} is missing", self.directory.path.join(format!("{name}.pem")).display());
-            found.by_keyspace.insert(name.clone(), Err(missing_ca_message(name, &reason)));
+            let reason = format!(
+                "{} is missing",
+                self.directory.path.join(format!("{name}.pem")).display()
+            );
+            found
+                .by_keyspace
+                .insert(name.clone(), Err(missing_ca_message(name, &reason)));
         }
         for (file, readable) in &files {
             let (path, lower) = (self.directory.path.join(file), file.to_ascii_lowercase());
@@ -88,7 +93,9 @@ impl KeyspaceCaDirectory {
                 continue;
             } else if is_keyspace && name != DEFAULT {
                 let reason = format!("{shown} is not named {right}");
-                found.by_keyspace.insert(name.to_owned(), Err(missing_ca_message(name, &reason)));
+                found
+                    .by_keyspace
+                    .insert(name.to_owned(), Err(missing_ca_message(name, &reason)));
             }
             if name == DEFAULT {
                 let remark =

@@ -22,10 +22,10 @@ use transport::pem::{self, PemError, provider};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer, GeneralName};
 
-use super::tenants::{KeyspaceCas, KeyspaceCaDirectory};
-use super::{CrlError, RejectReason, clients, find_subdomain};
+use super::tenants::{KeyspaceCaDirectory, KeyspaceCas};
+use super::{CrlError, RejectReason, client_verifier, find_subdomain};
 use crate::context::{CertificateName, TlsHandshake};
-use crate::edge::entrance::KeyspaceResolver;
+use crate::edge::keyspace_selector::KeyspaceResolver;
 
 /// The protocols of a port, as ALPN names in the order of preference.
 pub type Protocols = &'static [&'static str];
@@ -108,7 +108,11 @@ struct TlsFileContents {
 }
 
 impl TlsFileContents {
-    fn read(files: &PortTlsSettings, tenants: Option<&KeyspaceCaDirectory>, names: Option<&dyn KeyspaceResolver>) -> Result<TlsFileContents, TlsError> {
+    fn read(
+        files: &PortTlsSettings,
+        tenants: Option<&KeyspaceCaDirectory>,
+        names: Option<&dyn KeyspaceResolver>,
+    ) -> Result<TlsFileContents, TlsError> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|error| TlsError::Read {
                 path: path.to_owned(),
@@ -173,7 +177,11 @@ impl PortTls {
     ///
     /// # Errors
     /// Fails if a file cannot be read or used.
-    pub fn load_optional(files: Option<&PortTlsSettings>, protocols: Protocols, data_dir: &Path) -> Result<Option<PortTls>, TlsLoadError> {
+    pub fn load_optional(
+        files: Option<&PortTlsSettings>,
+        protocols: Protocols,
+        data_dir: &Path,
+    ) -> Result<Option<PortTls>, TlsLoadError> {
         let loaded = files
             .map(|files| PortTls::load(files.clone(), protocols, data_dir))
             .transpose();
@@ -181,7 +189,10 @@ impl PortTls {
     }
 
     fn load(files: PortTlsSettings, protocols: Protocols, data_dir: &Path) -> Result<PortTls, TlsError> {
-        let tenants = files.keyspace_ca_dir.as_ref().map(|directory| KeyspaceCaDirectory::open(directory, data_dir));
+        let tenants = files
+            .keyspace_ca_dir
+            .as_ref()
+            .map(|directory| KeyspaceCaDirectory::open(directory, data_dir));
         let tenants = tenants.transpose()?.map(Arc::new);
         let initial_contents = TlsFileContents::read(&files, tenants.as_deref(), None)?;
         let configs = build_configs(&files, protocols, &initial_contents)?;
@@ -203,7 +214,10 @@ impl PortTls {
     #[must_use]
     pub fn with_domain(self, domain: Option<&str>) -> PortTls {
         let keyspace_source = KeyspaceSource::Domain(domain.map(str::to_owned));
-        PortTls { keyspace_source, ..self }
+        PortTls {
+            keyspace_source,
+            ..self
+        }
     }
 
     /// Returns a copy of this configuration for a port that is dedicated to the keyspace `name`.
@@ -269,7 +283,8 @@ impl PortTls {
     /// Reads the files on a blocking thread. An error is returned as text, so that it can be compared with the previous one.
     async fn read(&self, names: Arc<dyn KeyspaceResolver>) -> Result<TlsFileContents, String> {
         let (files, tenants) = (self.files.clone(), self.tenants.clone());
-        let read = tokio::task::spawn_blocking(move || TlsFileContents::read(&files, tenants.as_deref(), Some(&*names))).await;
+        let read =
+            tokio::task::spawn_blocking(move || TlsFileContents::read(&files, tenants.as_deref(), Some(&*names))).await;
         read.map_err(|panic| panic.to_string())?
             .map_err(|error| error.to_string())
     }
@@ -306,21 +321,25 @@ impl PortTls {
 }
 
 /// Builds the rustls configurations from the file contents.
-fn build_configs(files: &PortTlsSettings, protocols: Protocols, content: &TlsFileContents) -> Result<ServerConfigs, TlsError> {
+fn build_configs(
+    files: &PortTlsSettings,
+    protocols: Protocols,
+    content: &TlsFileContents,
+) -> Result<ServerConfigs, TlsError> {
     let chain = pem::certificates("certificate", &content.certificate).map_err(in_file(&files.certificate))?;
     let expires_at = pem::expiry(&chain[0]).map_err(in_file(&files.certificate))?;
     let configure = |verifier| build_server_config(files, protocols, chain.clone(), &content.key, verifier);
     let ca = files.client_ca.as_ref();
     let revoked = match ca.and_then(|ca| ca.crl_file.as_ref()) {
-        Some(file) => clients::parse_crl(&content.revoked).map_err(|error| TlsError::Crl {
+        Some(file) => client_verifier::parse_crl(&content.revoked).map_err(|error| TlsError::Crl {
             path: file.clone(),
             error,
         })?,
-        None => clients::RevokedCertificates::new(),
+        None => client_verifier::RevokedCertificates::new(),
     };
     let build_verifier = |authorities: &[u8], required| {
         let authorities = pem::certificates("CA certificate", authorities)?;
-        clients::verifier(authorities, required, revoked.clone())
+        client_verifier::verifier(authorities, required, revoked.clone())
     };
     let default_config = match ca {
         Some(ca) => {
@@ -408,7 +427,10 @@ pub(super) fn name(stream: &TlsStream<TcpStream>) -> Option<CertificateName> {
 pub(super) fn describe_handshake_error(error: &io::Error) -> (RejectReason, String) {
     let known = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     let Some(known) = known else {
-        return (RejectReason::Handshake, format!("the TLS handshake did not complete: {error}"));
+        return (
+            RejectReason::Handshake,
+            format!("the TLS handshake did not complete: {error}"),
+        );
     };
     let of_client = |reason: &str| (RejectReason::Certificate, reason.to_owned());
     match known {
@@ -443,7 +465,12 @@ pub(super) fn describe_handshake_error(error: &io::Error) -> (RejectReason, Stri
                 AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
                     "the client does not accept this node's certificate: does the certificate have the name or address that the client dials?"
                 }
-                _ => return (RejectReason::Handshake, format!("the client aborted the TLS handshake: {known}")),
+                _ => {
+                    return (
+                        RejectReason::Handshake,
+                        format!("the client aborted the TLS handshake: {known}"),
+                    );
+                }
             };
             (RejectReason::Distrusted, reason.to_owned())
         }

@@ -7,8 +7,8 @@
 //! | [`range_encoder`] | encodes a range response |
 //! | [`budget`] | the memory limit for unsent responses |
 
-pub(crate) mod answer;
 pub(crate) mod budget;
+pub(crate) mod range_encoder;
 pub(crate) mod readers;
-pub(crate) mod reading;
+pub(crate) mod scheduling;
 pub(crate) mod short_reads;

@@ -94,7 +94,9 @@ impl ReaderPool {
                 .map_err(|_elapsed| ReaderPoolError::DeadlineExceeded)?,
             None => answer.await,
         };
-        answer.map_err(|_broken| ReaderPoolError::Panicked)?.ok_or(ReaderPoolError::DeadlineExceeded)
+        answer
+            .map_err(|_broken| ReaderPoolError::Panicked)?
+            .ok_or(ReaderPoolError::DeadlineExceeded)
     }
 }
 
@@ -210,7 +212,10 @@ mod tests {
             None::<()>
         };
         let soon = Instant::now() + Duration::from_millis(5);
-        assert_eq!(readers.read(Some(soon), endless).await, Err(ReaderPoolError::DeadlineExceeded));
+        assert_eq!(
+            readers.read(Some(soon), endless).await,
+            Err(ReaderPoolError::DeadlineExceeded)
+        );
         let (done, ended) = oneshot::channel();
         let asking = readers.clone();
         let (begun, began) = oneshot::channel();

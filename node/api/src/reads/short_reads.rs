@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tonic::Status;
 
 use super::budget::QueueFullError;
-use super::reading::run_blocking;
+use super::scheduling::run_blocking;
 
 /// A read that takes at least this long counts as slow.
 const SLOW_READ_THRESHOLD: Duration = Duration::from_millis(2);
@@ -63,7 +63,12 @@ impl ShortReadScheduler {
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<Result<T, Status>, QueueFullError> {
         let _place = self.waiters.try_acquire().map_err(|_| QueueFullError)?;
-        let thread = self.threads.clone().acquire_owned().await.map_err(|_closed| QueueFullError)?;
+        let thread = self
+            .threads
+            .clone()
+            .acquire_owned()
+            .await
+            .map_err(|_closed| QueueFullError)?;
         let reads = self.clone();
         let read = move || {
             // If the client disconnects, the read still runs to its end.

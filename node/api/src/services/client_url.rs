@@ -6,7 +6,7 @@ use tonic::Request;
 
 use crate::Api;
 use crate::context::ConnectionInfo;
-use crate::context::host::{host_of, find_subdomain};
+use crate::context::host::{find_subdomain, host_of};
 
 /// The host of a request, stored as a request extension.
 #[derive(Clone)]
@@ -59,7 +59,9 @@ impl ClientRoute {
     /// node gets no URL. A client that named its keyspace gets that name for all members, because an IP address would
     /// select `default`.
     fn url(&self, me: Option<&quorum::Member>, other: &quorum::Member) -> Option<String> {
-        let ConnectionInfo { local: at, encrypted, .. } = self.connection?;
+        let ConnectionInfo {
+            local: at, encrypted, ..
+        } = self.connection?;
         let scheme = if encrypted { "https" } else { "http" };
         if let Some(name) = &self.name {
             return Some(format!("{scheme}://{name}:{}", at.port()));
@@ -84,7 +86,8 @@ impl Api {
         let called = extensions.get::<RequestHost>().zip(domain);
         ClientRoute {
             connection: extensions.get().copied(),
-            name: called.and_then(|(RequestHost(host), domain)| Some(format!("{}.{domain}", find_subdomain(host, domain)?))),
+            name: called
+                .and_then(|(RequestHost(host), domain)| Some(format!("{}.{domain}", find_subdomain(host, domain)?))),
             default_url: further.and_then(|further| further.url.clone()),
         }
     }
@@ -160,6 +163,9 @@ mod tests {
         let mut member = genesis.members[0].clone();
         assert_eq!(KeyspaceUrls::configured_url(&member, Some(&genesis)), "");
         member.client_url = "https://balancer".to_owned();
-        assert_eq!(KeyspaceUrls::configured_url(&member, Some(&genesis)), "https://balancer");
+        assert_eq!(
+            KeyspaceUrls::configured_url(&member, Some(&genesis)),
+            "https://balancer"
+        );
     }
 }

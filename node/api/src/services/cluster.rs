@@ -23,7 +23,7 @@ use proto::etcdserverpb::{
     MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse,
 };
 use quorum::{Configuration, Epoch, Incarnation, NodeId, Proposal, Role};
-use settings::spelling::trimmed;
+use settings::normalize::trimmed;
 use status::{Abstention, MemberStatus, NodeStatus};
 use storage::machine::Revision;
 use tonic::{Request, Response, Status};
@@ -175,7 +175,8 @@ impl Api {
         let latest_configuration = status
             .newest()
             .ok_or_else(|| Status::unavailable("etcdserver: no leader"))?;
-        Configuration::new(latest_configuration.configuration.clone()).map_err(|faults| Status::internal(faults.to_string()))
+        Configuration::new(latest_configuration.configuration.clone())
+            .map_err(|faults| Status::internal(faults.to_string()))
     }
 
     /// Applies `change` to the latest configuration, and returns the new configuration.

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use engine::shares::RequestCost;
+use engine::throttle::RequestCost;
 use futures_util::stream::{Stream, StreamExt, try_unfold};
 use proto::v3electionpb::election_server::Election;
 use proto::v3electionpb::{
@@ -115,7 +115,9 @@ fn require_leader_key(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 impl Api {
     /// Updates a candidate's value, if its key still exists.
     async fn update_candidate(&self, leader: &LeaderKey, value: Bytes, deadline: Duration) -> Result<Revision, Status> {
-        let turn = self.throttle(RequestCost::Write(leader.key.len() + value.len()), deadline).await?;
+        let turn = self
+            .throttle(RequestCost::Write(leader.key.len() + value.len()), deadline)
+            .await?;
         let put = Put {
             key: leader.key.clone(),
             value,

@@ -12,7 +12,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use bytes::Bytes;
-use engine::probes::{ProbeRequest, StartingKeyspaces, CheckNameParam, ProbeError, UrlQuery, live_checks, ready_checks};
+use engine::probes::{
+    CheckNameParam, ProbeError, ProbeRequest, StartingKeyspaces, UrlQuery, live_checks, ready_checks,
+};
 use http::StatusCode;
 use proto::etcdserverpb::AlarmType;
 use serde_json::json;
@@ -45,7 +47,12 @@ pub(crate) fn individual_checks(api: Api) -> Router {
     let only = |name: &str| Some(Path(name.to_owned()));
     let live = get(move |api, query| livez(api, only(SERIALIZABLE_CHECK), query));
     let mut router = Router::new().route(&format!("/livez/{SERIALIZABLE_CHECK}"), live);
-    for name in [CORRUPTION_CHECK, SERIALIZABLE_CHECK, LINEARIZABLE_CHECK, NON_LEARNER_CHECK] {
+    for name in [
+        CORRUPTION_CHECK,
+        SERIALIZABLE_CHECK,
+        LINEARIZABLE_CHECK,
+        NON_LEARNER_CHECK,
+    ] {
         let ready = get(move |api, query| readyz(api, only(name), query));
         router = router.route(&format!("/readyz/{name}"), ready);
     }
@@ -59,7 +66,11 @@ async fn livez(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) ->
     if asked.wants(SERIALIZABLE_CHECK) {
         // A restart would not help a node that is replaying its journal or fetching a snapshot.
         let has_state = status.recovered && api.check_state_readable().is_ok();
-        let read = if has_state { api.check_local_read().await } else { Ok(()) };
+        let read = if has_state {
+            api.check_local_read().await
+        } else {
+            Ok(())
+        };
         checks.push((SERIALIZABLE_CHECK, read));
     }
     asked.respond(checks)

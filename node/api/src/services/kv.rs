@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use engine::metrics::{Consistency, ClientOperation};
+use engine::metrics::{ClientOperation, Consistency};
 use engine::requests::RequestError;
-use engine::shares::{RequestCost, AdmissionPermit};
 use engine::slow_requests::RequestStage;
+use engine::throttle::{AdmissionPermit, RequestCost};
 use paxos::Slot;
 use proto::etcdserverpb::kv_server::Kv;
 use proto::etcdserverpb::request_op::Request as Op;
@@ -21,7 +21,7 @@ use super::convert;
 use super::open_stream::needs_leader;
 use super::range_stream::RangeChunkStream;
 use crate::error::{from_failure, from_kv_error, from_read_failure, state_unavailable};
-use crate::reads::reading::read_deadline;
+use crate::reads::scheduling::read_deadline;
 use crate::{Api, AppliedState, deadline};
 
 /// Returns whether a transaction consists only of serializable ranges, as in etcd. A transaction that only compares
@@ -111,7 +111,9 @@ impl Api {
 
     async fn serve_put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (deadline, request) = self.admit(request)?;
-        let (revision, reply) = self.propose(ClientOperation::Put, convert::put(request), deadline).await?;
+        let (revision, reply) = self
+            .propose(ClientOperation::Put, convert::put(request), deadline)
+            .await?;
         Ok(Response::new(convert::put_response(self.header(revision), reply)))
     }
 

@@ -20,7 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::open_stream::needs_leader;
 use crate::Api;
-use crate::error::{is_kv_error, from_kv_error, from_read_failure};
+use crate::error::{from_kv_error, from_read_failure, is_kv_error};
 
 /// The maximum number of pending keep-alives on one stream. Responses keep the order of the requests.
 const MAX_PENDING_KEEP_ALIVES: usize = 1024;

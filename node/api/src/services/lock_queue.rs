@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use engine::shares::RequestCost;
+use engine::throttle::RequestCost;
 use storage::machine::{
     Compare, CompareResult, CompareTarget, DeleteRange, KeyValue, Op, OpResult, Put, Range, Revision, SortOrder,
     SortTarget, Txn,
@@ -85,7 +85,9 @@ impl Api {
         deadline: Duration,
     ) -> Result<LockEntry, Status> {
         // Throttle before granting the lease, so that a rejected request leaves no lease behind.
-        let turn = self.throttle(RequestCost::Write(name.len() + value.len()), deadline).await?;
+        let turn = self
+            .throttle(RequestCost::Write(name.len() + value.len()), deadline)
+            .await?;
         let deadline = turn.remaining;
         let lease = match lease {
             0 => self.grant(0, DEFAULT_LEASE_TTL, deadline).await?.1,

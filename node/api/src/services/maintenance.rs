@@ -18,15 +18,15 @@ use proto::etcdserverpb::{
 };
 use quorum::{Epoch, NodeId};
 use status::NodeStatus;
-use storage::machine::{Alarm, AlarmChange, StoreHash, Revision};
+use storage::machine::{Alarm, AlarmChange, Revision, StoreHash};
 use storage::snapshot::SnapshotOrigin;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::backup::wants_native_format;
-use crate::error::{from_transfer_error, from_state_error};
-use crate::reads::reading::{run_blocking, read_deadline};
+use crate::error::{from_state_error, from_transfer_error};
+use crate::reads::scheduling::{read_deadline, run_blocking};
 use crate::{Api, ETCD_VERSION};
 
 /// The maximum size of a snapshot message, which is below the default limits of clients.
@@ -180,7 +180,9 @@ impl Maintenance for Api {
                 header: Some(self.header(self.inner.store.revision())),
             })),
             // etcd returns an empty response in this case, from which clients can tell that leadership did not move.
-            Err(TransferError::Refused(TransferRejection::AlreadyLeads)) => Ok(Response::new(MoveLeaderResponse::default())),
+            Err(TransferError::Refused(TransferRejection::AlreadyLeads)) => {
+                Ok(Response::new(MoveLeaderResponse::default()))
+            }
             Err(error) => Err(from_transfer_error(error)),
         }
     }

@@ -12,18 +12,16 @@
 //! | [`admission`], [`open_stream`] | delays new calls; closes open streams |
 //! | [`recent_clients`], [`rollback`] | the clients of a keyspace during a migration; checks after its rollback |
 
+pub(crate) mod admission;
 pub(crate) mod auth;
 pub(crate) mod backup;
 pub(crate) mod backup_page;
-pub(crate) mod callers;
 pub(crate) mod client_url;
 pub(crate) mod cluster;
 pub(crate) mod convert;
 pub(crate) mod election;
-pub(crate) mod handed_back;
 pub(crate) mod health;
 pub(crate) mod health_page;
-pub(crate) mod holding;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod lock;
@@ -33,4 +31,6 @@ pub(crate) mod open_stream;
 pub(crate) mod proposal;
 pub(crate) mod quota;
 pub(crate) mod range_stream;
+pub(crate) mod recent_clients;
+pub(crate) mod rollback;
 pub mod watch;

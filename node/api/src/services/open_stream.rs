@@ -73,7 +73,9 @@ mod tests {
     #[tokio::test]
     async fn a_stream_ends_with_an_error_only_if_this_node_ends_it() {
         let responses = || iter([Ok(1), Ok(2)]);
-        let by_client: Vec<_> = take_until_closed(responses(), ready(CloseReason::Stopping)).collect().await;
+        let by_client: Vec<_> = take_until_closed(responses(), ready(CloseReason::Stopping))
+            .collect()
+            .await;
         assert!(matches!(by_client.as_slice(), [Ok(1), Ok(2)]), "{by_client:?}");
         let open = responses().chain(pending());
         let by_node: Vec<_> = take_until_closed(open, ready(CloseReason::Stopping)).collect().await;

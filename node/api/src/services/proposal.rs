@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use engine::metrics::ClientOperation;
 use engine::requests::RequestError;
-use engine::shares::RequestCost;
 use engine::slow_requests::RequestStage;
+use engine::throttle::RequestCost;
 use storage::machine::auth::AuthChange;
 use storage::machine::{
-    AlarmChange, CommandResult, Command, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
+    AlarmChange, Command, CommandResult, Compact, DeleteRange, DeleteRangeReply, KvError, LeaseGrant, LeaseRevoke, Put,
     PutReply, Reply, Revision, Txn, TxnReply, validate,
 };
 use tonic::Status;
@@ -99,7 +99,10 @@ impl Api {
         self.read_reply::<P>(self.inner.requests.propose(payload, deadline).await)
     }
 
-    fn read_reply<P: Proposal>(&self, answer: Result<CommandResult, RequestError>) -> Result<(Revision, P::Reply), Status> {
+    fn read_reply<P: Proposal>(
+        &self,
+        answer: Result<CommandResult, RequestError>,
+    ) -> Result<(Revision, P::Reply), Status> {
         let CommandResult { revision, result } = answer.map_err(|failure| from_failure(failure, &self.status()))?;
         if matches!(result, Err(KvError::Corrupt)) {
             self.check_not_rolled_back()?;

@@ -14,7 +14,7 @@ use std::time::Instant;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use engine::requests::RequestError;
-use engine::shares::RequestCost;
+use engine::throttle::RequestCost;
 use futures_util::stream::{Stream, StreamExt, empty, try_unfold};
 use proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use proto::mvccpb::KeyValue;
@@ -24,8 +24,8 @@ use tonic::{Request, Response, Status};
 use super::auth::StreamAuth;
 use super::convert;
 use crate::error::{from_failure, from_kv_error};
-use crate::reads::answer::Framing;
-use crate::reads::reading::read_deadline;
+use crate::reads::range_encoder::Framing;
+use crate::reads::scheduling::read_deadline;
 use crate::{Api, AppliedState};
 
 /// The approximate size of the keys and values in a chunk. A chunk has at least one key.
@@ -35,7 +35,10 @@ const CHUNK_BYTES: usize = 1 << 20;
 pub(crate) type RangeChunkStream = Pin<Box<dyn Stream<Item = Result<RangeStreamResponse, Status>> + Send>>;
 
 impl Api {
-    pub(crate) async fn stream_range(&self, request: Request<RangeRequest>) -> Result<Response<RangeChunkStream>, Status> {
+    pub(crate) async fn stream_range(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<RangeChunkStream>, Status> {
         let until = read_deadline(request.metadata());
         let asked = request.get_ref();
         let standing = self.stream_auth_for_range(&request, &asked.key, &asked.range_end);
@@ -61,8 +64,9 @@ impl Api {
             limit: 0,
             ..range.clone()
         };
-        let count =
-            move |store: &dyn AppliedState, wanted: StillWanted<'_>| store.range(&counted, &mut RangeChunk::default(), wanted);
+        let count = move |store: &dyn AppliedState, wanted: StillWanted<'_>| {
+            store.range(&counted, &mut RangeChunk::default(), wanted)
+        };
         let (whole, now) = self.read(until, count).await?;
         self.check_may_respond()?;
         let rest = RangeCursor {

@@ -46,7 +46,10 @@ pub(super) struct ContradictionError;
 ///
 /// The decision follows phase 1 (L3 iii), although these disks need not form a phase-1 quorum. A vote on a non-member's
 /// disk counts in no quorum, but still reveals the value of its ballot.
-pub(super) fn decide(configuration: Option<&Configuration>, witnesses: &[DiskEntry]) -> Result<SlotOutcome, ContradictionError> {
+pub(super) fn decide(
+    configuration: Option<&Configuration>,
+    witnesses: &[DiskEntry],
+) -> Result<SlotOutcome, ContradictionError> {
     let mut chosen: Option<&Value> = None;
     let mut mark_chosen = |value| match chosen.replace(value) {
         Some(other) if other != value => Err(ContradictionError),
@@ -226,6 +229,9 @@ mod tests {
             matches!(fate, Ok(SlotOutcome::Adopted { known: true, .. })),
             "the best guess is reported as a guess: {fate:?}"
         );
-        assert_eq!(decide(Some(&five), &[disk_entry(1, false, None)]), Ok(SlotOutcome::Unknown));
+        assert_eq!(
+            decide(Some(&five), &[disk_entry(1, false, None)]),
+            Ok(SlotOutcome::Unknown)
+        );
     }
 }

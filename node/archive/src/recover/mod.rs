@@ -19,7 +19,7 @@
 //! | `report` | the report as text |
 
 mod decide;
-mod governing;
+mod history;
 mod rebuild;
 mod report;
 
@@ -31,8 +31,8 @@ use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
-use crate::{ArchiveError, SnapshotSummary, RecoverError};
-use governing::ConfigurationHistory;
+use crate::{ArchiveError, RecoverError, SnapshotSummary};
+use history::ConfigurationHistory;
 pub use report::RecoveryReport;
 
 /// How long to wait for a node to close the directory of a deleted keyspace, and how often to check.
@@ -63,7 +63,11 @@ pub struct RecoveryResult {
 
 /// Writes the recovered state to the file `to`, which must not exist, using `to.recovering` as a temporary directory.
 /// The data directories are never changed, and after an error `to` is not created.
-pub fn recover(lost: &LostCluster<'_>, to: &Path, on_progress: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<RecoveryResult, RecoverError> {
+pub fn recover(
+    lost: &LostCluster<'_>,
+    to: &Path,
+    on_progress: &mut dyn FnMut(&Path, InspectionProgress),
+) -> Result<RecoveryResult, RecoverError> {
     if to.exists() {
         return Err(ArchiveError::AlreadyExists(to.to_owned()).into());
     }
@@ -86,7 +90,10 @@ pub fn recover(lost: &LostCluster<'_>, to: &Path, on_progress: &mut dyn FnMut(&P
     Ok(RecoveryResult { facts, report })
 }
 
-fn open_all(lost: &LostCluster<'_>, on_progress: &mut dyn FnMut(&Path, InspectionProgress)) -> Result<Vec<RecoveredDisk>, RecoverError> {
+fn open_all(
+    lost: &LostCluster<'_>,
+    on_progress: &mut dyn FnMut(&Path, InspectionProgress),
+) -> Result<Vec<RecoveredDisk>, RecoverError> {
     let mut survivors: Vec<RecoveredDisk> = Vec::new();
     for directory in lost.directories {
         let survivor = open(directory, lost.keyspace, &mut |so_far| on_progress(directory, so_far))?;
@@ -108,11 +115,17 @@ fn open_all(lost: &LostCluster<'_>, on_progress: &mut dyn FnMut(&Path, Inspectio
 
 /// Opens a data directory. For a keyspace other than `default` it retries for a while, because a node closes the
 /// directory shortly after the keyspace is deleted.
-fn open(directory: &Path, keyspace: Option<&str>, on_progress: &mut dyn FnMut(InspectionProgress)) -> Result<RecoveredDisk, RecoverError> {
+fn open(
+    directory: &Path,
+    keyspace: Option<&str>,
+    on_progress: &mut dyn FnMut(InspectionProgress),
+) -> Result<RecoveredDisk, RecoverError> {
     let begun = Instant::now();
     loop {
         match (RecoveredDisk::open(directory, on_progress), keyspace) {
-            (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(_)) if begun.elapsed() < CLOSE_TIMEOUT => {
+            (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(_))
+                if begun.elapsed() < CLOSE_TIMEOUT =>
+            {
                 std::thread::sleep(POLL_INTERVAL)
             }
             (Err(RecoveredDiskError::Inspect(InspectError::InUse { .. })), Some(name)) => {
@@ -144,7 +157,11 @@ fn member_index(configuration: &Configuration, identity: &Identity) -> Option<u8
 }
 
 /// Returns the entry of `slot` on each disk.
-fn disk_entries(configuration: Option<&Configuration>, survivors: &[RecoveredDisk], slot: Slot) -> Vec<decide::DiskEntry> {
+fn disk_entries(
+    configuration: Option<&Configuration>,
+    survivors: &[RecoveredDisk],
+    slot: Slot,
+) -> Vec<decide::DiskEntry> {
     let say = |survivor: &RecoveredDisk| decide::DiskEntry {
         node: survivor.identity().node,
         index: configuration.and_then(|configuration| member_index(configuration, survivor.identity())),

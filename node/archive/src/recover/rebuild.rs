@@ -8,13 +8,13 @@ use paxos::{ClusterId, Entry, Slot, Value};
 use storage::RecoveredDisk;
 use storage::journal::Identity;
 use storage::machine::StateMachine;
-use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, RocksSink, RocksSinkOptions, SnapshotSource, SnapshotStager};
+use storage::snapshot::{PIECE_BYTES, RocksSink, RocksSinkOptions, SnapshotOrigin, SnapshotSource, SnapshotStager};
 use storage::tables::{RocksTables, StateSettings, Tables};
 
 use super::decide::{ContradictionError, SlotOutcome, decide};
-use super::{ConfigurationHistory, RecoveryReport, LostCluster, disk_entries};
-use crate::part::{PartialFile, PartialFileWriter, directory};
-use crate::{ArchiveError, Encoder, SnapshotSummary, RecoverError, read, seal};
+use super::{ConfigurationHistory, LostCluster, RecoveryReport, disk_entries};
+use crate::partial_file::{PartialFile, PartialFileWriter, directory};
+use crate::{ArchiveError, Encoder, RecoverError, SnapshotSummary, read, seal};
 
 /// The number of slots that are applied in one batch.
 const APPLY_BATCH_SLOTS: usize = 64;

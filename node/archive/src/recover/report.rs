@@ -39,7 +39,12 @@ pub struct RecoveryReport {
 
 impl RecoveryReport {
     /// Starts the report with the configurations and the disks. Every slot up to `chosen` is known to be chosen.
-    pub(super) fn begin(lost: &LostCluster<'_>, survivors: &[RecoveredDisk], governing: &ConfigurationHistory, chosen: Slot) -> RecoveryReport {
+    pub(super) fn begin(
+        lost: &LostCluster<'_>,
+        survivors: &[RecoveredDisk],
+        governing: &ConfigurationHistory,
+        chosen: Slot,
+    ) -> RecoveryReport {
         let mut report = RecoveryReport {
             highest: survivors.iter().map(RecoveredDisk::promised).max().unwrap_or_default(),
             ..RecoveryReport::default()

@@ -17,7 +17,7 @@ use crate::cluster::leader;
 use crate::key_history::Violation;
 use crate::node_process::NodeState;
 use crate::sabotage::Sabotage;
-use crate::wire::{KvRequest, Connection, Outcome};
+use crate::wire::{Connection, KvRequest, Outcome};
 
 const NO_AUTOMATIC_OUTAGE: &str = "no automatic action stops a cluster that commits";
 const AUTOMATIC_RECOVERY: &str = "a node recovers by itself";
@@ -226,7 +226,8 @@ impl Drills {
             let text = format!("node {behind} fetches no snapshot within {RECOVERY_TIMEOUT:?}");
             return Err(DrillError::Violated(Violation::new(AUTOMATIC_RECOVERY, text)));
         }
-        self.context.record_fault("a throttled snapshot", &format!("node {behind}"));
+        self.context
+            .record_fault("a throttled snapshot", &format!("node {behind}"));
 
         // Stop every node that gets a permit.
         let mut stopped = Vec::new();
@@ -267,7 +268,10 @@ impl Drills {
             {
                 let is_acknowledged = match value {
                     Some(value) => link.put_bytes(BALLAST_KEY, value).await,
-                    None => matches!(link.request(&KvRequest::Delete(BALLAST_KEY.to_owned())).await, Outcome::Done(_)),
+                    None => matches!(
+                        link.request(&KvRequest::Delete(BALLAST_KEY.to_owned())).await,
+                        Outcome::Done(_)
+                    ),
                 };
                 if is_acknowledged {
                     return Ok(());

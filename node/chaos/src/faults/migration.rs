@@ -78,7 +78,11 @@ fn find_binary(name: &str) -> Option<PathBuf> {
 
 impl Migration {
     /// Runs complete cycles until the fault phase ends, and at least one. Does nothing if etcd is not installed.
-    pub(crate) async fn run(context: FaultContext, mut random: Random, sabotage: Option<Sabotage>) -> anyhow::Result<()> {
+    pub(crate) async fn run(
+        context: FaultContext,
+        mut random: Random,
+        sabotage: Option<Sabotage>,
+    ) -> anyhow::Result<()> {
         if find_binary("etcd").and(find_binary("etcdctl")).is_none() {
             eprintln!("etcd or etcdctl is not installed, so this round has no migration");
             return Ok(());
@@ -117,10 +121,16 @@ impl Migration {
             self.roll_back(cycle, &mut random).await?;
             etcd = self.start_etcd(cycle)?;
             self.check(TargetStore::Etcd, &mut random).await;
-            self.retry_command("a migrated keyspace deleted", &format!("keyspace delete {MIGRATED_KEYSPACE}"))
-                .await;
-            self.retry_command("a migrated keyspace purged", &format!("keyspace purge {MIGRATED_KEYSPACE}"))
-                .await;
+            self.retry_command(
+                "a migrated keyspace deleted",
+                &format!("keyspace delete {MIGRATED_KEYSPACE}"),
+            )
+            .await;
+            self.retry_command(
+                "a migrated keyspace purged",
+                &format!("keyspace purge {MIGRATED_KEYSPACE}"),
+            )
+            .await;
             if self.context.is_over() || self.has_violation() {
                 break;
             }
@@ -156,7 +166,8 @@ impl Migration {
                 sleep(RETRY_DELAY).await;
             }
         }
-        self.retry_command("a keyspace handed back", &self.migrate_command("--back")).await;
+        self.retry_command("a keyspace handed back", &self.migrate_command("--back"))
+            .await;
         if !is_early {
             self.save(&file, random).await;
         }
@@ -177,7 +188,9 @@ impl Migration {
                     "--endpoints 127.0.0.1:{port} --user {USER}:{PASSWORD} --command-timeout 10s snapshot save {file}"
                 );
                 let saved = self.run_tool("etcdctl", &save).await;
-                self.context.counters.count_change("a backup for etcd saved", saved.is_ok());
+                self.context
+                    .counters
+                    .count_change("a backup for etcd saved", saved.is_ok());
                 if saved.is_ok() {
                     return;
                 }
@@ -258,7 +271,15 @@ impl Migration {
                     ..PutRequest::default()
                 };
                 let (mut client, token) = log_in(port?).await?;
-                Some(client.put(with_token(token, put)).await.ok()?.into_inner().header?.revision)
+                Some(
+                    client
+                        .put(with_token(token, put))
+                        .await
+                        .ok()?
+                        .into_inner()
+                        .header?
+                        .revision,
+                )
             };
             if let Ok(Some(revision)) = timeout(REQUEST_TIMEOUT, written).await {
                 self.acknowledged().insert(key, revision);
@@ -288,11 +309,15 @@ impl Migration {
                     .find(|(key, revision)| found.get(key.as_bytes()) != Some(revision));
                 if let Some((key, revision)) = lost {
                     let text = format!("{store:?} lacks {key}, which was acknowledged at revision {revision}");
-                    self.context.history.report_violation(Violation::new(NO_LOST_WRITE, text));
+                    self.context
+                        .history
+                        .report_violation(Violation::new(NO_LOST_WRITE, text));
                 }
                 if is_public {
                     let text = format!("{store:?} shows its keys to a client without a password");
-                    self.context.history.report_violation(Violation::new(AUTHENTICATION_KEPT, text));
+                    self.context
+                        .history
+                        .report_violation(Violation::new(AUTHENTICATION_KEPT, text));
                 }
                 self.context
                     .history

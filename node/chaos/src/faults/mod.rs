@@ -3,12 +3,12 @@
 //!
 //! Each task has its own random stream. A seed reproduces the order of each task's actions, but not their timing.
 
+mod admin;
+mod directories;
 mod drills;
-mod folders;
-mod lives;
 mod migration;
 mod network;
-mod operator;
+mod processes;
 mod tenant;
 
 use std::collections::BTreeMap;
@@ -20,11 +20,11 @@ use tokio::sync::watch;
 use crate::cluster::Cluster;
 use crate::key_history::KeyHistory;
 
+pub(crate) use admin::Administrator;
 pub(crate) use drills::Drills;
-pub(crate) use lives::ProcessFaults;
 pub(crate) use migration::Migration;
 pub(crate) use network::NetworkFaults;
-pub(crate) use operator::Administrator;
+pub(crate) use processes::ProcessFaults;
 pub(crate) use tenant::Tenant;
 
 /// The state that all fault injection tasks share.

@@ -80,7 +80,9 @@ impl NetworkFaults {
                 }
             }
             8 => {
-                let delay = self.random.duration_between(Duration::from_millis(30), Duration::from_millis(400));
+                let delay = self
+                    .random
+                    .duration_between(Duration::from_millis(30), Duration::from_millis(400));
                 self.context
                     .record_fault("delay", &format!("{delay:?} to {}", REGIONS[region]));
                 for (from, to) in self.context.cluster.pairs() {

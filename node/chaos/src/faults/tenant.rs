@@ -15,7 +15,7 @@ use crate::node_process::NodeState;
 use crate::plan::{Plan, REGIONS, TENANTS};
 use crate::sabotage::Sabotage;
 use crate::tenant_history::{ExpectedKeys, TenantHistory};
-use crate::wire::{KvRequest, Connection};
+use crate::wire::{Connection, KvRequest};
 
 /// The timeout of a command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
@@ -131,7 +131,8 @@ impl Tenant {
         let mut victims = cluster.nodes_in(&NodeState::MEMBERS);
         victims.sort_by_key(|node| Plan::region(*node) != shown.home);
         victims.truncate(victims.len() / 2 + 1);
-        self.context.record_fault("a home lost", &format!("{name} on {victims:?}"));
+        self.context
+            .record_fault("a home lost", &format!("{name} on {victims:?}"));
         for node in victims {
             cluster.process(node).lose_keyspaces(Some(shown.number));
             cluster.restart(node, None)?;
@@ -139,7 +140,8 @@ impl Tenant {
         self.history.restore_from(keys);
         let delete = ["keyspace", "delete", name, "--accept-risk", "lost-writes"];
         self.retry_command("a keyspace buried", &delete).await;
-        self.retry_command("a keyspace purged", &["keyspace", "purge", name]).await;
+        self.retry_command("a keyspace purged", &["keyspace", "purge", name])
+            .await;
         let file = file.display().to_string();
         // A restore may have completed even if its last response was lost. An incomplete one must serve no reads.
         while self.read().await.is_none() && !self.context.history.has_violation() {

@@ -7,14 +7,14 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use simulator::linearizable::list::{self, Elements, List};
-use simulator::linearizable::register::{self, RegisterState, VersionedValue, Register};
-use simulator::linearizable::{CallId, History, Model, Linearizability, check};
+use simulator::linearizable::register::{self, Register, RegisterState, VersionedValue};
+use simulator::linearizable::{CallId, History, Linearizability, Model, check};
 use simulator::random::Random;
 
 use super::once;
 use super::order::RevisionOrder;
 use super::violation::Violation;
-use crate::wire::{KvRequest, Entry, Condition};
+use crate::wire::{Condition, Entry, KvRequest};
 
 /// The number of operations after which a key is closed.
 const MAX_OPERATIONS: u32 = 200;
@@ -412,7 +412,10 @@ mod tests {
         let told = judged.violations[0].to_string();
         assert!(told.contains("client 1: get -> 1 (version 1)"), "{told}");
         // Both checks also detect a write that is missing completely.
-        let deleted = [(KeyOp::Write(1), KeyResult::Written, 10), (KeyOp::Read, KeyResult::Found(None), 12)];
+        let deleted = [
+            (KeyOp::Write(1), KeyResult::Written, 10),
+            (KeyOp::Read, KeyResult::Found(None), 12),
+        ];
         assert_eq!(properties(&play(KeyKind::Register, &deleted)).len(), 2);
     }
 

@@ -25,8 +25,8 @@ use anyhow::Context;
 use serde_json::json;
 use simulator::random::Random;
 
-use crate::wire::{KvRequest, Entry, Outcome, ResponseBody, KvResponse};
-use key::{KeyOp, TrackedKey, KeyKind, FinalState, PendingOp, KeyResult};
+use crate::wire::{Entry, KvRequest, KvResponse, Outcome, ResponseBody};
+use key::{FinalState, KeyKind, KeyOp, KeyResult, PendingOp, TrackedKey};
 pub(crate) use tally::OperationStats;
 pub(crate) use violation::Violation;
 
@@ -151,7 +151,11 @@ impl KeyHistory {
             file: None,
         };
         for number in 0..ACTIVE_REGISTERS + ACTIVE_LISTS {
-            inner.open_key(if number < ACTIVE_REGISTERS { KeyKind::Register } else { KeyKind::List });
+            inner.open_key(if number < ACTIVE_REGISTERS {
+                KeyKind::Register
+            } else {
+                KeyKind::List
+            });
         }
         KeyHistory {
             start,
@@ -294,7 +298,9 @@ impl KeyHistory {
                 format!("there is a key {key}, which no client wrote"),
             ));
         }
-        wrong.into_iter().for_each(|violation| inner.report_violation(violation));
+        wrong
+            .into_iter()
+            .for_each(|violation| inner.report_violation(violation));
     }
 
     /// Flushes the history file, and returns the counters and violations.
@@ -356,9 +362,10 @@ impl HistoryState {
     fn done(&mut self, job: &OpenOperation, told: &KvResponse, at: u64) {
         let stale = job.parts.iter().all(|(_, pending)| pending.op_kind == KeyOp::StaleRead);
         let wrote = match (&told.body, &job.parts[0].1.op_kind) {
-            (ResponseBody::Put | ResponseBody::Compared(true), KeyOp::Write(value) | KeyOp::WriteIf(value, _) | KeyOp::Append(value)) => {
-                Some(*value)
-            }
+            (
+                ResponseBody::Put | ResponseBody::Compared(true),
+                KeyOp::Write(value) | KeyOp::WriteIf(value, _) | KeyOp::Append(value),
+            ) => Some(*value),
             (ResponseBody::Deleted(true), _) => Some(0),
             _ => None,
         };

@@ -50,7 +50,11 @@ mod tests {
 
     #[test]
     fn lost_doubled_refused_and_invented_appends_are_found() {
-        let appends = HashMap::from([(1, AppendOutcome::Done), (2, AppendOutcome::Refused), (3, AppendOutcome::Unknown)]);
+        let appends = HashMap::from([
+            (1, AppendOutcome::Done),
+            (2, AppendOutcome::Refused),
+            (3, AppendOutcome::Unknown),
+        ]);
         for fine in [&[1][..], &[1, 3], &[3, 1]] {
             assert_eq!(check("k", &appends, fine), []);
         }

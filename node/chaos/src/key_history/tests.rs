@@ -38,7 +38,9 @@ impl FakeStore {
     fn answer(&mut self, ask: &KvRequest) -> Outcome {
         self.responses += 1;
         // Trigger the bug often enough that later operations cannot hide it, and not at the very beginning.
-        let bug = self.bug.filter(|_| self.responses > 300 && self.responses.is_multiple_of(7));
+        let bug = self
+            .bug
+            .filter(|_| self.responses > 300 && self.responses.is_multiple_of(7));
         let said = match ask {
             KvRequest::Get { key, .. } if bug == Some(StoreBug::StaleRead) => {
                 let revision = self.revision - 50;
@@ -47,7 +49,9 @@ impl FakeStore {
                 return Outcome::Done(KvResponse { revision, body: said });
             }
             KvRequest::Get { key, .. } => ResponseBody::Found(vec![self.entries.get(key).cloned()]),
-            KvRequest::GetAll(keys) => ResponseBody::Found(keys.iter().map(|key| self.entries.get(key).cloned()).collect()),
+            KvRequest::GetAll(keys) => {
+                ResponseBody::Found(keys.iter().map(|key| self.entries.get(key).cloned()).collect())
+            }
             KvRequest::Put { .. } if bug == Some(StoreBug::LostWrite) => {
                 self.revision += 1;
                 ResponseBody::Put

@@ -2,7 +2,7 @@
 //! its acquisition to the revision in which its key is deleted. So a store that compares revisions can reject a late
 //! holder.
 
-use super::audience::EventLog;
+use super::watchers::EventLog;
 use crate::key_history::Violation;
 use crate::wire::lease::HeldLock;
 

@@ -4,9 +4,9 @@
 //! to writers. When any client detects the end of a lease, its full TTL must have passed on its holder's clock. A lock
 //! is held for a range of revisions: from its acquisition to the deletion of its key.
 
-mod audience;
 mod leases;
 mod locks;
+mod watchers;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,10 +14,10 @@ use std::time::Instant;
 
 use crate::key_history::{KeyHistory, Violation};
 use crate::wire::lease::HeldLock;
-use crate::wire::{Entry, WatchUpdate, WatchSpec};
-use audience::WatcherSet;
+use crate::wire::{Entry, WatchSpec, WatchUpdate};
 use leases::LeaseHistory;
 use locks::LockHistory;
+use watchers::WatcherSet;
 
 /// The prefix of the keys that are attached to a lease.
 pub(crate) const LEASED_PREFIX: &str = "leased/";

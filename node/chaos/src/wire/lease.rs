@@ -30,7 +30,10 @@ impl Connection {
     pub(crate) async fn grant(&self, id: i64, ttl: i64) -> Result<i64, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
         let request = with_deadline(LeaseGrantRequest { id, ttl });
-        Ok(with_timeout(REQUEST_TIMEOUT, client.lease_grant(request)).await?.into_inner().ttl)
+        Ok(with_timeout(REQUEST_TIMEOUT, client.lease_grant(request))
+            .await?
+            .into_inner()
+            .ttl)
     }
 
     /// Renews a lease. Returns its new TTL in seconds, or 0 if it does not exist.
@@ -49,14 +52,22 @@ impl Connection {
 
     pub(crate) async fn revoke(&self, id: i64) -> Result<(), Status> {
         let mut client = LeaseClient::new(self.channel.clone());
-        with_timeout(REQUEST_TIMEOUT, client.lease_revoke(with_deadline(LeaseRevokeRequest { id }))).await?;
+        with_timeout(
+            REQUEST_TIMEOUT,
+            client.lease_revoke(with_deadline(LeaseRevokeRequest { id })),
+        )
+        .await?;
         Ok(())
     }
 
     /// Returns the IDs of all leases.
     pub(crate) async fn leases(&self) -> Result<Vec<i64>, Status> {
         let mut client = LeaseClient::new(self.channel.clone());
-        let answer = with_timeout(REQUEST_TIMEOUT, client.lease_leases(with_deadline(LeaseLeasesRequest {}))).await?;
+        let answer = with_timeout(
+            REQUEST_TIMEOUT,
+            client.lease_leases(with_deadline(LeaseLeasesRequest {})),
+        )
+        .await?;
         Ok(answer.into_inner().leases.into_iter().map(|lease| lease.id).collect())
     }
 
@@ -84,7 +95,9 @@ impl Connection {
             lease,
         });
         request.set_timeout(LOCK_TIMEOUT);
-        let answer = with_timeout(LOCK_TIMEOUT * 11 / 10, client.lock(request)).await?.into_inner();
+        let answer = with_timeout(LOCK_TIMEOUT * 11 / 10, client.lock(request))
+            .await?
+            .into_inner();
         Ok(HeldLock {
             key: String::from_utf8_lossy(&answer.key).into_owned(),
             revision: answer.header.map_or(0, |header| header.revision),
@@ -103,7 +116,9 @@ impl Connection {
             success: vec![step(TxnOp::RequestPut(place))],
             ..TxnRequest::default()
         };
-        let answer = with_timeout(REQUEST_TIMEOUT, self.client.txn(with_deadline(txn))).await?.into_inner();
+        let answer = with_timeout(REQUEST_TIMEOUT, self.client.txn(with_deadline(txn)))
+            .await?
+            .into_inner();
         let revision = answer.header.map_or(0, |header| header.revision);
         Ok(HeldLock { key, revision })
     }

@@ -16,7 +16,7 @@ use proto::etcdserverpb::{
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status};
 
-pub(crate) use watch::{WatchUpdate, WatchSpec, WatchStream};
+pub(crate) use watch::{WatchSpec, WatchStream, WatchUpdate};
 
 /// How long a client waits for a response before it treats the outcome as unknown.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -33,7 +33,11 @@ pub(crate) enum KvRequest {
     /// Writes a key.
     Put { key: String, values: Vec<u64> },
     /// Writes if the comparison holds.
-    PutIf { key: String, is: Condition, values: Vec<u64> },
+    PutIf {
+        key: String,
+        is: Condition,
+        values: Vec<u64>,
+    },
     /// Deletes a key.
     Delete(String),
 }
@@ -92,7 +96,8 @@ impl Connection {
     /// Connects to a node. Returns `None` if it does not accept the connection in time.
     pub(crate) async fn open(node: u64, port: u16) -> Option<Connection> {
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}")).ok()?;
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_timeout(CONNECT_TIMEOUT).connect()).await;
+        let connected =
+            tokio::time::timeout(CONNECT_TIMEOUT, endpoint.connect_timeout(CONNECT_TIMEOUT).connect()).await;
         let channel = connected.ok()?.ok()?;
         Some(Connection {
             node,

@@ -10,7 +10,7 @@ use tonic::codegen::tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
 use super::{Connection, REQUEST_TIMEOUT, numbers};
-use crate::watch_history::{WatchEvent, KeyState};
+use crate::watch_history::{KeyState, WatchEvent};
 
 /// What a watcher watches.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
@@ -104,7 +104,9 @@ impl WatchStream {
                 return Some(WatchUpdate::Events(events.iter().map(|event| read(event)).collect()));
             }
             if !response.created {
-                return Some(WatchUpdate::Progress(response.header.map_or(0, |header| header.revision)));
+                return Some(WatchUpdate::Progress(
+                    response.header.map_or(0, |header| header.revision),
+                ));
             }
         }
     }

@@ -3,11 +3,11 @@
 //! Peers trust every certificate that the cluster's CA has signed, so the CA key is the most important secret. It is
 //! needed only to issue certificates, never on the nodes.
 
-mod authority;
+mod ca;
 
 use std::path::PathBuf;
 
-pub use authority::{CertificateAuthority, CertificateFiles, CertsError, IssuedCertificate};
+pub use ca::{CertificateAuthority, CertificateFiles, CertsError, IssuedCertificate};
 use clap::Subcommand;
 use quorum::NodeId;
 use transport::Identity;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use client::survey::get::get;
+use client::survey::admin::get;
 use quorum::NodeId;
 use relay::Relay;
 use status::NodeStatus;

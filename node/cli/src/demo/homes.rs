@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use client::survey::get::{AdminCredentials, get, post};
+use client::survey::admin::{AdminCredentials, get, post};
 use server::http::keyspaces::KeyspaceRequest;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
@@ -46,7 +46,11 @@ pub(super) fn keyspace_name(region: &str) -> String {
 }
 
 /// Creates a keyspace for each region, and measures clients in the region of its leader.
-pub(super) async fn measure_regions(plan: &DemoPlan, system: &PlannedSystem, samples: usize) -> Result<Vec<HomeLatency>> {
+pub(super) async fn measure_regions(
+    plan: &DemoPlan,
+    system: &PlannedSystem,
+    samples: usize,
+) -> Result<Vec<HomeLatency>> {
     let mut found = Vec::new();
     for region in &plan.regions {
         let name = keyspace_name(region);
@@ -84,7 +88,13 @@ async fn create(plan: &DemoPlan, name: &str, region: &str, request: &KeyspaceReq
         let (endpoint, json) = (endpoint.clone(), json.clone());
         let asked = tokio::task::spawn_blocking(move || {
             if !there {
-                let (code, response) = post(&endpoint, "/v1/keyspaces", &json, &AdminCredentials::default(), REQUEST_TIMEOUT)?;
+                let (code, response) = post(
+                    &endpoint,
+                    "/v1/keyspaces",
+                    &json,
+                    &AdminCredentials::default(),
+                    REQUEST_TIMEOUT,
+                )?;
                 if code != 200 {
                     bail!(response);
                 }

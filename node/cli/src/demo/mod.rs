@@ -13,8 +13,8 @@
 //! * [`prediction`]: the planner's predictions next to the measurements
 
 mod cluster;
-mod everywhere;
 mod homes;
+mod local_reads;
 mod measure;
 mod plan;
 mod prediction;
@@ -38,7 +38,7 @@ use cluster::DemoCluster;
 use measure::{measure, requests_per_region};
 use plan::{DemoPlan, PlannedNode, PlannedSystem};
 use prediction::LocalOverhead;
-use report::{SystemMeasurement, usage_hints, report};
+use report::{SystemMeasurement, report, usage_hints};
 
 /// How often the demo checks whether its nodes are still running.
 const LIVENESS_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -117,7 +117,8 @@ pub fn run(args: &Args) -> ExitCode {
         Err(error) => return invalid_usage("demo", error),
     };
     let runtime = tokio::runtime::Runtime::new().context("cannot start the runtime");
-    let result = runtime.and_then(|runtime| runtime.block_on(run_until_signal(run_demo(args, &plan, directory.path()))));
+    let result =
+        runtime.and_then(|runtime| runtime.block_on(run_until_signal(run_demo(args, &plan, directory.path()))));
     // Remove the directory last, after every process that writes to it has stopped.
     directory.close();
     exit_code("demo", result)
@@ -171,12 +172,12 @@ async fn run_demo(args: &Args, plan: &DemoPlan, dir: &Path) -> Result<()> {
     }
     if let (true, [shared], [system]) = (args.homes, &measured[..], &plan.systems[..]) {
         // Measure the home keyspaces while `default` has local reads, which must not slow them down.
-        everywhere::set_local_reads(&shared.leader, true).await?;
+        local_reads::set_local_reads(&shared.leader, true).await?;
         let homes = homes::measure_regions(plan, system, samples).await?;
         println!("{}", homes::report(plan, &shared.samples, &homes, samples));
-        let figures = everywhere::measure_regions(plan, system, &shared.leader, samples).await?;
-        everywhere::set_local_reads(&shared.leader, false).await?;
-        println!("{}", everywhere::report(plan, shared, &figures));
+        let figures = local_reads::measure_regions(plan, system, &shared.leader, samples).await?;
+        local_reads::set_local_reads(&shared.leader, false).await?;
+        println!("{}", local_reads::report(plan, shared, &figures));
     } else {
         println!("{}", report(plan, &measured, samples));
     }

@@ -44,7 +44,12 @@ impl LocalOverhead {
 }
 
 /// Formats a table with one row per quorum system and one column per client region.
-pub(super) fn table(plan: &DemoPlan, measured: &[SystemMeasurement], overheads: &[LocalOverhead], samples: usize) -> String {
+pub(super) fn table(
+    plan: &DemoPlan,
+    measured: &[SystemMeasurement],
+    overheads: &[LocalOverhead],
+    samples: usize,
+) -> String {
     let mut table = Builder::default();
     let clients = plan.regions.iter().map(|region| format!("clients in\n{region}"));
     table.push_record(

@@ -8,7 +8,7 @@ use quorum::NodeId;
 use serde_json::{Value, json};
 use server::keyspaces::KeyspaceRoster;
 use settings::keyspace::{KEYSPACES_DIR, KeyspaceRecord};
-use storage::{InspectError, Inspection, InspectionProgress, DiskHealth};
+use storage::{DiskHealth, InspectError, Inspection, InspectionProgress};
 
 use super::{faults, verdict_name};
 
@@ -31,7 +31,10 @@ pub(super) fn check(
     let mut all = Vec::new();
     let enrolled = KeyspaceRoster::numbers_in(data_dir);
     for number in &keyspace_numbers(data_dir)? | &enrolled {
-        let (record, dir) = (KeyspaceRecord::find(data_dir, number), KeyspaceRecord::dir(data_dir, number));
+        let (record, dir) = (
+            KeyspaceRecord::find(data_dir, number),
+            KeyspaceRecord::dir(data_dir, number),
+        );
         let (verdict, faults) = match Inspection::of(&dir, looked) {
             // A missing record is not an error: the node recreates it from an intact directory.
             Ok(inspection) => evaluate(&inspection, node),
@@ -59,9 +62,10 @@ pub(super) fn check(
 fn evaluate(inspection: &Inspection, node: Option<NodeId>) -> (DiskHealth, Vec<String>) {
     let owner = inspection.journal.identity.as_ref().map(|identity| identity.node);
     match owner.zip(node) {
-        Some((owner, node)) if owner != node => {
-            (DiskHealth::MustNotVote, vec![format!("journal: belongs to node {owner}")])
-        }
+        Some((owner, node)) if owner != node => (
+            DiskHealth::MustNotVote,
+            vec![format!("journal: belongs to node {owner}")],
+        ),
         _ => (inspection.verdict, faults(inspection)),
     }
 }

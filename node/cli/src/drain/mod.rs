@@ -4,10 +4,10 @@
 //! as the `preStop` hook of a pod. It then takes the address, the admin token and a client certificate from the node's
 //! settings.
 
-mod leave;
+mod legacy;
+mod permit;
 mod shutdown;
 mod supervisor;
-mod unrecorded;
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -18,16 +18,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use client::reach::{ClientCertificate, TlsOptions};
-use client::survey::get::{AdminCredentials, post};
+use client::connection::{ClientCertificate, TlsOptions};
+use client::survey::admin::{AdminCredentials, post};
 use engine::drain::DrainResult;
 use server::http::drain::{DrainRequest, StopIntent};
-use settings::{SettingsLayers, Settings, parse_duration};
+use settings::{Settings, SettingsLayers, parse_duration};
 use storage::machine::PermitKind;
 
 use super::environment::environment;
 use super::output::exit_code;
-use leave::DrainingNode;
+use permit::DrainingNode;
 use shutdown::ShutdownDetector;
 use supervisor::Supervisor;
 

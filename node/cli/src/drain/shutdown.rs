@@ -8,13 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::{Duration, Instant};
 
-use client::survey::get::{RequestError, get, post};
-use client::survey::live::ClusterStatus;
+use client::survey::admin::{RequestError, get, post};
+use client::survey::cluster_status::ClusterStatus;
 use server::http::drain::{INTENT_LIFETIME, INTENT_PATH, StopIntent};
 use status::{MemberStatus, NodeStatus};
 
 use super::RESPONSE_GRACE_PERIOD;
-use super::leave::DrainingNode;
+use super::permit::DrainingNode;
 use super::supervisor::{Supervisor, resolves};
 
 /// How often DNS and the other nodes are checked.
@@ -58,7 +58,9 @@ pub(super) enum AnnounceError {
 /// Sets the stop intent of the draining node.
 pub(super) fn announce(node: &DrainingNode<'_>, intent: StopIntent) -> Result<(), AnnounceError> {
     let json = serde_json::json!(intent).to_string();
-    match post(node.endpoint, INTENT_PATH, &json, node.operator, RESPONSE_GRACE_PERIOD).map_err(AnnounceError::Unreachable)? {
+    match post(node.endpoint, INTENT_PATH, &json, node.operator, RESPONSE_GRACE_PERIOD)
+        .map_err(AnnounceError::Unreachable)?
+    {
         (200, _) => Ok(()),
         (404, _) => Err(AnnounceError::Unsupported),
         (code, body) => Err(AnnounceError::Refused {
@@ -118,7 +120,8 @@ impl ShutdownDetector {
         }
         announce(node, StopIntent::Stop).ok()?;
         let status = node.status("").ok()?;
-        let mut live = ClusterStatus::from_statuses(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
+        let mut live =
+            ClusterStatus::from_statuses(vec![(node.endpoint.to_owned(), status.clone())], Vec::new()).ok()?;
         live.discover_members(PEER_TIMEOUT);
         let intents = live.nodes.iter();
         let intents = intents.map(|(endpoint, other)| (other.node, fetch_intent(endpoint)));

@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
-use client::survey::live::ClusterStatus;
-use client::survey::now::Availability;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
 use quorum::planner::plan_for_home;
 use quorum::{Configuration, Proposal};
 use server::http::keyspaces::KeyspaceRequest;
@@ -16,7 +16,7 @@ use crate::Format;
 use crate::output::print_step;
 use crate::quorum::apply::check_risks;
 use crate::quorum::comparison::ConfigComparison;
-use crate::quorum::danger::RiskKind;
+use crate::quorum::risk::RiskKind;
 use crate::quorum::target::target;
 
 #[derive(Debug, Args)]

@@ -2,13 +2,13 @@
 
 use anyhow::{Result, anyhow};
 use clap::Args;
-use client::survey::live::Endpoints;
+use client::survey::cluster_status::Endpoints;
 use serde_json::json;
 use status::KeyspaceStatus;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::nodes::{unsupported_error, list_keyspaces};
+use super::admin_client::{list_keyspaces, unsupported_error};
 use crate::Format;
 
 #[derive(Debug, Args)]

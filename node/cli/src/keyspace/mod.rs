@@ -1,10 +1,10 @@
 //! `synod keyspace`: manages keyspaces, which are independent etcd stores in one cluster, each with a home region.
 
+mod admin_client;
 mod create;
-mod following;
 mod limit;
 mod list;
-mod nodes;
+mod membership;
 pub(crate) mod reads;
 
 use std::process::ExitCode;
@@ -12,21 +12,21 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Subcommand};
 
+pub(super) use admin_client::list_keyspaces;
 pub(super) use create::KeyspaceSpec;
-pub(super) use following::{MembershipTracker, StuckKeyspace};
-pub(super) use nodes::list_keyspaces;
+pub(super) use membership::{MembershipTracker, StuckKeyspace};
 
-use client::survey::get::AdminCredentials;
-use server::http::keyspaces::{KeyspaceRequest, DeletionRisk};
+use client::survey::admin::AdminCredentials;
+use server::http::keyspaces::{DeletionRisk, KeyspaceRequest};
 use settings::keyspace::check_name;
 
 use super::Format;
 use super::output::{change_exit_code, exit_code, invalid_usage, print_step};
-use super::quorum::live::Endpoints;
+use super::quorum::cluster_status::Endpoints;
+use admin_client::KeyspaceClient;
 use create::CreateArgs;
 use limit::LimitArgs;
 use list::ListArgs;
-use nodes::KeyspaceClient;
 use reads::ReadsArgs;
 
 /// Manages keyspaces: independent etcd stores in one cluster, each with a home region

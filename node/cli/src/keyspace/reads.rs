@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::Args;
-use client::survey::live::ClusterStatus;
+use client::survey::cluster_status::ClusterStatus;
 use client::survey::reads::{trade_offs, writes_per_second};
-use quorum::everywhere::{LocalReadModel, ReadModeComparison, MeanLatency};
+use quorum::local_reads::{LocalReadModel, MeanLatency, ReadModeComparison};
 use server::http::keyspaces::KeyspaceRequest;
 use settings::parse_duration;
 use status::{NoReadLeaseReason, NodeStatus};
@@ -15,7 +15,7 @@ use tabled::settings::object::Columns;
 use tabled::settings::{Alignment, Style};
 
 use super::AdminTarget;
-use super::nodes::KeyspaceClient;
+use super::admin_client::KeyspaceClient;
 use crate::Format;
 use crate::output::print_step;
 use crate::quorum::comparison::format_millis;
@@ -85,7 +85,11 @@ impl ReadsArgs {
         let live = nodes.live(name)?;
         let status = most_current_status(&live);
         let counted = || writes_per_second(&live, nodes.admin.timeout);
-        let rate = self.writes.writes_per_second.or_else(counted).unwrap_or(DEFAULT_WRITE_RATE);
+        let rate = self
+            .writes
+            .writes_per_second
+            .or_else(counted)
+            .unwrap_or(DEFAULT_WRITE_RATE);
         let planned = status.reads.planned(rate, write_within);
         if let Some(trades) = trade_offs(status, &planned, &live.round_trips()) {
             print_step(output, "info", &table(&trades, &planned));
@@ -109,12 +113,18 @@ pub(crate) fn request(name: &str, write_within: Option<Duration>, dry_run: bool)
 
 /// Enables local reads if `write_within` is set, and otherwise reads at the leader. Waits until the leader has applied
 /// the change, and prints the resulting read mode.
-pub(super) fn set_read_mode(nodes: &KeyspaceClient<'_>, name: &str, write_within: Option<Duration>, output: Format) -> Result<()> {
+pub(super) fn set_read_mode(
+    nodes: &KeyspaceClient<'_>,
+    name: &str,
+    write_within: Option<Duration>,
+    output: Format,
+) -> Result<()> {
     nodes.send(&request(name, write_within, false))?;
     let is_settled = |status: &NodeStatus| {
         let reads = &status.reads;
         let current = reads.everywhere.then_some(u128::from(reads.write_within_ms));
-        current == write_within.map(|wait| wait.as_millis()) && reads.asking.values().all(|why| *why != NoReadLeaseReason::NoLease)
+        current == write_within.map(|wait| wait.as_millis())
+            && reads.asking.values().all(|why| *why != NoReadLeaseReason::NoLease)
     };
     let started_at = Instant::now();
     loop {

@@ -6,15 +6,15 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use client::survey::get::keyspace_of;
-use client::survey::live::{Endpoints, ClusterStatus};
-use client::survey::now::Availability;
+use client::survey::admin::keyspace_of;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use engine::driver::VOTE_REPORTS_SINCE;
 use paxos::MemberId;
 use quorum::Member;
 use status::{Abstention, MemberStatus, NodeStatus};
 
-use super::goal::MemberEditor;
+use super::editor::MemberEditor;
 
 /// How long peers may take to notice a failed node, elect a leader, or open a keyspace.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -52,11 +52,15 @@ pub(super) fn has_run(live: &ClusterStatus, member: &Member) -> bool {
     };
     // In older versions, only the leader reports this.
     let is_heard = |seen: &MemberStatus| seen.started == Some(true) || seen.kept.is_some_and(|kept| kept > 0);
-    live.nodes.iter().any(|(_, status)| is_initial_member(status)) || reports(live, member).any(|(_, seen)| is_heard(seen))
+    live.nodes.iter().any(|(_, status)| is_initial_member(status))
+        || reports(live, member).any(|(_, seen)| is_heard(seen))
 }
 
 /// Returns each node that knows this incarnation, with its report about the member.
-fn reports<'l>(live: &'l ClusterStatus, member: &'l Member) -> impl Iterator<Item = (&'l NodeStatus, &'l MemberStatus)> {
+fn reports<'l>(
+    live: &'l ClusterStatus,
+    member: &'l Member,
+) -> impl Iterator<Item = (&'l NodeStatus, &'l MemberStatus)> {
     live.nodes.iter().filter_map(|(_, status)| {
         let seen = status.member(member.node.0)?;
         (seen.incarnation == member.incarnation.0).then_some((status, seen))

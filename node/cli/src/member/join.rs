@@ -3,15 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow, bail};
-use client::survey::get::keyspace_of;
-use client::survey::live::{Endpoints, ClusterStatus};
+use client::survey::admin::keyspace_of;
+use client::survey::cluster_status::{ClusterStatus, Endpoints};
 use quorum::{Configuration, Member, NodeId, Role};
 use serde_json::json;
 use settings::join::JoinDocument;
-use settings::spelling::{host_and_port, trimmed};
+use settings::normalize::{host_and_port, trimmed};
 
 use super::activity::{self, MemberActivity};
-use super::goal::{MemberEditor, NewMember};
+use super::editor::{MemberEditor, NewMember};
 use super::{AddArgs, JoinArgs, ReplaceArgs, change_member};
 use crate::Format;
 use crate::output::print_step;
@@ -140,7 +140,11 @@ pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
             replace_command(&join.admin, name)
         );
     }
-    let disk = if join.has_data { DiskState::Kept } else { DiskState::Empty };
+    let disk = if join.has_data {
+        DiskState::Kept
+    } else {
+        DiskState::Empty
+    };
     write(&live, name, disk, join.out.as_deref(), Format::Table)
 }
 

@@ -2,13 +2,13 @@
 
 use anyhow::Result;
 use clap::Args;
-use client::survey::one_log::KeyspaceEndpoints;
+use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use crate::Format;
-use crate::quorum::live::ClusterStatus;
+use crate::quorum::cluster_status::ClusterStatus;
 
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {

@@ -3,7 +3,7 @@
 //! Each change is shorthand for a reconfiguration ([`reconfigure`]) that affects one member.
 
 mod activity;
-mod goal;
+mod editor;
 mod join;
 mod list;
 
@@ -12,15 +12,15 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Subcommand, ValueEnum};
-use client::survey::one_log::KeyspaceEndpoints;
+use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use quorum::{Configuration, Role};
-use settings::spelling::{host_and_port, trimmed};
+use settings::normalize::{host_and_port, trimmed};
 
 use super::Format;
 use super::output::{change_exit_code, exit_code};
 use super::quorum::apply::{ReconfigureOptions, reconfigure};
-use super::quorum::live::ClusterStatus;
-use goal::MemberEditor;
+use super::quorum::cluster_status::ClusterStatus;
+use editor::MemberEditor;
 
 /// Shows and changes the members of a running cluster
 #[derive(Debug, Args)]
@@ -206,7 +206,8 @@ struct MemberChangeOptions {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let set_role = |options: &MemberChangeOptions, member: &str, role| change_member(options, |goal| goal.set_role(member, role));
+    let set_role =
+        |options: &MemberChangeOptions, member: &str, role| change_member(options, |goal| goal.set_role(member, role));
     let (options, result) = match &arguments.command {
         Command::List(args) => return exit_code("member", list::run(args)),
         Command::Join(args) => return exit_code("member", join::reissue(args)),
@@ -222,7 +223,10 @@ pub(super) fn run(arguments: &Arguments) -> ExitCode {
 }
 
 /// Applies `edit` to the current configuration, and reconfigures the cluster to the result.
-fn change_member(options: &MemberChangeOptions, edit: impl Fn(&MemberEditor<'_>) -> Result<Configuration>) -> Result<()> {
+fn change_member(
+    options: &MemberChangeOptions,
+    edit: impl Fn(&MemberEditor<'_>) -> Result<Configuration>,
+) -> Result<()> {
     let live = ClusterStatus::fetch_all(&options.common.admin)?;
     let after = edit(&MemberEditor::new(live.newest()))?;
     reconfigure(&live, &after, &options.common, options.dry_run, options.output)

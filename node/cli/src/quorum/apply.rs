@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
-use client::survey::get::AdminCredentials;
-use client::survey::one_log::KeyspaceEndpoints;
-use quorum::{Configuration, ChangeObstacle};
+use client::survey::admin::AdminCredentials;
+use client::survey::keyspace_endpoints::KeyspaceEndpoints;
+use quorum::{ChangeObstacle, Configuration};
 
 use settings::{parse_duration, text};
 
+use super::availability::Availability;
+use super::cluster_status::ClusterStatus;
 use super::comparison::ConfigComparison;
-use super::danger::{RiskKind, ChangeRisk, UnacceptedRisksError};
-use super::live::ClusterStatus;
-use super::now::Availability;
+use super::risk::{ChangeRisk, RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::target;
@@ -93,7 +93,13 @@ pub(super) fn run(apply: &ApplyArgs) -> ExitCode {
 }
 
 /// Shows how `after` would affect the cluster, and then reconfigures the cluster unless this is a dry run.
-pub(crate) fn reconfigure(live: &ClusterStatus, after: &Configuration, common: &ReconfigureOptions, dry_run: bool, output: Format) -> Result<()> {
+pub(crate) fn reconfigure(
+    live: &ClusterStatus,
+    after: &Configuration,
+    common: &ReconfigureOptions,
+    dry_run: bool,
+    output: Format,
+) -> Result<()> {
     let before = live.newest();
     if before.is_same(after) {
         if output == Format::Table {

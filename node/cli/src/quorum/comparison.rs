@@ -4,14 +4,14 @@ use std::fmt::Write;
 
 use quorum::latency::{LatencyPrediction, RoundTrips};
 use quorum::resilience::FailureDomain;
-use quorum::{Configuration, NodeId, ChangeObstacle, Phase, QuorumSystem};
+use quorum::{ChangeObstacle, Configuration, NodeId, Phase, QuorumSystem};
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
-use super::danger::{ChangeRisk, added_risks};
 use super::describe;
 use super::estimate::predict;
+use super::risk::{ChangeRisk, added_risks};
 
 /// The configurations before and after a change.
 pub(crate) struct ConfigComparison<'a> {
@@ -86,7 +86,11 @@ impl ConfigComparison<'_> {
         for refusal in self.hard_obstacles() {
             writeln!(out, "REFUSED: {refusal}")?;
         }
-        for ChangeRisk { description: sentence, kind: name } in self.dangers() {
+        for ChangeRisk {
+            description: sentence,
+            kind: name,
+        } in self.dangers()
+        {
             writeln!(out, "RISK: {sentence}")?;
             writeln!(out, "      to accept it, add --accept-risk {}", name.name())?;
         }
@@ -134,12 +138,17 @@ impl ConfigComparison<'_> {
 
     /// Returns the comparison as JSON.
     pub(crate) fn json(&self) -> Value {
-        let fates = self.after.member_changes(self.before).into_iter().map(|(member, fates)| {
-            let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
-            json!({ "node": member.node, "name": member.name, "fates": fates })
-        });
+        let fates = self
+            .after
+            .member_changes(self.before)
+            .into_iter()
+            .map(|(member, fates)| {
+                let fates: Vec<String> = fates.iter().map(ToString::to_string).collect();
+                json!({ "node": member.node, "name": member.name, "fates": fates })
+            });
         let hard_obstacles = self.hard_obstacles().into_iter();
-        let hard_obstacles = hard_obstacles.map(|refusal| json!({ "reason": refusal.to_string(), "accept_risk": null }));
+        let hard_obstacles =
+            hard_obstacles.map(|refusal| json!({ "reason": refusal.to_string(), "accept_risk": null }));
         let dangers = self.dangers().into_iter();
         let dangers = dangers.map(|danger| json!({ "reason": danger.description, "accept_risk": danger.kind.name() }));
         let side = |configuration: &Configuration| {

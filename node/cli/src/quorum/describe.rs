@@ -5,7 +5,7 @@ use std::fmt::Write;
 use quorum::resilience::{FailureDomain, FailureUnit};
 use quorum::{Configuration, Phase, QuorumSystem, TooManySetsError};
 use serde_json::{Value, json};
-use settings::spelling::trimmed;
+use settings::normalize::trimmed;
 
 /// The maximum number of fatal failure sets in the text output. JSON lists all of them.
 const MAX_SHOWN_SETS: usize = 8;
@@ -64,7 +64,12 @@ fn report(configuration: &Configuration, out: &mut String) -> std::fmt::Result {
     Ok(())
 }
 
-fn report_tolerance(configuration: &Configuration, phase: Phase, domain: FailureDomain, out: &mut String) -> std::fmt::Result {
+fn report_tolerance(
+    configuration: &Configuration,
+    phase: Phase,
+    domain: FailureDomain,
+    out: &mut String,
+) -> std::fmt::Result {
     let tolerance = match configuration.tolerance(phase, domain) {
         Ok(tolerance) => tolerance,
         Err(TooManySetsError { .. }) => return writeln!(out, "  {domain}s: too many combinations to count"),

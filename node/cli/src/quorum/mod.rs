@@ -3,10 +3,10 @@
 pub(crate) mod apply;
 mod check;
 pub(crate) mod comparison;
-pub(crate) mod danger;
 mod describe;
 mod plan;
 mod plan_table;
+pub(crate) mod risk;
 mod show;
 pub(crate) mod steps;
 pub(crate) mod target;
@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use client::survey::estimate;
-pub(crate) use client::survey::{live, now};
+pub(crate) use client::survey::{availability, cluster_status};
 
 /// Shows, checks, plans and changes quorum systems
 #[derive(Debug, Args)]

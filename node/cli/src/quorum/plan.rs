@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Args;
-use client::survey::get::keyspace_of;
-use client::survey::one_log::KeyspaceEndpoints;
+use client::survey::admin::keyspace_of;
+use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use client::survey::reads::writes_per_second;
 use quorum::latency::RoundTrips;
-use quorum::planner::{PlanChoice, ClientShare, FailureCounts, Plan as Planned, PlanRequest, evaluate, plan};
+use quorum::planner::{ClientShare, FailureCounts, Plan as Planned, PlanChoice, PlanRequest, evaluate, plan};
 use quorum::{Configuration, Incarnation, Member, NodeId, Role, SystemSpec};
 use relay::rtt::RttTable;
 use serde_json::json;
 use settings::{document, genesis, parse_duration};
 use status::ReadsStatus;
 
-use super::live::ClusterStatus;
+use super::cluster_status::ClusterStatus;
 use super::plan_table::{commands, table};
 use crate::Format;
 use crate::keyspace::reads::{DEFAULT_WRITE_RATE, WriteOptions};
@@ -165,7 +165,10 @@ impl PlanArgs {
 
     fn input(&self) -> Result<PlanInput> {
         if !self.regions.is_empty() {
-            return Ok(PlanInput::hypothetical(hypothetical_members(&self.regions, &self.nodes)?));
+            return Ok(PlanInput::hypothetical(hypothetical_members(
+                &self.regions,
+                &self.nodes,
+            )?));
         }
         if let Some(file) = &self.file {
             return Ok(PlanInput::hypothetical(members_in_file(file)?));
@@ -202,7 +205,9 @@ impl PlanArgs {
             (None, Some(measured)) => measured_round_trips(&regions, &input.members, measured)?,
             (named, _) => round_trips_from_table(named.as_deref().unwrap_or("aws"), &regions)?,
         };
-        let survive = self.survive.unwrap_or_else(|| FailureCounts::default_for(&input.members));
+        let survive = self
+            .survive
+            .unwrap_or_else(|| FailureCounts::default_for(&input.members));
         let rate = self.writes.writes_per_second.unwrap_or(input.writes_per_second);
         let everywhere = self.everywhere || input.reads.everywhere;
         Ok(PlanRequest {
@@ -497,7 +502,8 @@ mod tests {
         measured.record(&members[0], &members[1], 300);
         measured.record(&members[0], &members[2], 70_000);
         measured.record(&members[1], &members[3], 150_000);
-        let unknown = measured_round_trips(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
+        let unknown =
+            measured_round_trips(&regions[1..], &members, &measured).expect_err("no node in eu or ap was asked");
         assert!(
             unknown
                 .to_string()

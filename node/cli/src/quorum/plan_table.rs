@@ -3,15 +3,15 @@
 use std::fmt::Write;
 
 use quorum::Proposal;
-use quorum::planner::{PlanChoice, FailureCounts, Plan, ChoiceReason, PlanRequest};
+use quorum::planner::{ChoiceReason, FailureCounts, Plan, PlanChoice, PlanRequest};
 use quorum::resilience::FailureDomain;
 use settings::keyspace::DEFAULT;
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
 use super::comparison::format_millis;
-use super::danger::added_risks;
 use super::plan::PlanInput;
+use super::risk::added_risks;
 use crate::keyspace::reads;
 
 /// The failure domains, in the order in which they are printed.

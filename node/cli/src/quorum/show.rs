@@ -4,16 +4,16 @@ use std::fmt::Write;
 use std::process::ExitCode;
 
 use clap::Args;
-use client::survey::one_log::KeyspaceEndpoints;
+use client::survey::keyspace_endpoints::KeyspaceEndpoints;
 use serde_json::{Value, json};
 use tabled::builder::Builder;
 use tabled::settings::Style;
 
+use super::availability::Availability;
+use super::cluster_status::ClusterStatus;
 use super::comparison::{format_millis, predictions_json};
 use super::describe;
 use super::estimate::predict;
-use super::live::ClusterStatus;
-use super::now::Availability;
 use crate::Format;
 
 #[derive(Debug, Args)]
@@ -101,7 +101,11 @@ fn write(live: &ClusterStatus, out: &mut String) -> std::fmt::Result {
         format_node_count(live.nodes.len())
     )?;
     writeln!(out, "{}", times.build().with(Style::sharp()))?;
-    let unheard: Vec<&str> = live.missing_members().iter().map(|member| member.name.as_str()).collect();
+    let unheard: Vec<&str> = live
+        .missing_members()
+        .iter()
+        .map(|member| member.name.as_str())
+        .collect();
     if unknown && !unheard.is_empty() {
         writeln!(
             out,

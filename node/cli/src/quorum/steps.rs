@@ -8,15 +8,15 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
-use client::survey::get::{AdminCredentials, split_keyspace, post};
+use client::survey::admin::{AdminCredentials, post, split_keyspace};
 use indicatif::ProgressBar;
 use quorum::{Configuration, Member};
 use serde_json::{Value, json};
 use server::http::reconfigure::{ChangeRequest, ChangeResponse};
 use status::NodeStatus;
 
-use super::danger::RiskKind;
-use super::live::{Endpoints, ClusterStatus};
+use super::cluster_status::{ClusterStatus, Endpoints};
+use super::risk::RiskKind;
 use crate::Format;
 use crate::keyspace::{MembershipTracker, StuckKeyspace};
 
@@ -183,7 +183,12 @@ impl Reconfiguration<'_> {
 
     /// Returns the stuck keyspaces once every keyspace has either adopted the cluster's members or is stuck, and `None`
     /// until then.
-    fn poll_keyspaces(&self, live: &ClusterStatus, following: &mut MembershipTracker, reporter: &mut ProgressReporter) -> Option<Vec<StuckKeyspace>> {
+    fn poll_keyspaces(
+        &self,
+        live: &ClusterStatus,
+        following: &mut MembershipTracker,
+        reporter: &mut ProgressReporter,
+    ) -> Option<Vec<StuckKeyspace>> {
         if self.targets_keyspace() {
             return Some(Vec::new());
         }
@@ -194,7 +199,12 @@ impl Reconfiguration<'_> {
     }
 
     /// Requests a configuration. Returns true if it was chosen, and false if the request must be repeated.
-    fn request(&self, live: &ClusterStatus, configuration: &Configuration, reporter: &mut ProgressReporter) -> Result<bool> {
+    fn request(
+        &self,
+        live: &ClusterStatus,
+        configuration: &Configuration,
+        reporter: &mut ProgressReporter,
+    ) -> Result<bool> {
         let leader = live.leader().map(|status| status.node);
         let leads = |status: &NodeStatus| Some(status.node) == leader;
         let targets = || {
@@ -323,7 +333,12 @@ impl Reconfiguration<'_> {
 ///
 /// Fails if a keyspace still depends on a removed node. A change that adds a node never fails here, because the command
 /// must go on to write that node's join document.
-fn finish(reporter: &ProgressReporter, before: &Configuration, after: &Configuration, stuck: &[StuckKeyspace]) -> Result<()> {
+fn finish(
+    reporter: &ProgressReporter,
+    before: &Configuration,
+    after: &Configuration,
+    stuck: &[StuckKeyspace],
+) -> Result<()> {
     for StuckKeyspace { name, reason, .. } in stuck {
         let words = format!("WARNING: the keyspace {name} cannot update its members: {reason}");
         reporter.step("keyspace_stuck", json!({ "keyspace": name }), &words);
@@ -345,7 +360,12 @@ fn finish(reporter: &ProgressReporter, before: &Configuration, after: &Configura
 }
 
 /// Reports the removed nodes that may be switched off. `needed` names those on which a keyspace still depends.
-fn report_removed_nodes(reporter: &ProgressReporter, before: &Configuration, after: &Configuration, needed: &BTreeSet<&str>) {
+fn report_removed_nodes(
+    reporter: &ProgressReporter,
+    before: &Configuration,
+    after: &Configuration,
+    needed: &BTreeSet<&str>,
+) {
     for member in before.members() {
         if after.index_of(member.node, member.incarnation).is_none() && !needed.contains(member.name.as_str()) {
             let facts = json!({ "node": member.node, "incarnation": member.incarnation, "name": member.name });
@@ -376,7 +396,10 @@ fn next(live: &ClusterStatus, goal: &Configuration) -> Result<NextAction> {
         let voters = next.new_voters(newest).into_iter();
         let late: Vec<String> = voters.filter_map(|member| lag(leader, newest, member)).collect();
         if !late.is_empty() {
-            return Ok(NextAction::Wait(format!("learners are catching up: {}", late.join(", "))));
+            return Ok(NextAction::Wait(format!(
+                "learners are catching up: {}",
+                late.join(", ")
+            )));
         }
     }
     Ok(NextAction::Request(next))

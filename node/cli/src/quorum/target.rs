@@ -3,7 +3,7 @@
 
 use config::{Map, Value, ValueKind};
 use quorum::{Configuration, NodeId};
-use settings::spelling::trimmed;
+use settings::normalize::trimmed;
 use settings::{SettingError, document, genesis};
 
 /// The keys that keep their current values if a file omits them.

@@ -4,19 +4,19 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use archive::{SnapshotSummary, RestoreSteps};
+use archive::{RestoreSteps, SnapshotSummary};
 use clap::Args;
-use client::survey::get::split_keyspace;
-use engine::capacity::{LogCapacity, CapacityError, KEYSPACE_BYTES};
-use server::http::copy::ImportInfo;
+use client::survey::admin::split_keyspace;
+use engine::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
+use server::http::import::ImportInfo;
 use settings::keyspace::{DEFAULT, check_name};
 use storage::machine::{CopyProgress, CopyStep};
 
 use super::progress_bar;
 use crate::Format;
-use crate::copy::{STEP_TIMEOUT, STEP_RETRY_TIMEOUT, StepSender, CopyError, fetch_terms, retry_until};
-use crate::keyspace::{KeyspaceSpec, AdminTarget};
-use crate::quorum::danger::RiskKind;
+use crate::copy::{CopyError, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, fetch_terms, retry_until};
+use crate::keyspace::{AdminTarget, KeyspaceSpec};
+use crate::quorum::risk::RiskKind;
 
 /// The most disk space that the journal and compactions use during a restore, in addition to the store.
 const MAX_JOURNAL_BYTES: u64 = 512 << 20;
@@ -46,7 +46,10 @@ impl RestoreTarget {
             check_name(name)?;
         }
         let mut sender = StepSender::new(name, &self.admin)?;
-        let endpoints = nodes.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0.to_owned());
+        let endpoints = nodes
+            .endpoints
+            .iter()
+            .map(|endpoint| split_keyspace(endpoint).0.to_owned());
         let endpoints: Vec<String> = endpoints.collect();
         // The whole file is checked before anything changes.
         let steps = RestoreSteps::check(file, bump, fetch_terms(&endpoints, nodes.timeout)?.max_request_bytes)?;
@@ -75,7 +78,11 @@ impl RestoreTarget {
 
 /// Checks that the remaining data fits on every disk, and that all data fits the quota. `present` describes the
 /// keyspace if it already exists.
-fn check_capacity(steps: &RestoreSteps, capacity: &LogCapacity, present: Option<ImportInfo>) -> Result<(), CapacityError> {
+fn check_capacity(
+    steps: &RestoreSteps,
+    capacity: &LogCapacity,
+    present: Option<ImportInfo>,
+) -> Result<(), CapacityError> {
     let overhead = if present.is_some() { 0 } else { KEYSPACE_BYTES };
     let copied = present.and_then(|terms| terms.copied);
     let (all, done) = (steps.inventory.versions, copied.map_or(0, |copied| copied.versions));

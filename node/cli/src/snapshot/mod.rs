@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupDirectory, SnapshotSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use settings::{SettingsLayers, Settings, private, restored};
+use settings::{Settings, SettingsLayers, permissions, restored};
 use storage::journal::Identity;
 
 use self::keyspace::RestoreTarget;
@@ -142,7 +142,9 @@ fn restore(args: &RestoreArgs) -> Result<SnapshotSummary> {
         bail!("--mark-compacted and a --bump-revision above 0 must be used together");
     }
     match (&args.keyspace, &args.settings) {
-        (Some(name), _) => args.target.restore(name, &resolve_backup(&args.file)?, args.bump_revision),
+        (Some(name), _) => args
+            .target
+            .restore(name, &resolve_backup(&args.file)?, args.bump_revision),
         (None, Some(settings)) => restore_node(args, settings),
         (None, None) => Err(anyhow!(
             "give a keyspace with --keyspace, or a node's settings with --settings"
@@ -152,7 +154,9 @@ fn restore(args: &RestoreArgs) -> Result<SnapshotSummary> {
 
 fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
-    let mut layers = SettingsLayers::new().with_file(settings)?.with_environment(environment());
+    let mut layers = SettingsLayers::new()
+        .with_file(settings)?
+        .with_environment(environment());
     let directory = args.data_dir.as_deref().map(path_as_str).transpose()?;
     for (key, value) in [("node", args.node.as_deref()), ("data_dir", directory)] {
         if let Some(value) = value {
@@ -170,7 +174,7 @@ fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> 
         node: member.node,
         incarnation: member.incarnation,
     };
-    private::restrict(&settings.data_dir);
+    permissions::restrict(&settings.data_dir);
     Ok(archive::restore(&args.file, &settings, args.bump_revision, identity)?)
 }
 

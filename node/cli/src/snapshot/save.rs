@@ -8,15 +8,15 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use archive::{BackupDirectory, SnapshotSummary};
 use clap::{ArgGroup, Args};
-use client::reach::{LoginOptions, TlsOptions};
-use client::survey::get::{AdminCredentials, download, get, in_keyspace, split_keyspace};
+use client::connection::{LoginOptions, TlsOptions};
+use client::survey::admin::{AdminCredentials, download, get, in_keyspace, split_keyspace};
 use serde_json::json;
 use server::http::BACKUP_PATH;
 use settings::keyspace::{DEFAULT, check_name};
 use status::KeyspaceStatus;
 use time::OffsetDateTime;
 
-use super::{progress_bar, format_summary};
+use super::{format_summary, progress_bar};
 use crate::Format;
 
 /// Timeout for the next bytes from an admin port. It is longer than the node's own timeout.
@@ -133,7 +133,9 @@ impl SaveArgs {
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>()?;
         let fetch = |page: &str| {
             try_endpoints(&endpoints, |endpoint| {
-                archive::save_from(file, |take| download(endpoint, page, &self.operator, READ_TIMEOUT, take))
+                archive::save_from(file, |take| {
+                    download(endpoint, page, &self.operator, READ_TIMEOUT, take)
+                })
             })
         };
         fetch(BACKUP_PATH).or_else(|reason| {
@@ -221,7 +223,10 @@ impl SaveArgs {
     }
 }
 
-fn try_endpoints(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<SnapshotSummary>) -> Result<SnapshotSummary> {
+fn try_endpoints(
+    endpoints: &[impl AsRef<str>],
+    save: impl Fn(&str) -> Result<SnapshotSummary>,
+) -> Result<SnapshotSummary> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
         match save(endpoint.as_ref()) {

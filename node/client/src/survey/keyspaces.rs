@@ -6,9 +6,9 @@ use std::time::Duration;
 use settings::keyspace::DEFAULT;
 use status::{Abstention, KeyspaceStatus, NodeStatus, RequestSummary};
 
-use super::get::{get, split_keyspace};
-use super::live::ClusterStatus;
-use super::now::Availability;
+use super::admin::{get, split_keyspace};
+use super::availability::Availability;
+use super::cluster_status::ClusterStatus;
 use super::region;
 
 /// The maximum number of keyspaces that are queried concurrently.
@@ -61,7 +61,11 @@ pub fn summarize_all(live: &ClusterStatus, timeout: Duration) -> Vec<KeyspaceSum
     let mut reports: BTreeMap<String, Vec<KeyspaceReport<'_>>> = BTreeMap::new();
     for (endpoint, node, list) in fetch_lists(live, timeout) {
         for shown in list {
-            let report = KeyspaceReport { endpoint, node, status: shown };
+            let report = KeyspaceReport {
+                endpoint,
+                node,
+                status: shown,
+            };
             reports.entry(report.status.name.clone()).or_default().push(report);
         }
     }
@@ -87,7 +91,10 @@ pub fn summarize_all(live: &ClusterStatus, timeout: Duration) -> Vec<KeyspaceSum
 /// Fetches the list of keyspaces from every node, skipping nodes that return none.
 fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<(&str, &NodeStatus, Vec<KeyspaceStatus>)> {
     std::thread::scope(|scope| {
-        let whole = live.nodes.iter().filter(|(endpoint, _)| split_keyspace(endpoint).1.is_empty());
+        let whole = live
+            .nodes
+            .iter()
+            .filter(|(endpoint, _)| split_keyspace(endpoint).1.is_empty());
         let threads = whole.map(|(endpoint, node)| {
             scope.spawn(move || {
                 let list = get(endpoint, "/v1/keyspaces", timeout).ok()?;
@@ -102,7 +109,10 @@ fn fetch_lists(live: &ClusterStatus, timeout: Duration) -> Vec<(&str, &NodeStatu
 
 /// Summarises a keyspace from the status of its leader, or else of any node that serves it.
 fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> KeyspaceSummary {
-    let mut serving: Vec<&KeyspaceReport<'_>> = reports.iter().filter(|report| report.status.unserved.is_none()).collect();
+    let mut serving: Vec<&KeyspaceReport<'_>> = reports
+        .iter()
+        .filter(|report| report.status.unserved.is_none())
+        .collect();
     serving.sort_by_key(|report| report.status.leader != Some(report.node.node));
     let told = serving.iter().find_map(|report| {
         let endpoint = match name {
@@ -117,7 +127,10 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
         let reason = reports.iter().find_map(|report| report.status.unserved.clone());
         return KeyspaceSummary {
             name: name.to_owned(),
-            home: reports.first().map(|report| report.status.home.clone()).unwrap_or_default(),
+            home: reports
+                .first()
+                .map(|report| report.status.home.clone())
+                .unwrap_or_default(),
             leader: None,
             writes_per_second: None,
             state: reason.unwrap_or_else(|| "no node reports its status".to_owned()),
@@ -144,7 +157,12 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
 }
 
 /// Builds the summary from one node's status. `closed` lists the nodes that do not serve the keyspace.
-fn summary_from_status(name: &str, mut status: NodeStatus, recent: &RequestSummary, closed: &[&NodeStatus]) -> KeyspaceSummary {
+fn summary_from_status(
+    name: &str,
+    mut status: NodeStatus,
+    recent: &RequestSummary,
+    closed: &[&NodeStatus],
+) -> KeyspaceSummary {
     let leader = status.leader.and_then(|leader| status.member(leader));
     let leader = leader.map(|leader| (leader.name.clone(), leader.region.clone()));
     let line = KeyspaceSummary {
@@ -223,7 +241,8 @@ mod tests {
 
     #[test]
     fn a_summary_shows_availability_and_fault_tolerance() {
-        let told = |status, closed: &[&NodeStatus]| summary_from_status("orders", status, &RequestSummary::default(), closed);
+        let told =
+            |status, closed: &[&NodeStatus]| summary_from_status("orders", status, &RequestSummary::default(), closed);
         let line = told(status("counts 5/2"), &[]);
         let said = (line.state.as_str(), line.survives.as_str(), line.commits_in_one_region);
         assert_eq!(said, ("writes work", "any 1 node", true));

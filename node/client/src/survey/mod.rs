@@ -10,12 +10,12 @@
 //! * [`discovery`]: the likely admin addresses of members that the caller did not name
 //! * [`region`]: whether the loss of one region could lose acknowledged writes
 
-pub mod around;
+pub mod admin;
+pub mod availability;
+pub mod cluster_status;
+pub mod discovery;
 pub mod estimate;
-pub mod get;
+pub mod keyspace_endpoints;
 pub mod keyspaces;
-pub mod live;
-pub mod now;
-pub mod one_log;
 pub mod reads;
 pub mod region;

@@ -2,17 +2,21 @@
 
 use std::time::Duration;
 
-use quorum::everywhere::{LocalReadModel, ReadModeComparison};
 use quorum::latency::RoundTrips;
+use quorum::local_reads::{LocalReadModel, ReadModeComparison};
 use quorum::{Configuration, NodeId};
 use status::{NodeStatus, RequestSummary};
 
-use super::get::get;
-use super::live::ClusterStatus;
+use super::admin::get;
+use super::cluster_status::ClusterStatus;
 
 /// Returns the trade-off for each region with the current members and leader, or `None` without a leader.
 #[must_use]
-pub fn trade_offs(status: &NodeStatus, planned: &LocalReadModel, round_trips: &RoundTrips) -> Option<Vec<ReadModeComparison>> {
+pub fn trade_offs(
+    status: &NodeStatus,
+    planned: &LocalReadModel,
+    round_trips: &RoundTrips,
+) -> Option<Vec<ReadModeComparison>> {
     let configuration = Configuration::new(status.newest()?.configuration.clone()).ok()?;
     let leader = configuration.member(NodeId(status.leader?))?;
     Some(planned.compare_read_modes(&configuration, leader, round_trips, status.reads.leases))

@@ -157,7 +157,7 @@ mod tests {
     use prometheus::Registry;
     use quorum::{Incarnation, NodeId};
     use status::NodeStatus;
-    use storage::machine::{CommandResult, Command, Put};
+    use storage::machine::{Command, CommandResult, Put};
     use storage::tables::MemoryTables;
 
     use super::*;
@@ -168,7 +168,9 @@ mod tests {
 
     /// Returns the outcome of this process's first command, with a client waiting, after the log has applied the
     /// `earlier` commands (process, sequence number).
-    async fn first_after(earlier: impl Iterator<Item = (u64, u64)>) -> (Result<CommandResult, RequestError>, Option<ApplierError>) {
+    async fn first_after(
+        earlier: impl Iterator<Item = (u64, u64)>,
+    ) -> (Result<CommandResult, RequestError>, Option<ApplierError>) {
         let (requests, mut inbox) = requests::open(Clock::start(), 8, NodeStatus::default());
         let payload = Command::Put(Put::default()).encode();
         let client = tokio::spawn({
@@ -223,6 +225,9 @@ mod tests {
     #[tokio::test]
     async fn a_node_exits_when_the_cluster_knows_a_later_process_of_it() {
         let (answer, stopped) = first_after([(BOOT + 1, 1)].into_iter()).await;
-        assert_eq!((answer, stopped), (Err(RequestError::Stopping), Some(ApplierError::Superseded)));
+        assert_eq!(
+            (answer, stopped),
+            (Err(RequestError::Stopping), Some(ApplierError::Superseded))
+        );
     }
 }

@@ -10,8 +10,8 @@ use status::Abstention;
 use tokio::sync::Notify;
 use transport::{PeerAddress, Transport};
 
-use super::roll_call::{VoteStatus, VoteReport, VoteReports, supports_vote_reports};
-use crate::shares::FairScheduler;
+use super::vote_status::{VoteReport, VoteReports, VoteStatus, supports_vote_reports};
+use crate::throttle::FairScheduler;
 
 /// The peers of each log, in the order in which the logs started.
 type PeersByLog = Vec<(ClusterId, Vec<PeerAddress>)>;
@@ -121,7 +121,9 @@ impl LogPeers {
             abstention,
             stalled,
         };
-        self.node_peers.vote_reports.set_own_status(self.log, Some(attendance), transport);
+        self.node_peers
+            .vote_reports
+            .set_own_status(self.log, Some(attendance), transport);
     }
 
     /// Reports to the peers how many bytes bulk writes may still use on this node's disk.
@@ -176,7 +178,11 @@ impl LogPeers {
 
     /// Returns whether the last vote report from the member's node carried the member's incarnation.
     pub(super) fn has_reported(&self, member: &Member) -> bool {
-        let attendance = self.node_peers.vote_reports.peer_status(member.node, self.log).flatten();
+        let attendance = self
+            .node_peers
+            .vote_reports
+            .peer_status(member.node, self.log)
+            .flatten();
         attendance.is_some_and(|attendance| attendance.incarnation == member.incarnation)
     }
 }

@@ -18,20 +18,20 @@
 //! Syncing and applying block, so they run on their own threads. Retries and all protocol logic are in `paxos`.
 
 mod applier;
-mod breaks;
 mod contacts;
 mod core_sender;
 mod frames;
-mod old;
+mod link_losses;
+mod old_slots;
 mod outbound;
 mod publish;
-mod roll_call;
 mod vote_checks;
+mod vote_status;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{Event, Input, Outcome, Output, PeerPath, LeaderQuery, RejectionReason, Replica, Slot, Time, Write};
+use paxos::{Event, Input, LeaderQuery, Outcome, Output, PeerPath, RejectionReason, Replica, Slot, Time, Write};
 use quorum::NodeId;
 use status::Abstention;
 use storage::journal::{Journal, SubmitError};
@@ -40,28 +40,28 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tracing::{debug, info, warn};
 
 pub use applier::{Applier, ApplierError};
-pub use breaks::LossCounts;
 pub use contacts::{LogPeers, NodePeers};
 pub use core_sender::CoreSender;
+pub use link_losses::LossCounts;
 pub use outbound::MessageSender;
 pub use publish::StatusPublisher;
-pub use roll_call::VOTE_REPORTS_SINCE;
 pub use vote_checks::VoteChecks;
+pub use vote_status::VOTE_REPORTS_SINCE;
 
 use base::clock::Clock;
 use transport::wire::{RELAYS_SINCE, VALUE_LOG_SINCE};
 use transport::{InboundFrames, Transport};
 
-use self::roll_call::VoteReport;
 use self::vote_checks::LeaderView;
-use crate::builds;
+use self::vote_status::VoteReport;
 use crate::guard::JournalErrorHandler;
 use crate::leases::LeaseTable;
 use crate::metrics::ConsensusMetrics;
+use crate::peer_versions;
 use crate::requests::PendingRequests;
-use crate::shares::KeyspaceThrottle;
 use crate::slow_requests::{SlowRequestLog, StepTimer};
 use crate::snapshots::SnapshotManager;
+use crate::throttle::KeyspaceThrottle;
 
 /// The maximum number of inputs per channel that are stepped before the outputs are drained. It bounds the delay of
 /// outputs.
@@ -180,7 +180,11 @@ impl Driver {
 
     async fn run_loop(&mut self, mut stop: watch::Receiver<bool>) -> Result<ExitReason, DriverError> {
         let is_default = self.publisher.settings.keyspace.is_none();
-        let mut run_periodic_tasks = interval(if is_default { STATUS_INTERVAL } else { KEYSPACE_STATUS_INTERVAL });
+        let mut run_periodic_tasks = interval(if is_default {
+            STATUS_INTERVAL
+        } else {
+            KEYSPACE_STATUS_INTERVAL
+        });
         run_periodic_tasks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut internal_inputs = Vec::with_capacity(MAX_STEPS);
         let mut frames = Vec::with_capacity(MAX_STEPS);
@@ -286,7 +290,8 @@ impl Driver {
                 Output::Write(write) => writes.push(write),
                 Output::Send(envelope) => self.outbound.send(&envelope),
                 Output::Apply(entry) => {
-                    self.throttle.count_remote_writes(&entry.value, self.publisher.settings.node);
+                    self.throttle
+                        .count_remote_writes(&entry.value, self.publisher.settings.node);
                     self.step_timer.begin_apply(entry.slot);
                     self.applier.apply(entry)?;
                 }
@@ -311,7 +316,9 @@ impl Driver {
                     payload,
                 } => self.snapshots.stage(snapshot, number, last, payload),
                 Output::InstallSnapshot { slot } => install = Some(slot),
-                Output::Condemn { by, remembered, held } => self.journal_guard.report_outdated(by.node, remembered, held),
+                Output::Condemn { by, remembered, held } => {
+                    self.journal_guard.report_outdated(by.node, remembered, held)
+                }
                 Output::Trim(slot) => self.journal.trim(slot),
                 Output::Event(event) => self.report_event(event),
             }
@@ -361,7 +368,7 @@ impl Driver {
     fn load(&self, peer: paxos::MemberId, from: Slot, to: Slot, max_bytes: usize) {
         let (journal, guard, core) = (self.journal.clone(), self.journal_guard.clone(), self.core.clone());
         tokio::task::spawn_blocking(move || {
-            if let Some(values) = old::load(&journal, &guard, from, to, max_bytes) {
+            if let Some(values) = old_slots::load(&journal, &guard, from, to, max_bytes) {
                 // A closed channel means that the node is stopping.
                 let _ = core.blocking_send(Input::Loaded { peer, from, values });
             }
@@ -412,7 +419,7 @@ impl Driver {
             .send_if_modified(|known| std::mem::replace(known, difference).is_some() != difference.is_some());
         // Value logs stay disabled until all members are upgraded, so that a node can still be rolled back to a build
         // without them.
-        if !self.journal.allows_value_files() && builds::check(&status, VALUE_LOG_SINCE, "value logs").is_ok() {
+        if !self.journal.allows_value_files() && peer_versions::check(&status, VALUE_LOG_SINCE, "value logs").is_ok() {
             self.journal.allow_value_files();
         }
     }

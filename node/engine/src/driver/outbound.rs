@@ -1,6 +1,6 @@
 //! Sends messages to peers, from the driver and from the journal's thread.
 
-use paxos::{Envelope, Input, MemberId, EncodedPieces, MessagePriority};
+use paxos::{EncodedPieces, Envelope, Input, MemberId, MessagePriority};
 use transport::frames::Frame;
 use transport::wire::VERSIONS;
 use transport::{Class, Transport};

@@ -9,8 +9,8 @@ use paxos::{MemberId, MemberProgress, Replica, ReplicaRole};
 use quorum::{Configuration, Member, NodeId, Phase, QuorumSystem as _};
 use settings::Settings;
 use status::{
-    Abstention, NoReadLeaseReason, CORRUPT, ConfigurationStatus, MemberStatus, NO_SPACE, NodeStatus, QueueLengths, ReadsStatus, Role,
-    DiskStatus, MigrationStatus, short_of_votes,
+    Abstention, CORRUPT, ConfigurationStatus, DiskStatus, MemberStatus, MigrationStatus, NO_SPACE, NoReadLeaseReason,
+    NodeStatus, QueueLengths, ReadsStatus, Role, short_of_votes,
 };
 use storage::machine::{Alarm, Alarms, CopyProgress, Reader};
 use storage::tables::RocksTables;
@@ -19,7 +19,7 @@ use transport::Transport;
 use transport::wire::LOCAL_READS_SINCE;
 
 use super::LogPeers;
-use crate::builds::PeerVersions;
+use crate::peer_versions::PeerVersions;
 use crate::requests::PendingRequests;
 use crate::scrub::ScrubProgress;
 use crate::snapshots::SnapshotProgress;
@@ -128,7 +128,10 @@ impl StatusPublisher {
             members: self.members(&status, transport, contacts),
             catching_up: self.progress.get(),
             snapshot_trouble: self.progress.problem(status.applied),
-            restoring: self.reader.copy_progress().map_or(self.fixed.restoring, |copied| !copied.open),
+            restoring: self
+                .reader
+                .copy_progress()
+                .map_or(self.fixed.restoring, |copied| !copied.open),
             take_over: self.reader.copy_progress().as_deref().and_then(take_over),
             handed_back: self.is_rolled_back(),
             lease_ms: status.lease.map(millis),
@@ -195,7 +198,9 @@ impl StatusPublisher {
         let asking = status.members.iter().filter_map(|progress| {
             let version = transport.wire_version(progress.member.node);
             let is_old = version.is_some_and(|version| version < LOCAL_READS_SINCE);
-            let reason = is_old.then_some(NoReadLeaseReason::Build).or(progress.unlent.map(NoReadLeaseReason::from));
+            let reason = is_old
+                .then_some(NoReadLeaseReason::Build)
+                .or(progress.unlent.map(NoReadLeaseReason::from));
             Some((progress.member.node.0, reason.filter(|_| lending.is_some())?))
         });
         ReadsStatus {
@@ -248,7 +253,9 @@ impl StatusPublisher {
                     contacts.headroom(member.node, transport)
                 },
                 wire_version: transport.wire_version(member.node),
-                spoke: self.peer_versions.last(member.node, transport.last_wire_version(member.node)),
+                spoke: self
+                    .peer_versions
+                    .last(member.node, transport.last_wire_version(member.node)),
             }
         });
         members.collect()

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{Ballot, QueryOrigin, MemberId, LeaderQuery, Slot, ReplicaRole, Time};
+use paxos::{Ballot, LeaderQuery, MemberId, QueryOrigin, ReplicaRole, Slot, Time};
 use quorum::NodeId;
 use status::VOTING_WINDOWS;
 

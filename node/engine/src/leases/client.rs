@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use paxos::{UnknownOutcome, TimeToLive, RejectionReason, RenewalResult};
+use paxos::{RejectionReason, RenewalResult, TimeToLive, UnknownOutcome};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 
-use super::question::{LeaseQuery, decode_left, decode_renewals, seconds};
+use super::query::{LeaseQuery, decode_left, decode_renewals, seconds};
 use crate::metrics::LeaseMetrics;
 use crate::requests::{RequestError, RequestHandle};
 
@@ -78,7 +78,10 @@ impl LeaseClient {
             let question = LeaseQuery::TimeToLive(lease).encode();
             let answer = self.requests.query_leader(question, remaining(end)?).await?;
             match decode_left(&answer) {
-                Some(TimeToLive::TimeToLive { ttl, left: time_to_live }) => return Ok(Some((seconds(ttl), seconds(time_to_live)))),
+                Some(TimeToLive::TimeToLive {
+                    ttl,
+                    left: time_to_live,
+                }) => return Ok(Some((seconds(ttl), seconds(time_to_live)))),
                 Some(TimeToLive::Unknown) => return Ok(None),
                 Some(TimeToLive::Later) | None => sleep(RETRY_DELAY).await,
             }
@@ -122,7 +125,11 @@ async fn renew(requests: RequestHandle, batch: Vec<KeepAliveRequest>, timeout: D
     while !clients.is_empty() {
         let leases: Vec<i64> = clients.keys().copied().collect();
         let answered = match remaining(end) {
-            Ok(left) => requests.query_leader(LeaseQuery::Renew(leases.clone()).encode(), left).await,
+            Ok(left) => {
+                requests
+                    .query_leader(LeaseQuery::Renew(leases.clone()).encode(), left)
+                    .await
+            }
             Err(failure) => Err(failure),
         };
         let answer = match answered {

@@ -7,7 +7,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use paxos::{Ballot, Slot};
 use quorum::NodeId;
 use status::{NodeStatus, Role};
-use storage::machine::{CommandResult, Command, LeaseExpire, LeaseTerm, Reply};
+use storage::machine::{Command, CommandResult, LeaseExpire, LeaseTerm, Reply};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -80,7 +80,13 @@ async fn propose_term(ballot: Ballot, requests: RequestHandle, timeout: Duration
 }
 
 /// K4: proposes to revoke expired leases.
-async fn propose_expiry(by: Ballot, leases: Vec<(i64, Slot)>, keeper: Arc<LeaseTable>, requests: RequestHandle, timeout: Duration) {
+async fn propose_expiry(
+    by: Ballot,
+    leases: Vec<(i64, Slot)>,
+    keeper: Arc<LeaseTable>,
+    requests: RequestHandle,
+    timeout: Duration,
+) {
     let command = Command::LeaseExpire(LeaseExpire {
         term: term(by),
         leases: leases.iter().map(|(id, born)| (*id, born.0)).collect(),

@@ -13,12 +13,12 @@
 
 mod client;
 mod expiry;
-mod keeper;
-mod question;
+mod lease_table;
+mod query;
 
 pub use client::LeaseClient;
 pub use expiry::run as expire;
-pub use keeper::LeaseTable;
+pub use lease_table::LeaseTable;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,7 @@ mod streams;
 use std::sync::Arc;
 use std::time::Instant;
 
-use paxos::{UnknownOutcome, RejectionReason};
+use paxos::{RejectionReason, UnknownOutcome};
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry};
 use storage::machine::CommandResult;
 
@@ -212,7 +212,8 @@ impl ApiMetrics {
         };
         let outcome = |outcome: &str| proposals.with_label_values(&[outcome]);
         let inner = ApiMetricsInner {
-            requests: ClientOperation::ALL.map(|(_, op)| ResultCode::ALL.map(|(_, code)| requests.with_label_values(&[op, code]))),
+            requests: ClientOperation::ALL
+                .map(|(_, op)| ResultCode::ALL.map(|(_, code)| requests.with_label_values(&[op, code]))),
             durations: ClientOperation::ALL.map(duration),
             inflight,
             consensus: ClientOperation::ALL.map(|(operation, op)| consensus_pair(&consensus, operation, op)),

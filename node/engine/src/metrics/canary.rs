@@ -39,7 +39,10 @@ impl CanaryMetrics {
     }
 
     /// Counts and times one canary write, and passes its error on. A write that is cancelled is not counted.
-    pub async fn probe(&self, write: impl Future<Output = Result<CommandResult, RequestError>>) -> Result<(), RequestError> {
+    pub async fn probe(
+        &self,
+        write: impl Future<Output = Result<CommandResult, RequestError>>,
+    ) -> Result<(), RequestError> {
         let begin = Instant::now();
         let written = write.await;
         match &written {

@@ -7,7 +7,7 @@ use prometheus::{Histogram, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Re
 use status::{NodeStatus, Role};
 
 use super::commits::{CommitRecord, CommitTracker};
-use super::lending::LocalReadMetrics;
+use super::local_reads::LocalReadMetrics;
 use super::{counters, gauge, gauges, geo_histograms, registered};
 
 /// Counts the core's events. The driver passes them on.

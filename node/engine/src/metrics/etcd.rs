@@ -5,7 +5,7 @@
 
 use prometheus::proto::{LabelPair, MetricFamily, MetricType};
 
-use super::sums::{sum_by_labels, family, gauge_of};
+use super::sums::{family, gauge_of, sum_by_labels};
 
 /// One of etcd's metrics, and the Synod metric that it is derived from.
 struct Name {

@@ -3,7 +3,7 @@
 use prometheus::{IntGauge, IntGaugeVec, Registry};
 use status::{CORRUPT, NO_SPACE, NodeStatus, Role};
 
-use super::{gauge, gauges, names::InfoGauges, registered, take_over::MigrationGauges};
+use super::{gauge, gauges, migration::MigrationGauges, names::InfoGauges, registered};
 
 /// Gauges from [`NodeStatus`]. The transport has its own gauges for peers.
 pub struct NodeGauges {

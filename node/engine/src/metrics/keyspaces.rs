@@ -6,7 +6,7 @@
 
 use prometheus::proto::{Metric, MetricFamily, MetricType};
 
-use super::sums::{sum_by_labels, family, gauge_of};
+use super::sums::{family, gauge_of, sum_by_labels};
 
 /// The maximum number of keyspaces in the node's `/metrics`.
 pub const MAX_KEYSPACES: usize = 100;

@@ -23,44 +23,44 @@
 //! * [`WatchMetrics`]: watches and their events
 //! * [`SnapshotMetrics`]: snapshots sent and received
 
-mod absence;
 mod api;
 mod canary;
 mod commits;
 mod consensus;
 pub mod etcd;
 mod gauges;
+mod gc;
 pub mod keyspaces;
 mod leases;
-mod lending;
+mod local_reads;
+mod maintenance;
+mod migration;
 mod names;
 pub mod openmetrics;
 mod quorums;
 mod recent;
 mod renewals;
 mod scrub;
-mod shares;
 mod snapshots;
 mod sums;
-mod sweeps;
-mod take_over;
+mod throttle;
 mod watches;
 mod writes;
 
-pub use absence::MaintenanceMetrics;
-pub use api::{ApiMetrics, ResultCode, Consistency, StreamGuard, ClientOperation};
+pub use api::{ApiMetrics, ClientOperation, Consistency, ResultCode, StreamGuard};
 pub use canary::CanaryMetrics;
 pub use commits::{CommitTracker, LastCommit};
 pub use consensus::ConsensusMetrics;
 pub use gauges::NodeGauges;
+pub use gc::GcMetrics;
 pub use leases::LeaseMetrics;
-pub use quorums::{QuorumHealth, QuorumGauges, QuorumAnalyzer, RoundTripFn};
+pub use maintenance::MaintenanceMetrics;
+pub use quorums::{QuorumAnalyzer, QuorumGauges, QuorumHealth, RoundTripFn};
 pub use recent::RecentStats;
 pub use renewals::RenewalMetrics;
 pub use scrub::ScrubMetrics;
-pub(crate) use shares::{DelayReason, ThrottleMetrics};
 pub use snapshots::SnapshotMetrics;
-pub use sweeps::GcMetrics;
+pub(crate) use throttle::{DelayReason, ThrottleMetrics};
 pub use watches::WatchMetrics;
 pub use writes::store_writes;
 

@@ -126,22 +126,23 @@ impl QuorumAnalyzer {
             *cache = analyze(basis);
         }
         let cache = cache.as_ref()?;
-        let phase = |phase: Phase, (slack, slack_of_all, smallest_quorum): (FaultTolerance, FaultTolerance, Option<u32>)| {
-            let costs = cache
-                .voters
-                .iter()
-                .map(|(configuration, _)| cost(configuration, phase, me, reach));
-            let cost = costs
-                .collect::<Option<Vec<u64>>>()
-                .and_then(|costs| costs.into_iter().max());
-            PhaseHealth {
-                reachable: cache.voters.has_quorum(phase),
-                slack,
-                slack_of_all,
-                smallest_quorum,
-                round_trip_ms: cost.map(|micros| micros as f64 / 1000.0),
-            }
-        };
+        let phase =
+            |phase: Phase, (slack, slack_of_all, smallest_quorum): (FaultTolerance, FaultTolerance, Option<u32>)| {
+                let costs = cache
+                    .voters
+                    .iter()
+                    .map(|(configuration, _)| cost(configuration, phase, me, reach));
+                let cost = costs
+                    .collect::<Option<Vec<u64>>>()
+                    .and_then(|costs| costs.into_iter().max());
+                PhaseHealth {
+                    reachable: cache.voters.has_quorum(phase),
+                    slack,
+                    slack_of_all,
+                    smallest_quorum,
+                    round_trip_ms: cost.map(|micros| micros as f64 / 1000.0),
+                }
+            };
         let [one, two] = cache.counted;
         Some(QuorumHealth {
             phase1: phase(Phase::One, one),
@@ -167,7 +168,11 @@ fn analyze(basis: CacheKey) -> Option<CachedAnalysis> {
         let smallest = smallest
             .collect::<Option<Vec<u32>>>()
             .and_then(|sizes| sizes.into_iter().max());
-        (FaultTolerance::new(&voters, phase), FaultTolerance::new(&all, phase), smallest)
+        (
+            FaultTolerance::new(&voters, phase),
+            FaultTolerance::new(&all, phase),
+            smallest,
+        )
     });
     Some(CachedAnalysis { basis, voters, counted })
 }

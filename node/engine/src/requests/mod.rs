@@ -18,26 +18,26 @@
 //! outcome, the client must decide.
 
 mod advice;
-mod failure;
-mod hand_over;
+mod error;
 mod readiness;
 mod request;
+mod transfer;
 mod waiters;
 
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use paxos::{UnknownOutcome, Input, Outcome, RejectionReason, RequestId, Slot, Time, RiskWaivers};
+use paxos::{Input, Outcome, RejectionReason, RequestId, RiskWaivers, Slot, Time, UnknownOutcome};
 use quorum::{Configuration, Epoch, NodeId};
 use storage::machine::CommandResult;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 
-pub use failure::RequestError;
-pub use hand_over::TransferError;
+pub use error::RequestError;
 pub(crate) use readiness::decode_vote_check;
-use request::{LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest, CoreRequest};
+use request::{CoreRequest, LeaderQuery, ProposeRequest, ReadBarrier, ReconfigureRequest};
+pub use transfer::TransferError;
 use waiters::PendingRequest;
 pub use waiters::{CoreResponse, PendingRequests};
 
@@ -199,7 +199,8 @@ impl RequestHandle {
     /// # Errors
     /// As [`RequestHandle::read_barrier`].
     pub async fn query_leader(&self, question: Bytes, deadline: Duration) -> Result<Bytes, RequestError> {
-        self.call_idempotent(LeaderQuery(question), self.deadlines(deadline)).await
+        self.call_idempotent(LeaderQuery(question), self.deadlines(deadline))
+            .await
     }
 
     /// Changes the configuration, and resolves when the change is chosen and takes effect. The new configuration must
@@ -273,7 +274,11 @@ impl RequestHandle {
     }
 
     /// Sends an idempotent request, and resends it to each new core until one responds.
-    async fn call_idempotent<R: CoreRequest + Clone>(&self, request: R, deadlines: RequestDeadlines) -> Result<R::Answer, RequestError> {
+    async fn call_idempotent<R: CoreRequest + Clone>(
+        &self,
+        request: R,
+        deadlines: RequestDeadlines,
+    ) -> Result<R::Answer, RequestError> {
         loop {
             match self.call(request.clone(), deadlines).await {
                 Err(RequestError::Stopping) if *self.shared.open.borrow() => {}
@@ -283,7 +288,11 @@ impl RequestHandle {
     }
 
     /// Queues a request for the core, waiting for a core if necessary.
-    async fn submit<R: CoreRequest>(&self, request: R, deadlines: RequestDeadlines) -> Result<PendingRequest, RequestError> {
+    async fn submit<R: CoreRequest>(
+        &self,
+        request: R,
+        deadlines: RequestDeadlines,
+    ) -> Result<PendingRequest, RequestError> {
         match self.try_enqueue(request, deadlines) {
             Ok(entered) => entered,
             Err(request) => Box::pin(self.enqueue_later(request, deadlines)).await,
@@ -291,7 +300,11 @@ impl RequestHandle {
     }
 
     /// Queues a request. If there is no core, returns the request in `Err`.
-    fn try_enqueue<R: CoreRequest>(&self, request: R, deadlines: RequestDeadlines) -> Result<Result<PendingRequest, RequestError>, R> {
+    fn try_enqueue<R: CoreRequest>(
+        &self,
+        request: R,
+        deadlines: RequestDeadlines,
+    ) -> Result<Result<PendingRequest, RequestError>, R> {
         let mut lock_queue = self.lock_queue();
         let SubmitQueue {
             numbers,
@@ -300,7 +313,9 @@ impl RequestHandle {
         } = &mut *lock_queue;
         let permit = match inputs.try_reserve() {
             Ok(permit) => permit,
-            Err(mpsc::error::TrySendError::Full(())) => return Ok(Err(RequestError::Refused(RejectionReason::Overloaded))),
+            Err(mpsc::error::TrySendError::Full(())) => {
+                return Ok(Err(RequestError::Refused(RejectionReason::Overloaded)));
+            }
             Err(mpsc::error::TrySendError::Closed(())) => return Err(request),
         };
         let id = R::NUMBER(numbers);
@@ -310,7 +325,11 @@ impl RequestHandle {
     }
 
     /// Waits for the next inbox, and queues the request there.
-    async fn enqueue_later<R: CoreRequest>(&self, mut request: R, deadlines: RequestDeadlines) -> Result<PendingRequest, RequestError> {
+    async fn enqueue_later<R: CoreRequest>(
+        &self,
+        mut request: R,
+        deadlines: RequestDeadlines,
+    ) -> Result<PendingRequest, RequestError> {
         let place = self.shared.early.try_acquire();
         let _place = place.map_err(|_full| RequestError::Refused(RejectionReason::Overloaded))?;
         let mut open = self.shared.open.subscribe();
@@ -376,13 +395,18 @@ mod tests {
             panic!("no read")
         };
         inbox.waiters.outcome(id, Outcome::Refused(RejectionReason::NoQuorum));
-        assert_eq!(read.await.expect("no panic"), Err(RequestError::Refused(RejectionReason::NoQuorum)));
+        assert_eq!(
+            read.await.expect("no panic"),
+            Err(RequestError::Refused(RejectionReason::NoQuorum))
+        );
         let put = tokio::spawn(async move { requests.propose(Bytes::new(), LONG_TIMEOUT).await });
         let Some(Input::Propose { id, .. }) = inbox.inputs.recv().await else {
             panic!("no proposal")
         };
         assert_eq!(id, RequestId(1), "reads are numbered separately");
-        inbox.waiters.outcome(id, Outcome::Unknown(UnknownOutcome::LeaderChanged));
+        inbox
+            .waiters
+            .outcome(id, Outcome::Unknown(UnknownOutcome::LeaderChanged));
         assert_eq!(
             put.await.expect("no panic"),
             Err(RequestError::Unknown(UnknownOutcome::LeaderChanged))
@@ -423,7 +447,10 @@ mod tests {
         assert!(futures_pending(&mut call).await);
         requests.close();
         assert_eq!(call.await, Err(RequestError::Stopping));
-        assert_eq!(requests.propose(Bytes::new(), LONG_TIMEOUT).await, Err(RequestError::Stopping));
+        assert_eq!(
+            requests.propose(Bytes::new(), LONG_TIMEOUT).await,
+            Err(RequestError::Stopping)
+        );
         drop(inbox);
         assert_eq!(requests.read_barrier(LONG_TIMEOUT).await, Err(RequestError::Stopping));
     }
@@ -448,7 +475,11 @@ mod tests {
         );
         assert!(futures_pending(&mut read).await, "the read is resubmitted");
         let third = requests.propose(Bytes::new(), LONG_TIMEOUT).await;
-        assert_eq!(third, Err(RequestError::Refused(RejectionReason::Overloaded)), "two wait already");
+        assert_eq!(
+            third,
+            Err(RequestError::Refused(RejectionReason::Overloaded)),
+            "two wait already"
+        );
         let late = Box::pin(requests.propose(Bytes::new(), Duration::ZERO));
         drop(read);
         assert_eq!(

@@ -26,7 +26,11 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl RequestHandle {
     /// Checks every member on which `next` newly depends.
-    pub(super) async fn check_members_ready(&self, next: &Configuration, deadline: Duration) -> Result<(), RequestError> {
+    pub(super) async fn check_members_ready(
+        &self,
+        next: &Configuration,
+        deadline: Duration,
+    ) -> Result<(), RequestError> {
         let status = self.status();
         let Some(newest) = status.newest() else {
             return Ok(());
@@ -81,7 +85,10 @@ impl RequestHandle {
 
     async fn send_vote_check(&self, members: &[NodeId], timeout: Duration) -> Option<Vec<Option<u64>>> {
         let question = serde_json::to_vec(members).expect("numbers are JSON");
-        let answer = self.query_leader([VOTE_CHECK_TAG, &question].concat().into(), timeout).await.ok()?;
+        let answer = self
+            .query_leader([VOTE_CHECK_TAG, &question].concat().into(), timeout)
+            .await
+            .ok()?;
         let told: Vec<_> = serde_json::from_slice(&answer).ok()?;
         (told.len() == members.len()).then_some(told)
     }
@@ -121,11 +128,11 @@ pub(crate) fn decode_vote_check(question: &[u8]) -> Option<Vec<NodeId>> {
 #[cfg(test)]
 mod tests {
     use base::clock::Clock;
-    use paxos::{Input, Outcome, Slot, RiskWaivers};
+    use paxos::{Input, Outcome, RiskWaivers, Slot};
     use quorum::Epoch;
     use status::{Abstention, ConfigurationStatus, MemberStatus};
 
-    use super::super::{RequestInbox, ConfigChange, open};
+    use super::super::{ConfigChange, RequestInbox, open};
     use super::*;
 
     const LONG_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,11 +1,11 @@
 //! The kinds of requests to the core, each with its response type.
 
 use bytes::Bytes;
-use paxos::{Input, Outcome, RequestId, Slot, TransferRejection, Time, RiskWaivers};
+use paxos::{Input, Outcome, RequestId, RiskWaivers, Slot, Time, TransferRejection};
 use quorum::{Configuration, NodeId};
 use storage::machine::CommandResult;
 
-use super::{CoreResponse, SequenceNumbers, ConfigChange};
+use super::{ConfigChange, CoreResponse, SequenceNumbers};
 
 /// A request to the core.
 pub(super) trait CoreRequest: Sized {
@@ -100,7 +100,9 @@ impl CoreRequest for ReconfigureRequest {
 
     fn read(answer: CoreResponse) -> Result<ConfigChange, CoreResponse> {
         match answer {
-            CoreResponse::Outcome(Outcome::Reconfigured { epoch, slot, from }) => Ok(ConfigChange { epoch, slot, from }),
+            CoreResponse::Outcome(Outcome::Reconfigured { epoch, slot, from }) => {
+                Ok(ConfigChange { epoch, slot, from })
+            }
             other => Err(other),
         }
     }

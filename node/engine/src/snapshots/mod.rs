@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use base::rate_limit::RateLimit;
 use bytes::Bytes;
-use paxos::{SnapshotAbortReason, Input, MemberId, Slot, SnapshotId};
+use paxos::{Input, MemberId, Slot, SnapshotAbortReason, SnapshotId};
 use quorum::NodeId;
 use storage::journal::Identity;
 use storage::machine::Reader;

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use base::space::NoSpaceError;
-use paxos::{SnapshotAbortReason, Slot};
+use paxos::{Slot, SnapshotAbortReason};
 use quorum::NodeId;
 use status::SnapshotTransferStatus;
 use storage::snapshot::SnapshotError;
@@ -80,7 +80,9 @@ impl SnapshotProgress {
         }
         failures.reason = match reason {
             SnapshotAbortReason::Overtaken => return,
-            SnapshotAbortReason::Silent => format!("node {peer} has stopped sending; see its log, and upgrade it if it is older"),
+            SnapshotAbortReason::Silent => {
+                format!("node {peer} has stopped sending; see its log, and upgrade it if it is older")
+            }
             SnapshotAbortReason::Gone => format!("node {peer} has no snapshot to send; see its log"),
             SnapshotAbortReason::Old => format!("the snapshot of node {peer} is too old"),
             SnapshotAbortReason::Refused if refusal.is_empty() => "this node's disk is too slow".to_owned(),

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use base::space::{NoSpaceError, DiskReserve};
+use base::space::{DiskReserve, NoSpaceError};
 use bytes::Bytes;
 use paxos::{ClusterId, Input, SnapshotId};
 use storage::journal::Identity;

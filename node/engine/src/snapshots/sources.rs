@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use base::rate_limit::RateLimit;
 use paxos::{Input, MemberId, SnapshotId};
 use storage::machine::Reader;
-use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, PieceSlicer, SnapshotSource};
+use storage::snapshot::{PIECE_BYTES, PieceSlicer, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, Tables, TablesError};
 use tokio::sync::mpsc;
 use tracing::{Span, info, warn};
@@ -120,7 +120,8 @@ impl SnapshotSenders {
 
     /// Returns the serial number of a snapshot that was just created for this peer and can be reused.
     fn find_reusable(&self, peer: MemberId) -> Option<u64> {
-        let fresh = |served: &OutgoingSnapshot| served.asked <= MAX_REUSE_PIECES && served.begun.elapsed() < MAX_REUSE_AGE;
+        let fresh =
+            |served: &OutgoingSnapshot| served.asked <= MAX_REUSE_PIECES && served.begun.elapsed() < MAX_REUSE_AGE;
         let mut served = self.served.iter();
         served
             .find(|(_, served)| served.peer == peer && fresh(served))

@@ -4,9 +4,9 @@ use std::io;
 use std::path::Path;
 
 use base::failure::{FatalError, during};
-use engine::allowance::check_start_limits;
 use engine::driver::{CoreSender, MessageSender};
 use engine::guard::{keyspace_rejoin_instructions, rejoin_instructions};
+use engine::resource_limits::check_start_limits;
 use paxos::{Configurations, Input, MemberId};
 use prometheus::Registry;
 use rustix::fs::{Access, access};
@@ -70,7 +70,8 @@ pub(crate) fn open(
     if settings.keyspace.is_some() {
         store_settings.journal.log_block_bytes = KEYSPACE_LOG_BYTES;
     }
-    let store = Store::open(dir, &identity, store_settings, hooks, registry).map_err(|error| open_failure(settings, &error))?;
+    let store =
+        Store::open(dir, &identity, store_settings, hooks, registry).map_err(|error| open_failure(settings, &error))?;
     // This must come after the directory is created, so that the files in it belong to a node, and before the node
     // promises anything.
     settings
@@ -125,7 +126,12 @@ fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
 }
 
 /// Returns the callbacks of the journal thread, which release the messages of durable writes and notify the core.
-pub(super) fn hooks(me: MemberId, outbound: MessageSender, core: CoreSender, failed: mpsc::Sender<String>) -> JournalHooks {
+pub(super) fn hooks(
+    me: MemberId,
+    outbound: MessageSender,
+    core: CoreSender,
+    failed: mpsc::Sender<String>,
+) -> JournalHooks {
     let itself = core.clone();
     JournalHooks {
         release: Box::new(move |envelopes| outbound.release(me, envelopes, &itself)),

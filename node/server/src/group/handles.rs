@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use api::AppliedState;
-use api::watch::{WatchIntervals, WatchHandle};
+use api::watch::{WatchHandle, WatchIntervals};
 use base::clock::Clock;
+use engine::current_state::CurrentState;
 use engine::guard::StateErrorHandler;
-use engine::leases::{self, LeaseTable, LeaseClient, LeaseHandle};
+use engine::leases::{self, LeaseClient, LeaseHandle, LeaseTable};
 use engine::metrics::{ConsensusMetrics, LeaseMetrics};
-use engine::present::CurrentState;
 use engine::requests::{self, RequestHandle};
-use engine::shares::KeyspaceThrottle;
 use engine::slow_requests::SlowRequestLog;
+use engine::throttle::KeyspaceThrottle;
 use prometheus::Registry;
 use settings::Settings;
 use tokio::sync::{mpsc, watch};

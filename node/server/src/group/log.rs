@@ -6,7 +6,7 @@ use std::time::Instant;
 use base::failure::{FatalError, during};
 use engine::driver::{CoreSender, DriverExit, ExitReason};
 use engine::guard::JournalErrorHandler;
-use engine::metrics::{CanaryMetrics, SnapshotMetrics, GcMetrics, WatchMetrics, store_writes};
+use engine::metrics::{CanaryMetrics, GcMetrics, SnapshotMetrics, WatchMetrics, store_writes};
 use engine::scrub::ScrubProgress;
 use paxos::{DiskSpace, MemberId, RecoveredState};
 use prometheus::{Histogram, Registry};

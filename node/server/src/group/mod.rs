@@ -14,27 +14,27 @@
 //! starts another run, as after a crash. The handles stay valid. Requests that arrive meanwhile wait, unfinished reads
 //! are repeated, and watches continue from the new state.
 
+mod auto_compaction;
 mod canary;
 mod clock_difference;
-mod compacting;
 pub(crate) mod disk;
+mod frame_router;
+mod gc;
 mod handles;
-mod janitor;
-mod lending;
+mod home_region;
+mod local_reads;
 mod log;
-mod moving;
 mod node_parts;
 pub(crate) mod options;
+mod replay;
 mod reserve;
-mod restoring;
 mod run;
 mod running;
 mod space;
 mod state;
-mod sweeping;
-mod switch;
+mod state_flusher;
 
+pub use frame_router::FrameRouter;
 pub use handles::GroupHandles;
 pub use node_parts::NodeParts;
 pub use running::Group;
-pub use switch::FrameRouter;

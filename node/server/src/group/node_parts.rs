@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use base::clock::Clock;
-use engine::builds::PeerVersions;
 use engine::driver::NodePeers;
+use engine::peer_versions::PeerVersions;
 use quorum::NodeId;
 use tokio::sync::watch;
 use transport::Transport;

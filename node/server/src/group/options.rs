@@ -52,7 +52,7 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
         reluctance: settings.reluctance_at(home),
         founds: settings.is_first_leader(home),
         lease: settings.lease,
-        lending: super::lending::options(settings),
+        lending: super::local_reads::options(settings),
         hand_back: settings.failback_delay,
         max_batch_bytes: limits.largest_batch(),
         max_inflight_bytes: limits.max_inflight_bytes,

@@ -10,7 +10,7 @@ use engine::capacity::needs_full_disks;
 use engine::requests::RequestHandle;
 use paxos::{DiskSpace, Input};
 use quorum::Phase;
-use status::{NodeStatus, DiskStatus};
+use status::{DiskStatus, NodeStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use tracing::{info, warn};

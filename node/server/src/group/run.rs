@@ -6,18 +6,20 @@ use std::time::{Duration, Instant};
 
 use api::watch::{WatchDispatcher, WatchIntervals};
 use base::failure::{FatalError, during};
-use engine::driver::{Applier, LossCounts, LogPeers, Driver, DriverExit, MessageSender, StatusPublisher, ApplierError, VoteChecks};
+use engine::driver::{
+    Applier, ApplierError, Driver, DriverExit, LogPeers, LossCounts, MessageSender, StatusPublisher, VoteChecks,
+};
 use engine::leases;
-use engine::requests::{RequestInbox, PendingRequests};
+use engine::requests::{PendingRequests, RequestInbox};
 use engine::slow_requests::StepTimer;
-use engine::snapshots::{SnapshotContext, SnapshotProgress, SnapshotManager};
+use engine::snapshots::{SnapshotContext, SnapshotManager, SnapshotProgress};
 use paxos::{Input, RecoveredState, Replica};
 use quorum::NodeId;
 use status::NodeStatus;
 use storage::Store;
 use storage::journal::AppliedMark;
-use storage::machine::watch::{WatchLimits, WatchHub, OpenWatches};
-use storage::machine::{ApplyError, StateMachine, Reader};
+use storage::machine::watch::{OpenWatches, WatchHub, WatchLimits};
+use storage::machine::{ApplyError, Reader, StateMachine};
 use storage::snapshot::SnapshotOrigin;
 use storage::tables::{RocksTables, StateSettings};
 use tokio::sync::{mpsc, watch};
@@ -25,10 +27,12 @@ use tokio::task::{JoinHandle, JoinSet, block_in_place};
 use tracing::{Instrument, info, warn};
 use transport::InboundFrames;
 
-use super::janitor::StateFlusher;
+use super::gc::GcHandle;
 use super::log::OpenLog;
-use super::sweeping::GcHandle;
-use super::{canary, clock_difference, compacting, janitor, lending, moving, options, reserve, restoring, sweeping};
+use super::state_flusher::StateFlusher;
+use super::{
+    auto_compaction, canary, clock_difference, gc, home_region, local_reads, options, replay, reserve, state_flusher,
+};
 
 /// The capacity of the channel from the helper threads to the core. They block when it is full.
 const CORE_CHANNEL_CAPACITY: usize = 4096;
@@ -72,13 +76,22 @@ impl GroupRun {
         info!(promised = %recovered.promised, chosen = %recovered.chosen, applied = %recovered.applied, "recovered from journal");
         let (reader, flusher) = (machine.reader(), machine.flusher());
         let sweeper = machine.garbage_collector();
-        let sweeper =
-            sweeper.map_err(|error| FatalError(handles.guard.condemn_if_damaged("cannot start garbage collection", &error)))?;
+        let sweeper = sweeper.map_err(|error| {
+            FatalError(
+                handles
+                    .guard
+                    .condemn_if_damaged("cannot start garbage collection", &error),
+            )
+        })?;
         handles.current_state.set(reader.clone(), recovered.chosen);
         handles.swept.send_replace(reader.collected_revision());
         handles.leases.table.reset(machine.leases());
         let dispatcher = dispatcher(log, machine.hub(WatchLimits::default()), watches)?;
-        let restoring = restoring::run(handles.clone(), &recovered, WatchIntervals::new(&settings.timing).leaderless);
+        let restoring = replay::run(
+            handles.clone(),
+            &recovered,
+            WatchIntervals::new(&settings.timing).leaderless,
+        );
         let mut replica = Replica::new(
             options::options(settings, me, boot, settings.home(&reader.keyspaces().home)),
             recovered,
@@ -112,21 +125,17 @@ impl GroupRun {
             },
         )
         .map_err(during("cannot start the applier"))?;
-        let state_flusher = janitor::start(me.node, reader.clone(), flusher, core.clone(), handles.guard.clone())?;
+        let state_flusher =
+            state_flusher::start(me.node, reader.clone(), flusher, core.clone(), handles.guard.clone())?;
         let sweeps = log.metrics.sweeps.clone();
-        let gc = sweeping::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
+        let gc = gc::start(sweeper, handles.swept.clone(), sweeps, handles.guard.clone())?;
         let (snapshots, progress) = start_snapshots(log, boot, reader.clone(), core.clone())?;
         let mut tasks = tasks(log, reader.clone(), core.clone());
         tasks.spawn(restoring);
         tasks.spawn(clock_difference::persist(settings.data_dir.clone(), differences).in_current_span());
         let mut driver = Driver {
             loss_counts: LossCounts::default(),
-            peers: LogPeers::new(
-                settings.cluster_id(),
-                me,
-                settings.dial.clone(),
-                node.peers.clone(),
-            ),
+            peers: LogPeers::new(settings.cluster_id(), me, settings.dial.clone(), node.peers.clone()),
             replica,
             journal: log.journal.clone(),
             journal_guard: log.journal_guard.clone(),
@@ -242,11 +251,18 @@ fn close(reader: Reader<RocksTables>) -> Result<(), FatalError> {
 }
 
 /// Starts the thread that sends events to watches.
-fn dispatcher(log: &OpenLog, mut hub: WatchHub<RocksTables>, watches: OpenWatches) -> Result<WatchDispatcher, FatalError> {
+fn dispatcher(
+    log: &OpenLog,
+    mut hub: WatchHub<RocksTables>,
+    watches: OpenWatches,
+) -> Result<WatchDispatcher, FatalError> {
     hub.attach(watches);
     let guard = log.handles.guard.clone();
     let failed = move |error: &_| guard.report("cannot read events for watches", error);
-    let started = log.handles.watches.start_dispatcher(hub, log.metrics.watches.clone(), failed);
+    let started = log
+        .handles
+        .watches
+        .start_dispatcher(hub, log.metrics.watches.clone(), failed);
     started.map_err(during("cannot start the watch dispatcher"))
 }
 
@@ -294,10 +310,10 @@ fn tasks(log: &OpenLog, reader: Reader<RocksTables>, core: mpsc::Sender<Input>) 
     );
     tasks.spawn(reserve.in_current_span());
     tasks.spawn(forward_maintenance(node.in_maintenance.clone(), core.clone()));
-    tasks.spawn(lending::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
-    let moving = moving::run(settings.clone(), reader.clone(), requests.clone(), core);
+    tasks.spawn(local_reads::run(settings.clone(), reader.clone(), core.clone()).in_current_span());
+    let moving = home_region::run(settings.clone(), reader.clone(), requests.clone(), core);
     tasks.spawn(moving.in_current_span());
-    let compacting = compacting::run(
+    let compacting = auto_compaction::run(
         settings.compaction,
         node.clock,
         reader,

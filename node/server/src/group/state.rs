@@ -8,14 +8,14 @@ use std::time::Duration;
 use api::{AppliedState, StateReadError};
 use archive::seal;
 use bytes::Bytes;
+use engine::current_state::{CurrentState, NoStateError};
 use engine::guard::StateErrorHandler;
-use engine::present::{NoStateError, CurrentState};
 use paxos::Slot;
 use storage::machine::auth::AuthState;
 use storage::machine::{
-    Alarms, CopyProgress, StoreHash, Page, Range, ReadError, Reader, Revision, RangeSummary, Txn, TxnReply, StillWanted,
+    Alarms, CopyProgress, Page, Range, RangeSummary, ReadError, Reader, Revision, StillWanted, StoreHash, Txn, TxnReply,
 };
-use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, SnapshotSource};
+use storage::snapshot::{PIECE_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 
@@ -144,7 +144,11 @@ impl AppliedState for LocalState {
         self.read(wanted, |reader| reader.hash_while(revision, wanted))
     }
 
-    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), StateReadError> {
+    fn snapshot(
+        &self,
+        origin: SnapshotOrigin,
+        take: &mut dyn FnMut(Revision, Bytes) -> bool,
+    ) -> Result<(), StateReadError> {
         let reader = self.present.reader(&|| true).map_err(|_| StateReadError::Stopping)?;
         let (client, pieces) = sync_channel(1);
         let read = std::thread::scope(|scope| {

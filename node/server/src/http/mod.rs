@@ -18,42 +18,44 @@
 //! Any client that reaches the port may read the cluster's status. Only administrators may read keys and make changes
 //! (`admin_auth`).
 
+mod admin_auth;
 mod console;
-pub mod copy;
 mod directory;
+mod dispatch;
 pub mod drain;
+mod host_names;
+pub mod import;
 pub mod keyspaces;
 pub mod log_level;
-mod namesakes;
-mod operators;
-mod others;
+mod other_keyspaces;
 pub mod reconfigure;
 #[cfg(test)]
 mod reference_tests;
-mod visit;
 
 pub use console::ConsoleState;
 pub use directory::{KeyspaceDirectory, KeyspaceEntry, LookupError, OpenKeyspace, UnservedReason};
+pub use host_names::has_host_name;
 pub use keyspaces::KeyspaceSources;
-pub use namesakes::has_host_name;
-pub use others::OtherKeyspaces;
+pub use other_keyspaces::OtherKeyspaces;
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::ETCD_VERSION;
-use api::listen::{self, AcceptedConnection, Port, RequestRejection, HttpVersion};
+use api::listen::{self, AcceptedConnection, HttpVersion, Port, RequestRejection};
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use axum::{Json, Router, middleware};
 use engine::drain::DrainHandle;
-use engine::metrics::{CommitTracker, LastCommit, NodeGauges, QuorumHealth, QuorumGauges, QuorumAnalyzer, RecentStats, etcd, openmetrics};
-use engine::probes::{ProbeRequest, CheckNameParam, UrlQuery, live_checks, ready_checks};
+use engine::metrics::{
+    CommitTracker, LastCommit, NodeGauges, QuorumAnalyzer, QuorumGauges, QuorumHealth, RecentStats, etcd, openmetrics,
+};
+use engine::probes::{CheckNameParam, ProbeRequest, UrlQuery, live_checks, ready_checks};
 use engine::requests::RequestHandle;
-use engine::shares::KeyspaceThrottle;
+use engine::throttle::KeyspaceThrottle;
 use prometheus::proto::MetricFamily;
 use prometheus::{Registry, TextEncoder};
 use serde::{Deserialize, Serialize};
@@ -97,7 +99,7 @@ pub struct AdminState {
     /// The route that sends a backup.
     pub backup: MethodRouter,
     /// The log's state on this node.
-    pub state: Arc<engine::present::CurrentState>,
+    pub state: Arc<engine::current_state::CurrentState>,
     /// The clients that call while the keyspace is being migrated.
     pub callers: api::RecentClients,
     /// The maximum size of a client request.
@@ -111,16 +113,24 @@ pub struct AdminState {
 }
 
 /// Serves the admin port until `stop` becomes true. `more` has additional node-wide routes.
-pub async fn serve(pages: Arc<AdminState>, keyspaces: KeyspaceSources, more: Router, port: Port, stop: watch::Receiver<bool>) {
+pub async fn serve(
+    pages: Arc<AdminState>,
+    keyspaces: KeyspaceSources,
+    more: Router,
+    port: Port,
+    stop: watch::Receiver<bool>,
+) {
     let directory = keyspaces.directory.clone();
     let own = router(pages.clone()).merge(keyspaces::router(pages.clone(), keyspaces));
-    let router = visit::router(own.merge(more), directory, port.resolver.clone());
+    let router = dispatch::router(own.merge(more), directory, port.resolver.clone());
     let (clients, stopping) = (pages.listen.clients, stop.clone());
     let serve = move |guest: AcceptedConnection| {
         let (router, stop) = (router.clone(), listen::stopped(stopping.clone()));
         async move {
             match guest.version {
-                HttpVersion::Http1 => listen::http::serve(guest, move |request| router.clone().call(request), stop).await,
+                HttpVersion::Http1 => {
+                    listen::http::serve(guest, move |request| router.clone().call(request), stop).await
+                }
                 HttpVersion::Http2 => {
                     let reason = format!(
                         "this is the admin port (listen.http); clients are served at {clients} (listen.clients)"
@@ -157,7 +167,7 @@ pub fn client_port_routes(pages: Arc<AdminState>) -> Router {
 
 /// Restricts these routes to administrators.
 pub(crate) fn require_admin<S: Clone + Send + Sync + 'static>(routes: Router<S>, pages: &Arc<AdminState>) -> Router<S> {
-    routes.route_layer(middleware::from_fn_with_state(pages.clone(), operators::authenticate))
+    routes.route_layer(middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate))
 }
 
 fn router(pages: Arc<AdminState>) -> Router {
@@ -176,7 +186,7 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
     let changes = Router::new()
         .route("/v1/reconfigure", post(reconfigure::reconfigure))
         .route_service(BACKUP_PATH, pages.backup.clone())
-        .route_layer(middleware::from_fn_with_state(pages.clone(), operators::authenticate));
+        .route_layer(middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate));
     Router::new()
         .merge(changes)
         .route("/livez", get(livez))
@@ -187,7 +197,7 @@ pub fn log_routes(pages: Arc<AdminState>) -> Router {
         .route("/metrics", get(metrics))
         .route("/health", get(health))
         .route("/v1/status", get(status))
-        .merge(copy::router(&pages))
+        .merge(import::router(&pages))
         .with_state(pages.clone())
         .merge(pages.checks.clone())
 }

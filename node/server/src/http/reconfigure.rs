@@ -12,12 +12,12 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use clap::ValueEnum;
-use engine::builds;
-use engine::requests::{RequestError, ConfigChange};
+use engine::peer_versions;
+use engine::requests::{ConfigChange, RequestError};
 use paxos::{ChangeRejection, RejectionReason, RiskWaivers};
 use quorum::{Configuration, Proposal};
 use serde::{Deserialize, Deserializer, Serialize};
-use settings::spelling::normalize_member;
+use settings::normalize::normalize_member;
 use status::{ConfigurationStatus, NodeStatus};
 use tracing::info;
 
@@ -125,7 +125,9 @@ impl ChangeResponse {
         match self {
             ChangeResponse::Chosen { .. } => StatusCode::OK,
             ChangeResponse::Refused { again: false, .. } => StatusCode::CONFLICT,
-            ChangeResponse::Refused { again: true, .. } | ChangeResponse::Unknown { .. } => StatusCode::SERVICE_UNAVAILABLE,
+            ChangeResponse::Refused { again: true, .. } | ChangeResponse::Unknown { .. } => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 }
@@ -133,7 +135,10 @@ impl ChangeResponse {
 /// Returns whether a rejection is temporary.
 fn is_temporary(refusal: RejectionReason) -> bool {
     match refusal {
-        RejectionReason::NoLeader | RejectionReason::NoQuorum | RejectionReason::NotLeader | RejectionReason::Overloaded => true,
+        RejectionReason::NoLeader
+        | RejectionReason::NoQuorum
+        | RejectionReason::NotLeader
+        | RejectionReason::Overloaded => true,
         RejectionReason::Change(objection) => matches!(
             objection,
             ChangeRejection::Pending { .. } | ChangeRejection::Unsettled { .. } | ChangeRejection::Behind { .. }
@@ -155,7 +160,7 @@ fn unsupported_reason(status: &NodeStatus, wanted: &Configuration) -> Option<Str
         return None;
     }
     let what = format!("systems such as \"{}\"", wanted.spec());
-    let reason = builds::check(status, ALL_SYSTEMS_SINCE, &what).err()?;
+    let reason = peer_versions::check(status, ALL_SYSTEMS_SINCE, &what).err()?;
     Some(format!(
         "{reason}. All builds support majority, counts, zones and grids"
     ))
@@ -164,7 +169,9 @@ fn unsupported_reason(status: &NodeStatus, wanted: &Configuration) -> Option<Str
 pub(super) async fn reconfigure(State(pages): State<Arc<AdminState>>, Json(request): Json<ChangeRequest>) -> Response {
     let namesake = |wanted: &Configuration| pages.others.as_ref()?.host_name_conflict(wanted.members());
     let response = match Configuration::new(request.configuration) {
-        Ok(configuration) if let Some(reason) = namesake(&configuration) => ChangeResponse::Refused { reason, again: false },
+        Ok(configuration) if let Some(reason) = namesake(&configuration) => {
+            ChangeResponse::Refused { reason, again: false }
+        }
         Ok(configuration) if let Some(reason) = unsupported_reason(&pages.requests.status(), &configuration) => {
             ChangeResponse::Refused { reason, again: false }
         }
@@ -188,7 +195,7 @@ pub(super) async fn reconfigure(State(pages): State<Arc<AdminState>>, Json(reque
 
 #[cfg(test)]
 mod tests {
-    use paxos::{UnknownOutcome, Slot};
+    use paxos::{Slot, UnknownOutcome};
     use quorum::Epoch;
     use status::MemberStatus;
 
@@ -199,7 +206,10 @@ mod tests {
         let response = |answer| ChangeResponse::of(answer, &NodeStatus::default());
         let refused = |refusal| response(Err(RequestError::Refused(refusal)));
         let unsettled = refused(RejectionReason::Change(ChangeRejection::Unsettled { newest: Epoch(3) }));
-        assert!(matches!(unsettled, ChangeResponse::Refused { again: true, .. }), "{unsettled:?}");
+        assert!(
+            matches!(unsettled, ChangeResponse::Refused { again: true, .. }),
+            "{unsettled:?}"
+        );
         let zone = refused(RejectionReason::Change(ChangeRejection::OneZone {
             node: quorum::NodeId(1),
         }));

@@ -6,7 +6,10 @@ use std::path::Path;
 use engine::metrics::{LastCommit, QuorumAnalyzer};
 use quorum::Proposal;
 use serde_json::Value;
-use status::{SnapshotTransferStatus, ConfigurationStatus, KeyspaceStatus, MemberStatus, NodeStatus, LatencyQuantiles, RequestSummary, MigrationStatus};
+use status::{
+    ConfigurationStatus, KeyspaceStatus, LatencyQuantiles, MemberStatus, MigrationStatus, NodeStatus, RequestSummary,
+    SnapshotTransferStatus,
+};
 
 use super::StatusResponse;
 

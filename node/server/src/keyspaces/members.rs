@@ -13,8 +13,8 @@ use storage::machine::{Command, Keyspace, KeyspaceChange, KvError};
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-use crate::absence::MissingQuorumError;
 use crate::group::GroupHandles;
+use crate::maintenance::MissingQuorumError;
 
 /// How often the leader checks. Each check makes at most one change, and learners may have to catch up before the next.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
@@ -58,7 +58,11 @@ enum MemberSyncError {
 impl MemberSync {
     /// Makes this node reject a manual change that the keyspace's leader would undo.
     pub(super) fn filter_manual_changes(&self) {
-        let (number, present, default) = (self.number, self.default.current_state.clone(), self.default.requests.clone());
+        let (number, present, default) = (
+            self.number,
+            self.default.current_state.clone(),
+            self.default.requests.clone(),
+        );
         self.requests.filter_changes(Box::new(move |newest, next| {
             let (known, cluster) = (present.keyspaces()?, default.status().active_configurations().pop()?);
             let row = known.catalogue.values().find(|row| row.number == number)?;
@@ -113,13 +117,13 @@ impl MemberSync {
         if own.is_changing() {
             return Ok(false);
         }
-        let wanted = row
-            .target_configuration(&present, &cluster)
-            .map_err(|faults| MemberSyncError::SystemMismatch {
-                keyspace: row.name.clone(),
-                system: present.spec().to_string(),
-                faults,
-            })?;
+        let wanted =
+            row.target_configuration(&present, &cluster)
+                .map_err(|faults| MemberSyncError::SystemMismatch {
+                    keyspace: row.name.clone(),
+                    system: present.spec().to_string(),
+                    faults,
+                })?;
         if wanted.is_same(&present) {
             warn_of_learners(&row.name, &present, &cluster);
             return Ok(true);

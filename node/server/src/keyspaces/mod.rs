@@ -19,13 +19,13 @@
 //! * [`KeyspaceDirectory`](crate::http::KeyspaceDirectory): filled by this module; both ports look keyspaces up in it
 //! * `names`: resolves host names and ports to keyspaces
 
-mod folder;
-mod keeper;
+mod data_dir;
 mod members;
 mod names;
 mod roster;
 mod serving;
+mod supervisor;
 
-pub use keeper::KeyspaceSupervisor;
 pub use names::KeyspaceResolver;
 pub use roster::KeyspaceRoster;
+pub use supervisor::KeyspaceSupervisor;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use api::listen::RequestRejection;
 use api::{KeyspaceResolver, KeyspaceServices};
-use engine::present::CurrentState;
+use engine::current_state::CurrentState;
 use engine::requests::RequestHandle;
 use settings::Settings;
 
@@ -24,7 +24,12 @@ pub struct KeyspaceResolver {
 impl KeyspaceResolver {
     /// Creates the resolver. `present` and `requests` belong to `default`.
     #[must_use]
-    pub fn new(settings: &Settings, directory: KeyspaceDirectory, present: Arc<CurrentState>, requests: RequestHandle) -> KeyspaceResolver {
+    pub fn new(
+        settings: &Settings,
+        directory: KeyspaceDirectory,
+        present: Arc<CurrentState>,
+        requests: RequestHandle,
+    ) -> KeyspaceResolver {
         let ports = settings.keyspace_ports.iter();
         KeyspaceResolver {
             domain: settings.domain.clone(),
@@ -99,7 +104,9 @@ impl KeyspaceResolver for KeyspaceResolver {
             _ if self.is_removed() => RequestRejection::unavailable(&format!(
                 "this node does not serve the keyspace {name}, try another node: it was removed from the cluster"
             )),
-            None | Some(Ok(_)) => RequestRejection::unavailable(&format!("this node does not serve the keyspace {name} yet")),
+            None | Some(Ok(_)) => {
+                RequestRejection::unavailable(&format!("this node does not serve the keyspace {name} yet"))
+            }
         }
     }
 }

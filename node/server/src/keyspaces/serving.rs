@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use api::listen::stopped;
 use base::failure::FatalError;
-use engine::allowance::{MAX_CONCURRENT_OPENS, check_keyspace_limits, count_entries};
 use engine::drain::{avoid_leadership, give_up_leadership};
 use engine::requests::RequestHandle;
+use engine::resource_limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits, count_entries};
 use paxos::MemberId;
 use prometheus::Registry;
 use settings::Settings;
@@ -18,7 +18,7 @@ use tokio::task::block_in_place;
 use tokio::time::sleep;
 use tracing::info;
 
-use super::folder;
+use super::data_dir;
 use super::members::MemberSync;
 use crate::group::{Group, GroupHandles, NodeParts, disk};
 use crate::http::{KeyspaceDirectory, OpenKeyspace, UnservedReason};
@@ -30,7 +30,8 @@ pub(super) const RESTART_DELAY: Duration = Duration::from_secs(5);
 const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Builds the client and admin services of a log. The channel becomes true when the log is about to stop.
-pub(super) type ServiceFactory = dyn Fn(&Settings, GroupHandles, Registry, &watch::Receiver<bool>) -> OpenKeyspace + Send + Sync;
+pub(super) type ServiceFactory =
+    dyn Fn(&Settings, GroupHandles, Registry, &watch::Receiver<bool>) -> OpenKeyspace + Send + Sync;
 
 /// The parts that all keyspaces of this node share.
 pub(super) struct KeyspaceContext {
@@ -101,8 +102,14 @@ pub(super) async fn serve(
 ///
 /// R6: the catalogue learns of a change as soon as it is chosen. But until the previous configuration is retired, its
 /// members are needed for elections.
-async fn serve_until_retired(directory: &KeyspaceDirectory, name: &str, open: OpenKeyspace, left_out: watch::Receiver<bool>) {
-    let set_served = |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(UnservedReason::NotMember));
+async fn serve_until_retired(
+    directory: &KeyspaceDirectory,
+    name: &str,
+    open: OpenKeyspace,
+    left_out: watch::Receiver<bool>,
+) {
+    let set_served =
+        |is_served: bool| directory.put(name, is_served.then(|| open.clone()).ok_or(UnservedReason::NotMember));
     wait_until_retired(&open.requests, left_out, set_served).await;
 }
 
@@ -162,10 +169,15 @@ fn open(shared: &KeyspaceContext, record: &KeyspaceRecord) -> Result<RunningKeys
     let me = settings.member().map(MemberId::of);
     let me = me.ok_or_else(|| FatalError("this node is not among its members".to_owned()))?;
     if Store::directory_status(&settings.data_dir) != DirectoryStatus::Something {
-        return Err(FatalError(folder::missing_directory_message(&settings.data_dir, me.node, record.name())));
+        return Err(FatalError(data_dir::missing_directory_message(
+            &settings.data_dir,
+            me.node,
+            record.name(),
+        )));
     }
     let opening = MAX_CONCURRENT_OPENS - shared.openings.available_permits();
-    check_keyspace_limits(opening, count_entries(&settings.data_dir.join("state"))).map_err(|error| FatalError(error.to_string()))?;
+    check_keyspace_limits(opening, count_entries(&settings.data_dir.join("state")))
+        .map_err(|error| FatalError(error.to_string()))?;
     let (shut, shutting) = watch::channel(false);
     let (stop, stopping) = watch::channel(false);
     let node = NodeParts {

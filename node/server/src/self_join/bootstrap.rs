@@ -16,13 +16,17 @@ use tokio::time::sleep;
 use tracing::{info, warn};
 use transport::IncomingCall;
 
-use crate::calls::{CallResponse, CallClient, CallRequest};
+use crate::calls::{CallClient, CallRequest, CallResponse};
 
 /// Pause between two rounds of calls.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Waits until it is known whether this node has run before, and answers `calls` meanwhile.
-pub(super) async fn has_run_before(settings: &Settings, caller: &CallClient, calls: mpsc::Receiver<IncomingCall>) -> bool {
+pub(super) async fn has_run_before(
+    settings: &Settings,
+    caller: &CallClient,
+    calls: mpsc::Receiver<IncomingCall>,
+) -> bool {
     tokio::select! {
         has_run = poll_until_known(&settings.genesis, settings.node, caller) => has_run,
         never = respond_has_not_run(calls) => match never {},

@@ -22,18 +22,18 @@
 //! * [`join_handler`]: the node that handles the request
 //! * [`promotion`]: a new member becomes a voter
 
-pub(crate) mod applicant;
 mod bootstrap;
+mod join_handler;
+pub(crate) mod joiner;
 mod promotion;
-mod sponsor;
 
 use std::sync::Arc;
 
 use settings::Settings;
 
-use crate::absence::ClusterLogs;
 use crate::http::OtherKeyspaces;
-pub(crate) use sponsor::JoinHandler;
+use crate::maintenance::ClusterLogs;
+pub(crate) use join_handler::JoinHandler;
 
 /// If self-join is enabled, starts this node's own promotion and returns the handler for join requests. Must be called
 /// within the tokio runtime.

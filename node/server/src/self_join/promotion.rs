@@ -15,7 +15,7 @@ use storage::machine::LogAvailability;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::absence::{ClusterLogs, MissingQuorumError};
+use crate::maintenance::{ClusterLogs, MissingQuorumError};
 
 /// The marker file in the data directory of a node that has never been a voter and should become one.
 pub(super) const MARKER: &str = "promotion";
@@ -47,7 +47,10 @@ enum PromotionError {
 #[derive(Debug, thiserror::Error)]
 enum UnsafePromotionError {
     #[error("the quorum system {system} has no place for it: {faults}")]
-    NoPlace { system: String, faults: ConfigurationErrors },
+    NoPlace {
+        system: String,
+        faults: ConfigurationErrors,
+    },
     #[error("with its vote, {0} would survive the loss of fewer {1}s")]
     LessSlack(Phase, FailureDomain),
     #[error("{0}")]
@@ -125,7 +128,9 @@ async fn attempt(logs: &ClusterLogs, role: Role) -> Result<(), PromotionError> {
         });
     }
     check_dispensable(&hearings[0], &next, logs.me).map_err(PromotionError::WouldBeNeeded)?;
-    logs.default.reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT).await?;
+    logs.default
+        .reconfigure(next, RiskWaivers::NONE, CHANGE_TIMEOUT)
+        .await?;
     Ok(())
 }
 

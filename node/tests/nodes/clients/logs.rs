@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::keyspaces::put_with_retry;
-use crate::support::operator::{run_ok, move_leader, run_failing, synod};
+use crate::support::admin::{move_leader, run_failing, run_ok, synod};
 use crate::support::{Cluster, Member, TIMEOUT, put};
 
 const JSON_LOG: &str = "[log]\nformat = \"json\"\n";

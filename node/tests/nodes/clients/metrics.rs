@@ -39,7 +39,13 @@ async fn etcds_dashboard_finds_streams_traffic_round_trips_and_writes_to_the_sto
         assert!(begun.elapsed() < TIMEOUT, "{wanted:?} are not all in\n{page}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
-    assert_eq!(series_value(&page, &format!("grpc_server_started_total{WATCH}")), Some(1.0));
+    assert_eq!(
+        series_value(&page, &format!("grpc_server_started_total{WATCH}")),
+        Some(1.0)
+    );
     let ended = WATCH.replace('{', r#"{grpc_code="OK","#);
-    assert_eq!(series_value(&page, &format!("grpc_server_handled_total{ended}")), Some(0.0));
+    assert_eq!(
+        series_value(&page, &format!("grpc_server_handled_total{ended}")),
+        Some(0.0)
+    );
 }

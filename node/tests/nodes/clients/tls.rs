@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use transport::Identity;
 
-use super::{etcdctl, assert_etcdctl_succeeds, assert_etcdctl_fails, output_text, synod};
-use crate::keyspaces::caller::{RawClient, HttpVersion, tls_client_config};
+use super::{assert_etcdctl_fails, assert_etcdctl_succeeds, etcdctl, output_text, synod};
+use crate::keyspaces::raw_client::{HttpVersion, RawClient, tls_client_config};
 use crate::support::observe::sum_of_series;
 use crate::support::{Cluster, TIMEOUT};
 
@@ -74,7 +74,10 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     let (clients, http) = (cluster.members[0].clients, cluster.members[0].http);
     let endpoint = format!("https://127.0.0.1:{clients}");
     let ca = path(&directory, "ca.pem");
-    let (cert, key) = (path(&directory, "client-billing.pem"), path(&directory, "client-billing.key"));
+    let (cert, key) = (
+        path(&directory, "client-billing.pem"),
+        path(&directory, "client-billing.key"),
+    );
     let known = [
         "--endpoints",
         &endpoint,
@@ -144,7 +147,11 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         assert!(done.status.success(), "{arguments:?}: {}", output_text(&done));
     }
     let half = synod(&["status", "--endpoint", &admin, "--cacert", &ca, "--cert", &cert], &[]);
-    assert!(output_text(&half).contains("--cert and --key"), "{}", output_text(&half));
+    assert!(
+        output_text(&half).contains("--cert and --key"),
+        "{}",
+        output_text(&half)
+    );
     let plain = synod(&["status", "--endpoint", &format!("http://127.0.0.1:{http}")], &[]);
     assert!(
         !plain.status.success() && output_text(&plain).contains("speaks TLS only"),
@@ -154,7 +161,10 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
 
     // Rejected clients are logged with the reason.
     std::fs::remove_file(&file).expect("it was saved");
-    let (cert, key) = (path(&directory, "client-mallory.pem"), path(&directory, "client-mallory.key"));
+    let (cert, key) = (
+        path(&directory, "client-mallory.pem"),
+        path(&directory, "client-mallory.key"),
+    );
     for (files, reason) in [
         (&[ca.as_str()][..], "the client sent no certificate"),
         (&[&ca, &cert, &key], "was issued by a CA that this port does not trust"),

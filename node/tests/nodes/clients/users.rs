@@ -60,7 +60,11 @@ async fn commands_log_in_as_etcdctl_does() {
     };
     auth.role_grant_permission(permission).await.expect("granted");
     let early = synod(&cluster, Some("root:pw"), "snapshot save early.snap");
-    assert!(early.status.success(), "no login is needed yet: {}", output_text(&early));
+    assert!(
+        early.status.success(),
+        "no login is needed yet: {}",
+        output_text(&early)
+    );
     auth.auth_enable(AuthEnableRequest {})
         .await
         .expect("authentication is enabled");
@@ -89,7 +93,12 @@ async fn commands_log_in_as_etcdctl_does() {
         (Some("root:pw"), &format!("{bench} --target-leader")),
     ] {
         let output = synod(&cluster, user, line);
-        assert!(output.status.success(), "{line}: {}\n{}", output_text(&output), cluster.logs());
+        assert!(
+            output.status.success(),
+            "{line}: {}\n{}",
+            output_text(&output),
+            cluster.logs()
+        );
     }
     for (user, line, expected) in [
         (None, "snapshot save c.snap", "etcdserver: user name is empty"),

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
-use simulator::linearizable::register::{RegisterState, VersionedValue, Op, Register, Reply};
+use simulator::linearizable::register::{Op, Register, RegisterState, Reply, VersionedValue};
 use simulator::linearizable::{History, Linearizability, check};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
@@ -106,7 +106,11 @@ async fn run_client(shared: Arc<RecorderState>, client: u64, endpoints: Vec<Stri
     let mut at = client as usize % clients.len();
     while !shared.stop.load(Ordering::Relaxed) {
         let number = shared.next.fetch_add(1, Ordering::Relaxed);
-        let key = format!("h/{}/{}", number / (OPERATIONS_PER_KEY * ACTIVE_KEYS), number % ACTIVE_KEYS);
+        let key = format!(
+            "h/{}/{}",
+            number / (OPERATIONS_PER_KEY * ACTIVE_KEYS),
+            number % ACTIVE_KEYS
+        );
         let answered = if number.is_multiple_of(2) {
             shared.write(&mut clients[at], client, key, number).await
         } else {

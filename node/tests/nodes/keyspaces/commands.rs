@@ -5,8 +5,8 @@ use proto::etcdserverpb::cluster_client::ClusterClient;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::{prepare, put_with_retry, keyspace_status, retry_until_ok};
-use crate::support::operator::{run_ok, run_failing};
+use super::{keyspace_status, prepare, put_with_retry, retry_until_ok};
+use crate::support::admin::{run_failing, run_ok};
 use crate::support::{Cluster, put};
 
 fn words(command: &str) -> Vec<&str> {
@@ -114,7 +114,10 @@ async fn urls_and_home_of_a_keyspace_follow_the_cluster() {
     )
     .await;
     retry_until_ok(&cluster, async || {
-        let (default, orders) = (keyspace_status(&cluster, "default").await, keyspace_status(&cluster, "orders").await);
+        let (default, orders) = (
+            keyspace_status(&cluster, "default").await,
+            keyspace_status(&cluster, "orders").await,
+        );
         let is_settled = default.home.is_empty() && orders.home != "region-3" && orders.following.is_none();
         let told = Status::unavailable(format!("{default:?} {orders:?}"));
         is_settled.then_some(()).ok_or(told)

@@ -8,8 +8,10 @@ use proto::v3lockpb::lock_client::LockClient;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::{prepare, put_at, put_with_retry, keyspace_status, retry_until_ok, start_mixed, upgrade_third, get_with_retry};
-use crate::support::operator::{run_ok, run_failing, synod};
+use super::{
+    get_with_retry, keyspace_status, prepare, put_at, put_with_retry, retry_until_ok, start_mixed, upgrade_third,
+};
+use crate::support::admin::{run_failing, run_ok, synod};
 use crate::support::{Cluster, put};
 
 /// Sends twenty concurrent writes, and returns how many the rate limit rejects.

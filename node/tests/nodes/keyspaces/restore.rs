@@ -11,7 +11,7 @@ use proto::etcdserverpb::{
     AuthenticateRequest, CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest,
 };
 use proto::mvccpb::KeyValue;
-use server::http::copy::StepRequest;
+use server::http::import::StepRequest;
 use server::http::keyspaces::KeyspaceRequest;
 use status::NodeStatus;
 use storage::machine::{CopyChange, CopyStep};
@@ -21,7 +21,7 @@ use tonic::{Request, Status};
 use super::{keyspace_status, retry_until_ok};
 use crate::backup::{self, json_output, output_text};
 use crate::etcd_semantics::switched_on::enable_auth;
-use crate::support::operator::{run_ok, synod};
+use crate::support::admin::{run_ok, synod};
 use crate::support::{Cluster, Member, put};
 
 const DOMAIN: &str = "listen.domain=synod.example";
@@ -126,7 +126,9 @@ async fn restore_partly(cluster: &Cluster, file: &Path, name: &str) {
         all.push(step);
         Ok(())
     };
-    steps.for_each_remaining::<archive::ArchiveError>(&mut keep).expect("a whole file");
+    steps
+        .for_each_remaining::<archive::ArchiveError>(&mut keep)
+        .expect("a whole file");
     assert!(matches!(all[2..4], [CopyStep::Page { .. }, CopyStep::Page { .. }]));
     for step in all.into_iter().take(3) {
         let proposed = StepRequest::of(CopyChange {
@@ -171,9 +173,11 @@ async fn assert_closed(cluster: &Cluster) {
         .await;
     }
     for command in ["keyspace list", "status"] {
-        retry_until_ok(cluster, async || match output_text(&synod(cluster, &words(command)).await) {
-            text if text.contains("being restored") => Ok(()),
-            text => Err(Status::unknown(text)),
+        retry_until_ok(cluster, async || {
+            match output_text(&synod(cluster, &words(command)).await) {
+                text if text.contains("being restored") => Ok(()),
+                text => Err(Status::unknown(text)),
+            }
         })
         .await;
     }
@@ -280,7 +284,8 @@ async fn a_local_process_cannot_bypass_authentication() {
 async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_origin() {
     let cluster = start(1, "[operators]\ntoken_file = \"token\"\n").await;
     let (member, directory) = (&cluster.members[0], cluster.directory.path());
-    let run = async |line: &str| json_output(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
+    let run =
+        async |line: &str| json_output(&synod(&cluster, &words(&format!("{line} --token-file token -o json"))).await);
     let restore = async |file: &str, name: &str| {
         run(&format!(
             "snapshot restore {file} --keyspace {name} --accept-risk one-disk"

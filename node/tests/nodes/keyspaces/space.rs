@@ -5,7 +5,7 @@ use std::process::Command;
 
 use proto::etcdserverpb::DefragmentRequest;
 use proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use server::http::copy::{PATH, StepRequest};
+use server::http::import::{PATH, StepRequest};
 use storage::machine::{CopyChange, CopyStep};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -14,7 +14,7 @@ use super::restore::{refused, words};
 use super::{put_at, put_with_retry, retry_until_ok};
 use crate::catch_up::{SETTINGS, fill};
 use crate::faulty_disk::FaultyDisk;
-use crate::support::operator::{run_ok, run_until};
+use crate::support::admin::{run_ok, run_until};
 use crate::support::{Cluster, Member, put};
 
 /// The reserve of a node on a small disk. Bulk writes stop 8 MiB above it.

@@ -5,7 +5,7 @@ use tokio::net::TcpStream;
 use tonic::Status;
 
 use super::retry_until_ok;
-use crate::support::operator::{run_ok, synod};
+use crate::support::admin::{run_ok, synod};
 use crate::support::{Cluster, free_port, put};
 
 const KEYSPACE_COUNT: usize = 10;

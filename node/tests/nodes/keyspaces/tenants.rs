@@ -7,9 +7,9 @@ use cli::certs::{CertificateAuthority, CertificateFiles};
 use rustls::ClientConfig;
 use tonic::Status;
 
-use super::caller::{RawClient, CallOutcome, Protocol, tls_client_config, with_tls};
+use super::raw_client::{CallOutcome, Protocol, RawClient, tls_client_config, with_tls};
 use super::retry_until_ok;
-use crate::support::operator::run_ok;
+use crate::support::admin::run_ok;
 use crate::support::{Cluster, free_port};
 
 /// A node, a client certified by the cluster's CA, and a client certified by the tenant's CA.
@@ -29,7 +29,10 @@ impl TenantFixture {
     async fn served(&self, port: u16, called: &str, host: &str) -> [bool; 2] {
         let mut served = NO_CLIENT;
         for (client, served) in self.clients.iter().zip(&mut served) {
-            let outcome = RawClient::new(port, host).with_server_name(client, called).probe(Protocol::Range).await;
+            let outcome = RawClient::new(port, host)
+                .with_server_name(client, called)
+                .probe(Protocol::Range)
+                .await;
             *served = matches!(outcome, Ok(CallOutcome::Served(_)));
         }
         served
@@ -82,7 +85,10 @@ async fn start() -> TenantFixture {
         fs::copy(&files.certificate, tenants.join(name)).expect("copied");
     }
     let clients = [
-        ("us", CertificateAuthority::load(&certs, "test").expect("it was written")),
+        (
+            "us",
+            CertificateAuthority::load(&certs, "test").expect("it was written"),
+        ),
         ("them", tenant),
     ]
     .map(|(name, authority)| {
@@ -114,14 +120,25 @@ async fn start() -> TenantFixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     let mut scene = start().await;
-    let (common, directory) = (scene.cluster.members[0].clients, scene.cluster.directory.path().to_owned());
+    let (common, directory) = (
+        scene.cluster.members[0].clients,
+        scene.cluster.directory.path().to_owned(),
+    );
     let (authority, file) = (directory.join("tenant/ca.pem"), |name: &str| {
         directory.join("tenants").join(name)
     });
-    for (name, right) in [("orders", TENANT_CLIENT_ONLY), ("misspelt", CLUSTER_CLIENT_ONLY), ("default", CLUSTER_CLIENT_ONLY), ("n1", CLUSTER_CLIENT_ONLY)] {
+    for (name, right) in [
+        ("orders", TENANT_CLIENT_ONLY),
+        ("misspelt", CLUSTER_CLIENT_ONLY),
+        ("default", CLUSTER_CLIENT_ONLY),
+        ("n1", CLUSTER_CLIENT_ONLY),
+    ] {
         scene.await_served(name, right).await;
     }
-    assert_eq!(scene.served(scene.port, "127.0.0.1", "127.0.0.1").await, TENANT_CLIENT_ONLY);
+    assert_eq!(
+        scene.served(scene.port, "127.0.0.1", "127.0.0.1").await,
+        TENANT_CLIENT_ONLY
+    );
     let (orders, n1) = ("orders.synod.example", "n1.synod.example");
     for (called, host) in [(orders, n1), (n1, orders), ("127.0.0.1", orders)] {
         assert_eq!(scene.served(common, called, host).await, NO_CLIENT, "{called} {host}");

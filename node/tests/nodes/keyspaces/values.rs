@@ -8,9 +8,9 @@ use proto::etcdserverpb::CompactionRequest;
 use proto::mvccpb::Event;
 use tonic::Status;
 
-use super::{client, prepare, put_with_retry, retry_until_ok, start_mixed, upgrade_third, get_with_retry};
+use super::{client, get_with_retry, prepare, put_with_retry, retry_until_ok, start_mixed, upgrade_third};
 use crate::catch_up::await_convergence;
-use crate::support::operator::run_ok;
+use crate::support::admin::run_ok;
 use crate::support::{Cluster, put};
 use crate::watches::script::Watcher;
 
@@ -44,7 +44,10 @@ impl KeyspaceLog {
             .iter()
             .flat_map(|port| keys.iter().map(move |key| (*port, key)))
         {
-            assert!(get_with_retry(cluster, port, key).await == large(key), "{key} at {port}");
+            assert!(
+                get_with_retry(cluster, port, key).await == large(key),
+                "{key} at {port}"
+            );
         }
     }
 }

@@ -5,8 +5,8 @@ use serde_json::Value;
 use status::Abstention;
 use tonic::Status;
 
-use super::{prepare, put_with_retry, retry_until_ok, get_with_retry};
-use crate::support::operator::{run_ok, move_leader, synod};
+use super::{get_with_retry, prepare, put_with_retry, retry_until_ok};
+use crate::support::admin::{move_leader, run_ok, synod};
 use crate::support::{Cluster, put};
 
 /// Waits until a line of `synod status` that contains `which` has all these parts.

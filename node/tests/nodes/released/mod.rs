@@ -25,14 +25,17 @@ use status::KeyspaceStatus;
 use tonic::transport::Endpoint;
 
 use crate::backup::{json_output, keys, synod};
-use crate::support::operator::run_ok;
+use crate::support::admin::run_ok;
 use crate::support::{Cluster, Member, free_port, put};
 
 type Keys = BTreeMap<Vec<u8>, (Vec<u8>, i64, i64, i64)>;
 
 pub(crate) fn unpack(release: &str, directory: &Path) {
     let archive = format!("{}/tests/nodes/released/{release}.tar.xz", env!("CARGO_MANIFEST_DIR"));
-    let unpacked = Command::new("tar").args(["-xJf", &archive, "-C"]).arg(directory).status();
+    let unpacked = Command::new("tar")
+        .args(["-xJf", &archive, "-C"])
+        .arg(directory)
+        .status();
     let unpacked = unpacked.expect("tar runs");
     assert!(
         unpacked.success(),

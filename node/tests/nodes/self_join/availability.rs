@@ -7,10 +7,10 @@ use relay::Bandwidth;
 use status::{Abstention, NodeStatus};
 use tonic::Code;
 
-use super::{SELF_JOIN_SETTINGS, eventually, status_in, await_voter};
+use super::{SELF_JOIN_SETTINGS, await_voter, eventually, status_in};
 use crate::catch_up::{SETTINGS as SMALL_JOURNALS, fill};
 use crate::keyspaces::put_with_retry;
-use crate::support::operator::{run_ok, move_leader, run_failing, run_until};
+use crate::support::admin::{move_leader, run_failing, run_ok, run_until};
 use crate::support::{Cluster, Member, free_port, put};
 
 /// Starts a node without its data directory, and waits until it reports this reason why it is not admitted.
@@ -122,7 +122,10 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
         metrics.contains("synod_quorum_slack{phase=\"2\",scope=\"node\"} 0"),
         "{metrics}"
     );
-    let present = status_in(&cluster.members[0], "").await.active_configurations().remove(0);
+    let present = status_in(&cluster.members[0], "")
+        .await
+        .active_configurations()
+        .remove(0);
     let mut without_second = present.proposal().clone();
     without_second.members.remove(1);
     let without_second = present.followed_by(without_second).expect("safe");
@@ -202,7 +205,8 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
     // A drain renews that maintenance permit, and must not shorten it.
     let settings = format!("--settings={}", cluster.members[1].settings().display());
     run_until(&cluster, &["drain", "--linger=0s", "--leave=1m", &settings], "drained").await;
-    let listed: serde_json::Value = serde_json::from_str(&run_ok(&cluster, &["absence", "--json"]).await).expect("JSON");
+    let listed: serde_json::Value =
+        serde_json::from_str(&run_ok(&cluster, &["absence", "--json"]).await).expect("JSON");
     let leave = &listed["leaves"][0];
     assert!(
         leave["kind"] == "taken" && leave["seconds_left"].as_u64() > Some(3600),

@@ -3,9 +3,9 @@
 use proto::etcdserverpb::RangeRequest;
 use rustix::process::Signal;
 
-use super::{SELF_JOIN_SETTINGS, eventually, status_in, await_voter};
+use super::{SELF_JOIN_SETTINGS, await_voter, eventually, status_in};
 use crate::keyspaces::put_with_retry;
-use crate::support::operator::{run_ok, run_failing, run_until};
+use crate::support::admin::{run_failing, run_ok, run_until};
 use crate::support::{Cluster, Member, free_port, put};
 
 /// Starts three nodes with the keyspace `orders`, and waits until all of them vote in both logs.

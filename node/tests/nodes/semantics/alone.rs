@@ -5,23 +5,25 @@ use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-use api::watch::{WatchDispatcher, WatchIntervals, WatchHandle};
+use api::watch::{WatchDispatcher, WatchHandle, WatchIntervals};
 use api::{Api, AppliedState, MemberIdentity, StateReadError};
 use base::clock::Clock;
 use bytes::Bytes;
-use engine::leases::{self, LeaseTable, LeaseHandle};
+use engine::leases::{self, LeaseHandle, LeaseTable};
 use engine::metrics::{ApiMetrics, LeaseMetrics, WatchMetrics};
 use engine::requests::{self, RequestInbox};
-use paxos::{Ballot, Batch, Command, CommandId, Entry, Input, QueryOrigin, MemberId, Outcome, LeaderQuery, Slot, Value};
+use paxos::{
+    Ballot, Batch, Command, CommandId, Entry, Input, LeaderQuery, MemberId, Outcome, QueryOrigin, Slot, Value,
+};
 use quorum::{Epoch, Incarnation, Member, NodeId, Proposal, Role, SystemSpec};
 use status::{ConfigurationStatus, NodeStatus};
 use storage::machine::auth::AuthState;
 use storage::machine::watch::WatchLimits;
 use storage::machine::{
-    self, Alarms, CommandResult, GuardedCommand, StoreHash, RequestLimits, StateMachine, Page, Range, ReadError, Reader, Revision, RangeSummary, Txn,
-    TxnReply, StillWanted,
+    self, Alarms, CommandResult, GuardedCommand, Page, Range, RangeSummary, ReadError, Reader, RequestLimits, Revision,
+    StateMachine, StillWanted, StoreHash, Txn, TxnReply,
 };
-use storage::snapshot::{SnapshotOrigin, PIECE_BYTES, SnapshotSource};
+use storage::snapshot::{PIECE_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{MemoryTables, TablesError};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -144,7 +146,10 @@ impl StandaloneNode {
     /// Simulates a command that was chosen through another node. This node applies it only when it must: for a read
     /// barrier, or before its own next command.
     pub(crate) fn choose_remotely(&self, command: machine::Command) {
-        self.remote_commands.lock().expect("no panic under this lock").push(command);
+        self.remote_commands
+            .lock()
+            .expect("no panic under this lock")
+            .push(command);
     }
 
     pub(crate) async fn stop(self) {
@@ -354,7 +359,11 @@ impl AppliedState for InMemoryState {
         found(self.reader.hash_while(revision, wanted))
     }
 
-    fn snapshot(&self, origin: SnapshotOrigin, take: &mut dyn FnMut(Revision, Bytes) -> bool) -> Result<(), StateReadError> {
+    fn snapshot(
+        &self,
+        origin: SnapshotOrigin,
+        take: &mut dyn FnMut(Revision, Bytes) -> bool,
+    ) -> Result<(), StateReadError> {
         let fail = |error| -> ! { panic!("the state cannot be read: {error}") };
         let frozen = self.reader.freeze();
         let mut source =

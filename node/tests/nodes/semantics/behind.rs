@@ -52,7 +52,10 @@ impl AuthFixture {
         fixture.eve = fixture.add_prefix_owner("eve", "e").await;
         let grant = LeaseGrantRequest { ttl: 600, id: LEASE };
         let mut leases = LeaseClient::new(fixture.channel.clone());
-        leases.lease_grant(with_token(&fixture.ann, grant)).await.expect("granted");
+        leases
+            .lease_grant(with_token(&fixture.ann, grant))
+            .await
+            .expect("granted");
         // After this call the leader's term is in the log, so the node catches up only when a client's request requires
         // it.
         fixture.time_to_live(&fixture.ann).await.expect("it exists");
@@ -72,7 +75,9 @@ impl AuthFixture {
             user: name.to_owned(),
             role: role.to_owned(),
         };
-        auth.user_grant_role(with_token(&self.root, grant)).await.expect("granted");
+        auth.user_grant_role(with_token(&self.root, grant))
+            .await
+            .expect("granted");
         let login = AuthenticateRequest {
             name: name.to_owned(),
             password: "pw".to_owned(),
@@ -156,15 +161,24 @@ async fn a_lease_is_not_revoked_by_a_user_that_may_not_write_all_of_its_present_
     fixture.write_remotely("a/1", LEASE);
     let revoke = || LeaseRevokeRequest { id: LEASE };
     let mut leases = LeaseClient::new(fixture.channel.clone());
-    refused("a revocation", leases.lease_revoke(with_token(&fixture.eve, revoke())).await);
+    refused(
+        "a revocation",
+        leases.lease_revoke(with_token(&fixture.eve, revoke())).await,
+    );
     let mut kv = KvClient::new(fixture.channel.clone());
-    let found = kv.range(with_token(&fixture.ann, key("a/1"))).await.expect("it is hers");
+    let found = kv
+        .range(with_token(&fixture.ann, key("a/1")))
+        .await
+        .expect("it is hers");
     assert_eq!(found.into_inner().count, 1);
     leases
         .lease_revoke(with_token(&fixture.ann, revoke()))
         .await
         .expect("all keys are hers");
-    let found = kv.range(with_token(&fixture.ann, key("a/1"))).await.expect("it is hers");
+    let found = kv
+        .range(with_token(&fixture.ann, key("a/1")))
+        .await
+        .expect("it is hers");
     assert_eq!(found.into_inner().count, 0);
     drop((leases, kv));
     fixture.stop().await;
@@ -175,7 +189,10 @@ async fn a_lease_is_listed_and_kept_alive_only_for_users_with_permissions_on_its
     let fixture = AuthFixture::start().await;
     let leases = LeaseClient::new(fixture.channel.clone());
     let list = async |token: &str| {
-        let listed = leases.clone().lease_leases(with_token(token, LeaseLeasesRequest {})).await?;
+        let listed = leases
+            .clone()
+            .lease_leases(with_token(token, LeaseLeasesRequest {}))
+            .await?;
         Ok::<Vec<_>, Status>(listed.into_inner().leases.iter().map(|lease| lease.id).collect())
     };
     let keep_alive = async |token: &str| {
@@ -258,7 +275,10 @@ async fn a_user_attaches_no_keys_to_a_lease_that_has_keys_of_others() {
         }),
         value: Bytes::new(),
     };
-    refused("a proclamation", election.proclaim(with_token(eve, proclaim(LEASE))).await);
+    refused(
+        "a proclamation",
+        election.proclaim(with_token(eve, proclaim(LEASE))).await,
+    );
     let own = election.proclaim(with_token(eve, proclaim(leader.lease))).await;
     own.expect("what she proclaims goes with her own lease");
     drop((kv, lock, election));
@@ -282,25 +302,32 @@ async fn the_result_of_a_read_goes_only_to_a_user_that_still_has_permission() {
     };
     take_away("eve", "e");
     let read = txn(vec![], vec![op(span("e/", "e0"))], vec![]);
-    refused("a transaction that only reads", kv.txn(with_token(&fixture.eve, read)).await);
+    refused(
+        "a transaction that only reads",
+        kv.txn(with_token(&fixture.eve, read)).await,
+    );
     fixture.write_remotely("a/1", LEASE);
     refused("the keys of a lease", fixture.time_to_live(&fixture.eve).await);
-    let responses = fixture.time_to_live(&fixture.ann).await.expect("it is hers").into_inner();
+    let responses = fixture
+        .time_to_live(&fixture.ann)
+        .await
+        .expect("it is hers")
+        .into_inner();
     assert_eq!(responses.keys, ["a/1"]);
     fixture.revoke_remotely("ann", "a");
     refused("a read", kv.range(with_token(&fixture.ann, key("a/1"))).await);
     // A permission that was just granted takes effect immediately.
-    fixture
-        .node
-        .choose_remotely(Command::Auth(AuthChange::GrantPermission {
-            role: "eve".to_owned(),
-            keys: KeyRange {
-                key: Bytes::from_static(b"a/1"),
-                range_end: Bytes::new(),
-            },
-            access: Access::Read,
-        }));
-    kv.range(with_token(&fixture.eve, key("a/1"))).await.expect("she may by now");
+    fixture.node.choose_remotely(Command::Auth(AuthChange::GrantPermission {
+        role: "eve".to_owned(),
+        keys: KeyRange {
+            key: Bytes::from_static(b"a/1"),
+            range_end: Bytes::new(),
+        },
+        access: Access::Read,
+    }));
+    kv.range(with_token(&fixture.eve, key("a/1")))
+        .await
+        .expect("she may by now");
     drop(kv);
     fixture.stop().await;
 }
@@ -319,7 +346,10 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     wants.send(watch("e")).await.expect("sent");
     let mut watches = WatchClient::new(fixture.channel.clone());
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let responses = watches.watch(with_token(&fixture.eve, wanted)).await.expect("it begins");
+    let responses = watches
+        .watch(with_token(&fixture.eve, wanted))
+        .await
+        .expect("it begins");
     let mut responses = responses.into_inner();
     assert!(
         responses
@@ -331,13 +361,17 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     );
 
     let mut kv = KvClient::new(fixture.channel.clone());
-    kv.put(with_token(&fixture.root, put("e/1", ""))).await.expect("written");
+    kv.put(with_token(&fixture.root, put("e/1", "")))
+        .await
+        .expect("written");
     assert_eq!(
         responses.message().await.expect("an event").expect("hers").events.len(),
         1
     );
     fixture.revoke_remotely("eve", "e");
-    kv.put(with_token(&fixture.root, put("e/2", ""))).await.expect("written");
+    kv.put(with_token(&fixture.root, put("e/2", "")))
+        .await
+        .expect("written");
     let ended = responses.message().await.expect_err("it is not hers");
     // After this error, etcd clients open a new stream, on which the forbidden watches are denied.
     assert_eq!(ended.code(), Code::Unavailable, "{ended}");
@@ -345,7 +379,10 @@ async fn a_watch_delivers_no_events_after_its_permission_is_revoked() {
     let (again, wanted) = tokio::sync::mpsc::channel(2);
     again.send(watch("e")).await.expect("sent");
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let responses = watches.watch(with_token(&fixture.eve, wanted)).await.expect("it begins");
+    let responses = watches
+        .watch(with_token(&fixture.eve, wanted))
+        .await
+        .expect("it begins");
     let refused = responses
         .into_inner()
         .message()
@@ -388,16 +425,14 @@ async fn a_lagging_node_honours_revisions_and_permissions_from_other_nodes() {
         .expect_err("nothing more");
     assert!(early.message().contains("future revision"), "{early}");
 
-    fixture
-        .node
-        .choose_remotely(Command::Auth(AuthChange::GrantPermission {
-            role: "eve".to_owned(),
-            keys: KeyRange {
-                key: Bytes::from_static(b"a/"),
-                range_end: Bytes::from_static(b"a0"),
-            },
-            access: Access::Read,
-        }));
+    fixture.node.choose_remotely(Command::Auth(AuthChange::GrantPermission {
+        role: "eve".to_owned(),
+        keys: KeyRange {
+            key: Bytes::from_static(b"a/"),
+            range_end: Bytes::from_static(b"a0"),
+        },
+        access: Access::Read,
+    }));
     let (wants, wanted) = tokio::sync::mpsc::channel(1);
     let watch = WatchCreateRequest {
         key: "a/1".into(),
@@ -440,7 +475,10 @@ async fn watch_responses_keep_the_request_order_including_denials() {
     }
     let mut watches = WatchClient::new(fixture.channel.clone());
     let wanted = tokio_stream::wrappers::ReceiverStream::new(wanted);
-    let responses = watches.watch(with_token(&fixture.eve, wanted)).await.expect("it begins");
+    let responses = watches
+        .watch(with_token(&fixture.eve, wanted))
+        .await
+        .expect("it begins");
     let mut responses = responses.into_inner();
     for prefix in prefixes {
         let answer = responses.message().await.expect("an answer").expect("to each");
@@ -465,10 +503,16 @@ async fn a_user_that_was_root_a_moment_ago_neither_gets_the_state_nor_changes_th
     refused("a hash", maintenance.hash(with_token(&token, HashRequest {})).await);
     let token = fixture.former_root_token("three").await;
     let hash = HashKvRequest { revision: 0 };
-    refused("a hash of the keys", maintenance.hash_kv(with_token(&token, hash)).await);
+    refused(
+        "a hash of the keys",
+        maintenance.hash_kv(with_token(&token, hash)).await,
+    );
     let token = fixture.former_root_token("four").await;
     let moves = MoveLeaderRequest { target_id: 2 };
-    refused("another leader", maintenance.move_leader(with_token(&token, moves)).await);
+    refused(
+        "another leader",
+        maintenance.move_leader(with_token(&token, moves)).await,
+    );
     let token = fixture.former_root_token("five").await;
     let add = MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:7401?region=there".to_owned()],

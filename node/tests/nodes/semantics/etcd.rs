@@ -71,7 +71,10 @@ impl EtcdProcess {
             {
                 return etcd;
             }
-            assert!(begin.elapsed() < STARTUP_TIMEOUT, "etcd does not answer within {STARTUP_TIMEOUT:?}");
+            assert!(
+                begin.elapsed() < STARTUP_TIMEOUT,
+                "etcd does not answer within {STARTUP_TIMEOUT:?}"
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }

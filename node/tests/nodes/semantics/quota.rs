@@ -49,10 +49,14 @@ async fn a_full_store_rejects_growth_and_raises_the_alarm_again_after_it_is_clea
         alarm: AlarmType::Nospace.into(),
     }];
     for _ in 0..2 {
-        let alarms = maintenance.alarm(with_token(&root, no_space_alarm(AlarmAction::Get))).await;
+        let alarms = maintenance
+            .alarm(with_token(&root, no_space_alarm(AlarmAction::Get)))
+            .await;
         assert_eq!(alarms.expect("a list").into_inner().alarms, []);
         assert_no_space("a put", kv.put(with_token(&root, put("a", "1"))).await);
-        let alarms = maintenance.alarm(with_token(&root, no_space_alarm(AlarmAction::Get))).await;
+        let alarms = maintenance
+            .alarm(with_token(&root, no_space_alarm(AlarmAction::Get)))
+            .await;
         assert_eq!(alarms.expect("a list").into_inner().alarms, raised);
 
         let inner = txn(vec![], vec![], vec![op(put("a", "1"))]);
@@ -71,7 +75,9 @@ async fn a_full_store_rejects_growth_and_raises_the_alarm_again_after_it_is_clea
         assert_no_space("a lock", locks.lock(with_token(&root, lock)).await);
 
         kv.range(with_token(&root, key("a"))).await.expect("a read");
-        kv.delete_range(with_token(&root, delete("a", ""))).await.expect("a deletion");
+        kv.delete_range(with_token(&root, delete("a", "")))
+            .await
+            .expect("a deletion");
         let deletes = txn(vec![], vec![op(delete("a", ""))], vec![]);
         kv.txn(with_token(&root, deletes))
             .await

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
 use super::alone::StandaloneNode;
-use super::behind::{LEASE, AuthFixture, refused};
+use super::behind::{AuthFixture, LEASE, refused};
 use super::requests::{key, put, span};
 use super::switched_on::{channel, enable_auth};
 use super::users::with_token;
@@ -71,8 +71,13 @@ async fn a_deleted_user_keeps_no_lease_alive() {
     assert_eq!(anns.keep_alive().await.expect("other users do not matter"), 600);
     let mut auth = AuthClient::new(fixture.channel.clone());
     let gone = AuthUserDeleteRequest { name: "bob".to_owned() };
-    auth.user_delete(with_token(&fixture.root, gone)).await.expect("deleted");
-    assert_eq!(bobs.keep_alive().await.expect_err("he is gone").code(), Code::Unauthenticated);
+    auth.user_delete(with_token(&fixture.root, gone))
+        .await
+        .expect("deleted");
+    assert_eq!(
+        bobs.keep_alive().await.expect_err("he is gone").code(),
+        Code::Unauthenticated
+    );
     let change = AuthUserChangePasswordRequest {
         name: "ann".to_owned(),
         password: "another".to_owned(),
@@ -82,7 +87,10 @@ async fn a_deleted_user_keeps_no_lease_alive() {
     auth.user_change_password(with_token(&fixture.root, change))
         .await
         .expect("changed");
-    let error = anns.keep_alive().await.expect_err("another person may have her old password");
+    let error = anns
+        .keep_alive()
+        .await
+        .expect_err("another person may have her old password");
     assert_eq!(error.message(), "etcdserver: invalid auth token");
     drop((anns, bobs, auth));
     fixture.stop().await;
@@ -116,7 +124,10 @@ async fn anonymous_streams_are_closed_when_authentication_is_enabled() {
     enable_auth(channel.clone()).await;
     let message = "etcdserver: user name is empty";
     assert_eq!(kept.keep_alive().await.expect_err("no user asks").message(), message);
-    assert_eq!(count_remaining(range).await.expect_err("no user reads").message(), message);
+    assert_eq!(
+        count_remaining(range).await.expect_err("no user reads").message(),
+        message
+    );
     drop((channel, kept, kv));
     node.stop().await;
 }

@@ -80,7 +80,11 @@ async fn a_cancelled_lock_request_leaves_the_queue_with_authentication_enabled()
         lease: 0,
     };
     let mut lock = LockClient::new(channel.clone());
-    let held = lock.lock(with_token(&token, name())).await.expect("the first").into_inner();
+    let held = lock
+        .lock(with_token(&token, name()))
+        .await
+        .expect("the first")
+        .into_inner();
 
     let second = tokio::spawn({
         let (mut lock, token) = (lock.clone(), token.clone());

@@ -202,7 +202,9 @@ impl AuthSteps<'_> {
         self.role("a role that ann has not", "root").await;
         self.add_user("a user that ann may not add", "eve", "x").await;
         let mut maintenance = MaintenanceClient::new(self.script.channel.clone());
-        let answer = maintenance.defragment(with_token(&self.token, DefragmentRequest {})).await;
+        let answer = maintenance
+            .defragment(with_token(&self.token, DefragmentRequest {}))
+            .await;
         self.script
             .record("what only root may do", answer.map(|_| "done".to_owned()));
     }

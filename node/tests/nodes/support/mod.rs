@@ -1,9 +1,9 @@
 //! A test cluster of real `synod` processes on loopback, with its own certificates and data directories.
 #![allow(dead_code, reason = "each test uses its part")]
 
-pub(crate) mod holder;
+pub(crate) mod admin;
+pub(crate) mod lease_holder;
 pub(crate) mod observe;
-pub(crate) mod operator;
 mod ports;
 pub(crate) mod progress;
 pub(crate) mod writer;
@@ -85,8 +85,7 @@ impl Cluster {
         let mut tables = String::new();
         for node in 1..=count {
             let identity = Identity::new(name, NodeId(node), &format!("region-{node}")).expect("a name");
-            ca
-                .issue(&identity, &[], 30)
+            ca.issue(&identity, &[], 30)
                 .expect("issued")
                 .write(&certificates, &identity, false)
                 .expect("written");

@@ -58,7 +58,9 @@ impl Cluster {
         let members: Vec<_> = members.filter(|(node, _)| leader.member(*node).is_some()).collect();
         let follows = |status: &NodeStatus| {
             let is_connected = |node| status.member(node).is_none_or(|member| member.connected);
-            status.has_healthy_leader() && status.ballot == leader.ballot && members.iter().all(|(node, _)| is_connected(*node))
+            status.has_healthy_leader()
+                && status.ballot == leader.ballot
+                && members.iter().all(|(node, _)| is_connected(*node))
         };
         let is_settled = members.iter().all(|(_, status)| status.as_ref().is_some_and(follows));
         is_settled.then_some(index)

@@ -9,7 +9,7 @@ use transport::frames::Encoder;
 use transport::wire::{Hello, StreamKind, VERSIONS, VersionRange};
 use transport::{Class, Credentials, InboundFrames, Transport, TransportError, TransportSettings};
 
-use super::{CLUSTER, CLUSTER_ID, TestNode, TestCa, TEST_TIMEOUT, identity, settings, until};
+use super::{CLUSTER, CLUSTER_ID, TEST_TIMEOUT, TestCa, TestNode, identity, settings, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_untrusted_ca_is_rejected_and_counted_on_both_sides() {
@@ -21,7 +21,9 @@ async fn an_untrusted_ca_is_rejected_and_counted_on_both_sides() {
     one.set_peers(&[(2, stranger.port())]);
     one.wait_for_count("synod_peer_rejections_total", "unknown_ca").await;
     stranger.set_peers(&[(1, one.port())]);
-    stranger.wait_for_count("synod_peer_rejections_total", "refused_by_peer").await;
+    stranger
+        .wait_for_count("synod_peer_rejections_total", "refused_by_peer")
+        .await;
     assert!(!one.transport.is_connected(NodeId(2)));
     assert!(!stranger.transport.is_connected(NodeId(1)));
     one.transport.shutdown().await;
@@ -36,7 +38,8 @@ async fn a_wrong_identity_is_refused_and_counted() {
     three.set_peers(&[]);
     // Node 1 is configured with node 3's address for node 2.
     one.set_peers(&[(2, three.port())]);
-    one.wait_for_count("synod_peer_rejections_total", "wrong_identity").await;
+    one.wait_for_count("synod_peer_rejections_total", "wrong_identity")
+        .await;
     assert!(!one.transport.is_connected(NodeId(2)));
     one.transport.shutdown().await;
     three.transport.shutdown().await;
@@ -214,7 +217,8 @@ async fn garbage_from_an_authenticated_peer_closes_the_connection_and_is_counted
         ..hello
     };
     write_raw(&issuer, &one, impostor.encode().to_vec()).await;
-    one.wait_for_count("synod_peer_rejections_total", "wrong_identity").await;
+    one.wait_for_count("synod_peer_rejections_total", "wrong_identity")
+        .await;
 
     // A valid frame before the invalid bytes is delivered, and nothing after it.
     write_raw(&issuer, &one, hello_with(&[&good[..], &[0xff; 8], &good[..]].concat())).await;

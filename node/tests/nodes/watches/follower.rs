@@ -72,7 +72,9 @@ async fn follow(endpoints: Vec<String>, prefix: String, shared: Arc<WatcherState
     loop {
         let at = shared.at.load(Ordering::SeqCst);
         if let Some(mut watcher) = Watcher::try_open(&endpoints[at], true).await {
-            watcher.watch_from(&prefix, &end, shared.next.load(Ordering::SeqCst)).await;
+            watcher
+                .watch_from(&prefix, &end, shared.next.load(Ordering::SeqCst))
+                .await;
             while let Ok(response) = watcher.next().await {
                 assert!(!response.canceled, "the next revision was compacted: {response:?}");
                 for event in response.events {

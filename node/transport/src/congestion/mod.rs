@@ -5,8 +5,8 @@
 //! | `rate` | the controller, which follows the path's delivery rate instead of individual losses |
 //! | `reordering` | detects packet reordering |
 
-mod disorder;
 mod rate;
+mod reordering;
 
 use std::{any::Any, sync::Arc, time::Instant};
 
@@ -31,7 +31,9 @@ pub(super) struct RateConfig {
 /// Returns whether the congestion controller sees spare capacity on the path.
 pub(super) fn has_spare_capacity(connection: &Connection) -> bool {
     let control = connection.congestion_state().into_any();
-    control.downcast::<RateController>().is_ok_and(|rate| rate.has_spare_capacity())
+    control
+        .downcast::<RateController>()
+        .is_ok_and(|rate| rate.has_spare_capacity())
 }
 
 /// Returns whether the congestion controller has seen frequent, significant reordering.

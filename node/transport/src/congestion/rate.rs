@@ -26,7 +26,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use super::{ACK_THRESHOLD, disorder::ReorderDetector};
+use super::{ACK_THRESHOLD, reordering::ReorderDetector};
 
 /// A rate sample expires when it is older than both this many round trips and `MIN_SAMPLE_LIFETIME`, and a newer sample
 /// arrives.
@@ -234,7 +234,8 @@ impl RateController {
             self.rates.push_back((now, rate));
         }
         let sent = round.acked + round.lost;
-        let congested = round.lost >= CONGESTION_MIN_LOSSES * self.mtu && round.lost * 100 > sent * CONGESTION_LOSS_PERCENT;
+        let congested =
+            round.lost >= CONGESTION_MIN_LOSSES * self.mtu && round.lost * 100 > sent * CONGESTION_LOSS_PERCENT;
         let queue = round.min_rtt.saturating_sub(self.min_rtt);
         let long = !round.app_limited && queue > (self.min_rtt / 4 + BASE_MARGIN) * 3 / 2;
         let late = if round.acked < self.min_window() {
@@ -262,14 +263,18 @@ impl RateController {
             self.margin = (self.margin + 0.02).min(1.0);
         }
         self.competition = match self.competition {
-            Competition::Suspected(rounds) if long && rounds + 1 < COMPETITION_ROUNDS => Competition::Suspected(rounds + 1),
+            Competition::Suspected(rounds) if long && rounds + 1 < COMPETITION_ROUNDS => {
+                Competition::Suspected(rounds + 1)
+            }
             Competition::Suspected(_) if long => Competition::LossBased {
                 since: now,
                 window: self.rate_window(),
                 reduced: now,
             },
             Competition::Suspected(_) => Competition::Suspected(0),
-            Competition::LossBased { since, .. } if !long || now.duration_since(since) > LOSS_BASED_DURATION => Competition::Suspected(0),
+            Competition::LossBased { since, .. } if !long || now.duration_since(since) > LOSS_BASED_DURATION => {
+                Competition::Suspected(0)
+            }
             joined => joined,
         };
     }

@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{
     field::{add_multiple, inverse, product},
-    pieces::SparseBuffer,
+    sparse_buffer::SparseBuffer,
 };
 
 /// The maximum number of data rows and of parity rows in a block.

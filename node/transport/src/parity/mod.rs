@@ -15,13 +15,13 @@
 //! | `sparse_buffer` | stores received bytes by offset |
 
 mod block;
-mod cover;
+mod encoder;
 mod field;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzz;
 mod incoming;
-mod pieces;
 mod reassembly;
+mod sparse_buffer;
 
-pub(super) use cover::ParityEncoder;
+pub(super) use encoder::ParityEncoder;
 pub(super) use incoming::RecoveringStream;

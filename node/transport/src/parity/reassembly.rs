@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     block::{ParityBlock, ParityDatagram},
-    pieces::SparseBuffer,
+    sparse_buffer::SparseBuffer,
 };
 
 /// The number of delivered bytes that are retained for parity that arrives later. This is the size of the longest

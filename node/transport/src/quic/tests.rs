@@ -149,7 +149,10 @@ fn measure(path: SimulatedPath, window: usize, transport: TransportConfig) -> (f
         pair.step();
     }
     let stream = pair.connections[0].streams().open(Dir::Uni).expect("there is room");
-    let (begin, back) = (pair.now + MEASUREMENT_TIME / 3, Duration::from_secs_f64(path.delay.1 / 1000.0));
+    let (begin, back) = (
+        pair.now + MEASUREMENT_TIME / 3,
+        Duration::from_secs_f64(path.delay.1 / 1000.0),
+    );
     let (mut answers, mut room, mut arrived) = (VecDeque::new(), window, 0);
     while pair.now < begin + MEASUREMENT_TIME {
         while let Some((_, bytes)) = answers.pop_front_if(|(at, _)| *at <= pair.now) {
@@ -187,7 +190,11 @@ fn reordering_is_detected_and_then_costs_little_throughput() {
     for delay in [(20.0, 22.0), (15.0, 25.0), (10.0, 30.0), (2.0, 4.0), (90.0, 110.0)] {
         let (loss, rate, window) = (0.0, 50.0 * MBIT, 64_000);
         let path = SimulatedPath { delay, loss, rate };
-        assert_eq!(measure(path, window, synod_config(PacketOrdering::InOrder)).1, PacketOrdering::Reordered, "{path:?}");
+        assert_eq!(
+            measure(path, window, synod_config(PacketOrdering::InOrder)).1,
+            PacketOrdering::Reordered,
+            "{path:?}"
+        );
         let (mixed, _) = measure(path, window, synod_config(PacketOrdering::Reordered));
         let delay = (delay.1, delay.1);
         let (even, _) = measure(SimulatedPath { delay, ..path }, window, default_loss_config());
@@ -203,7 +210,10 @@ fn a_lossy_path_is_about_as_fast_as_with_default_loss_detection() {
     for (loss, mbit, window) in [(0.02, 8.0, 128_000), (0.02, 8.0, 1_000_000), (0.005, 100.0, 256_000)] {
         let (delay, rate) = ((35.0, 35.0), mbit * MBIT);
         let path = SimulatedPath { delay, loss, rate };
-        let ((got, order), (best, _)) = (measure(path, window, synod_config(PacketOrdering::InOrder)), measure(path, window, default_loss_config()));
+        let ((got, order), (best, _)) = (
+            measure(path, window, synod_config(PacketOrdering::InOrder)),
+            measure(path, window, default_loss_config()),
+        );
         assert_eq!(order, PacketOrdering::InOrder, "{path:?}");
         assert!(got > 0.85 * best, "{path:?}: {got} bytes a second, and {best} at best");
     }

@@ -1,8 +1,8 @@
 //! Mutants of configuration changes.
 
 use super::ExpectedResult::{Elsewhere, Killed, Stuck, Survives};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Configurations, Evidence};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Configurations, Evidence};
 
 pub(super) const CHANGES: Chapter = Chapter {
     title: "Changing members and quorums",

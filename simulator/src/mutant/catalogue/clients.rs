@@ -1,8 +1,8 @@
 //! Mutants of the replies to clients.
 
 use super::ExpectedResult::Killed;
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Applied, ExactlyOnce};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Applied, ExactlyOnce};
 
 pub(super) const CLIENTS: Chapter = Chapter {
     title: "Replies to clients",

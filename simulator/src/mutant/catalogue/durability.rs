@@ -1,8 +1,8 @@
 //! Mutants of the durability of promises and votes.
 
 use super::ExpectedResult::Killed;
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Acknowledged, Agreement, Ballots};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Acknowledged, Agreement, Ballots};
 
 pub(super) const DISKS: Chapter = Chapter {
     title: "Durable promises and votes",

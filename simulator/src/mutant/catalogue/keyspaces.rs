@@ -1,8 +1,8 @@
 //! Mutants of keyspaces, which are several logs on the same nodes.
 
 use super::ExpectedResult::Killed;
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Followed, PromisesGrow};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Followed, PromisesGrow};
 
 pub(super) const KEYSPACES: Chapter = Chapter {
     title: "Several logs on the same nodes",

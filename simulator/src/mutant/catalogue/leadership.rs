@@ -1,8 +1,8 @@
 //! Mutants of leader election and of flow control.
 
 use super::ExpectedResult::{Stuck, Survives};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::Bounds;
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::Bounds;
 
 const LIVENESS_ONLY: &str = "Rules with an E decide only which node leads when. Scripts of the core test this one.";
 

@@ -1,8 +1,8 @@
 //! Mutants of learning chosen values, and of trimming the journal.
 
 use super::ExpectedResult::{Elsewhere, Killed, Stuck, Survives};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Applied, Claims, Trimming};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Applied, Claims, Trimming};
 
 pub(super) const LEARNING: Chapter = Chapter {
     title: "Learning chosen values",

@@ -1,8 +1,8 @@
 //! Mutants of leader leases and leadership transfer.
 
 use super::ExpectedResult::{Elsewhere, Killed, Survives};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{RealTime, Stale};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{RealTime, Stale};
 
 pub(super) const LEASES: Chapter = Chapter {
     title: "Leases",

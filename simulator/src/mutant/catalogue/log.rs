@@ -1,8 +1,8 @@
 //! Mutants of how a new leader recovers the log.
 
 use super::ExpectedResult::Killed;
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::Agreement;
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::Agreement;
 
 pub(super) const RECOVERY: Chapter = Chapter {
     title: "Recovering a log",

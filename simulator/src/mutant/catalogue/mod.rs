@@ -1,30 +1,30 @@
 //! The catalogue of mutants, each with its change, its consequence and its expected result. The order is the one in
 //! which to learn the protocol: the two phases, durability, a log of many slots, reads, and clients.
 
-mod absence;
 mod changes;
+mod client_leases;
 mod clients;
-mod copies;
 mod durability;
-mod holders;
 mod keyspaces;
 mod leadership;
 mod learning;
 mod leases;
-mod lending;
+mod local_reads;
 mod log;
+mod maintenance;
 mod missing;
 mod phases;
 mod quorums;
 mod reads;
 mod repetition;
+mod restores;
 mod snapshots;
 mod store;
 
 pub use missing::{BUGS_WITHOUT_MUTANTS, BugWithoutMutant};
 
 use super::Mutant;
-use crate::judge::checker::Property;
+use crate::verification::checker::Property;
 
 /// The expected result of testing a mutant.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
@@ -78,8 +78,8 @@ pub const CATALOGUE: &[Chapter] = &[
     snapshots::SNAPSHOTS,
     reads::READS,
     leases::LEASES,
-    lending::LOCAL_READS,
-    holders::CLIENT_LEASES,
+    local_reads::LOCAL_READS,
+    client_leases::CLIENT_LEASES,
     store::WATCHES,
     clients::CLIENTS,
     store::PERMISSIONS,
@@ -87,9 +87,9 @@ pub const CATALOGUE: &[Chapter] = &[
     repetition::RETRANSMISSION,
     changes::CHANGES,
     keyspaces::KEYSPACES,
-    copies::RESTORES,
-    copies::MIGRATION,
-    absence::MAINTENANCE,
+    restores::RESTORES,
+    restores::MIGRATION,
+    maintenance::MAINTENANCE,
 ];
 
 /// Returns all entries, in the order of the chapters.

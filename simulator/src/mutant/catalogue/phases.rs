@@ -1,8 +1,8 @@
 //! Mutants of the two phases: promises and votes, and the value that a leader proposes.
 
 use super::ExpectedResult::{Elsewhere, Killed, Stuck, Survives};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Acknowledged, Agreement, Evidence, NoPanic, NoVoteBelow, PromisesGrow};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Acknowledged, Agreement, Evidence, NoPanic, NoVoteBelow, PromisesGrow};
 
 pub(super) const VOTES: Chapter = Chapter {
     title: "Promise and vote",
@@ -194,7 +194,7 @@ for ever. Filling holes is what L3 (iii) asks the leader for first.",
             outcome: "As long as all slots have the same members this is safe. The window bounds the slots that a successor has to recover, and \
 makes changes of the members safe: in a slot above it, the leader cannot know yet which members vote. So a checker \
 compares every proposal with the window.",
-            expected: Killed(crate::judge::checker::Property::Window),
+            expected: Killed(crate::verification::checker::Property::Window),
         },
         CatalogueEntry {
             name: "machine-outrun",

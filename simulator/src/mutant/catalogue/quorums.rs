@@ -1,8 +1,8 @@
 //! Mutants of counting quorums.
 
 use super::ExpectedResult::Killed;
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Acknowledged, Agreement, Applied, Claims};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Acknowledged, Agreement, Applied, Claims};
 
 pub(super) const COUNTING: Chapter = Chapter {
     title: "Counting quorums",

@@ -1,8 +1,8 @@
 //! Mutants of linearizable reads.
 
 use super::ExpectedResult::{Elsewhere, Killed};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::RealTime;
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::RealTime;
 
 pub(super) const READS: Chapter = Chapter {
     title: "Reads",

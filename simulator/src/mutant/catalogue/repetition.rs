@@ -1,8 +1,8 @@
 //! Mutants of retransmission and relays.
 
 use super::ExpectedResult::{Killed, Stuck, Survives};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::OneValue;
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::OneValue;
 
 const LIVENESS_ONLY: &str = "Another rule eventually repairs the loss. Scripts of the core test this one.";
 

@@ -1,8 +1,8 @@
 //! Mutants of snapshots.
 
 use super::ExpectedResult::{Killed, Stuck};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{Evidence, IdenticalState, PromisesGrow};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{Evidence, IdenticalState, PromisesGrow};
 
 pub(super) const SNAPSHOTS: Chapter = Chapter {
     title: "Snapshots",

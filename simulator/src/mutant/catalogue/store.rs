@@ -1,8 +1,8 @@
 //! Mutants of the state machine: watches and permissions.
 
 use super::ExpectedResult::{Elsewhere, Killed};
-use super::{Chapter, CatalogueEntry};
-use crate::judge::checker::Property::{ExactlyOnce, Watches};
+use super::{CatalogueEntry, Chapter};
+use crate::verification::checker::Property::{ExactlyOnce, Watches};
 
 pub(super) const WATCHES: Chapter = Chapter {
     title: "Watches",

@@ -2,11 +2,11 @@
 
 use paxos::Input;
 
-use crate::judge::checker::{CheckResult, bounds, configurations};
-use crate::judge::coverage::{CoveragePoint, CrashPoint};
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
+use crate::verification::checker::{CheckResult, bounds, configurations};
+use crate::verification::coverage::{CoveragePoint, CrashPoint};
 use crate::world::node::{DiskCopy, Node};
 use crate::world::watcher::WatchServer;
 
@@ -130,8 +130,8 @@ impl Cluster {
         if !self.plan.has_mutant(Mutant::ClaimFlushed) {
             process.machine.flush();
             node.flushed = applied;
-            let kept =
-                self.plan.faults.every.contains_key(&FaultKind::OldState) || self.plan.has_mutant(Mutant::SnapshotBehind);
+            let kept = self.plan.faults.every.contains_key(&FaultKind::OldState)
+                || self.plan.has_mutant(Mutant::SnapshotBehind);
             if kept && self.random.disk.chance(200) {
                 node.backup = Some((node.tables.copy(), applied));
             }

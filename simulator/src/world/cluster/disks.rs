@@ -5,15 +5,15 @@
 use std::time::Duration;
 
 use paxos::message::{Canvass, CanvassReply, Heartbeat, Prepare};
-use paxos::{Envelope, DiskWatermark, Message, Slot};
+use paxos::{DiskWatermark, Envelope, Message, Slot};
 use quorum::{Configuration, QuorumSystem};
 use storage::tables::MemoryTables;
 
-use crate::judge::checker::CheckResult;
-use crate::judge::coverage::Fault;
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::random::Random;
+use crate::verification::checker::CheckResult;
+use crate::verification::coverage::Fault;
 use crate::world::node::DiskCopy;
 use crate::world::tables::DiskTables;
 
@@ -87,7 +87,9 @@ impl Cluster {
 
     /// Returns whether the nodes with intact disks still contain a quorum of each phase without this node.
     pub(super) fn can_spare(&self, host: NodeIndex) -> bool {
-        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down).minus(host.set());
+        let whole = self
+            .nodes_where(|node| !node.is_damaged() && !node.shut_down)
+            .minus(host.set());
         self.can_make_progress(whole)
     }
 
@@ -124,7 +126,10 @@ impl Cluster {
     fn roll_back_disk(&mut self, host: NodeIndex) -> CheckResult {
         let node = &self.nodes[host.index()];
         let another = self.nodes.iter().any(|node| node.rolled_back);
-        let noticed = node.copy.as_ref().is_some_and(|copy| self.is_rollback_detectable(host, copy));
+        let noticed = node
+            .copy
+            .as_ref()
+            .is_some_and(|copy| self.is_rollback_detectable(host, copy));
         if node.lost || another || !noticed || !self.can_spare(host) {
             return Ok(());
         }
@@ -268,7 +273,8 @@ mod tests {
             if let Err(violation) = cluster.next() {
                 panic!("seed {seed}: {violation}");
             }
-            let mut restored = NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].rolled_back);
+            let mut restored =
+                NodeIndex::all(cluster.nodes.len()).filter(|host| cluster.nodes[host.index()].rolled_back);
             restored.any(|host| cluster.view(host).is_some_and(|view| view.trusted))
         })
     }

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use paxos::{MemberId, RequestId, Slot, SnapshotId};
 
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::world::clock::TrueTime;
 use crate::world::workload::OpId;
 
-use super::holders::TaskRequest;
+use super::lease_clients::TaskRequest;
 
 /// An event at one node, for a specific process or for whichever process is running.
 #[derive(Clone, Debug)]

@@ -8,14 +8,14 @@ use paxos::{Input, MemberId, RequestId, RiskWaivers};
 use quorum::{Configuration, NodeSet};
 use storage::machine::{KeyspaceChange, Keyspaces};
 
-use crate::judge::checker::{CheckResult, Violation};
-use crate::judge::coverage::Fault;
-use crate::judge::ledger::Ledger;
 use crate::node_index::NodeIndex;
+use crate::verification::checker::{CheckResult, Violation};
+use crate::verification::coverage::Fault;
+use crate::verification::ledger::Ledger;
 use crate::world::clock::TrueTime;
 use crate::world::node::DiskCopy;
 
-use super::holders::TaskRequest;
+use super::lease_clients::TaskRequest;
 use super::{Cluster, RunPhase};
 
 /// The state of a running process that the rest of its node can see.
@@ -115,7 +115,12 @@ impl Cluster {
     // ---- requests ----
 
     /// Makes a node propose a keyspace change, whose result is stored under `number`.
-    pub(crate) fn propose_keyspace_change(&mut self, host: NodeIndex, number: u64, change: KeyspaceChange) -> CheckResult {
+    pub(crate) fn propose_keyspace_change(
+        &mut self,
+        host: NodeIndex,
+        number: u64,
+        change: KeyspaceChange,
+    ) -> CheckResult {
         self.on_task(host, TaskRequest::Keyspace { number, change });
         self.drain(host)
     }

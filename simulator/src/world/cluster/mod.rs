@@ -11,23 +11,23 @@
 //!
 //! A cluster has one log. Nodes with several keyspaces have one cluster per log ([`logs`]).
 
+mod admin;
 mod applier;
-mod calm;
 mod disks;
+mod driver;
 pub(crate) mod event;
-pub(crate) mod holders;
-mod lending;
-mod lives;
+mod faults;
+mod leader_leases;
+pub(crate) mod lease_clients;
+mod lifecycle;
+mod liveness;
+mod local_reads;
 pub(crate) mod logs;
+mod messages;
 mod network;
-mod notes;
-mod operator;
-mod perform;
-mod post;
+mod observations;
 mod requests;
 pub(crate) mod snapshots;
-mod strikes;
-mod tenure;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -35,20 +35,20 @@ use std::time::Duration;
 use paxos::{Input, MemberId, Slot};
 use quorum::{Incarnation, NodeSet};
 
-use crate::judge::checker::client_lease::ClientLeases;
-use crate::judge::checker::{CheckResult, ensure};
-use crate::judge::coverage::RunCounters;
-use crate::judge::ledger::same_value;
-use crate::judge::linearizable::History;
-use crate::judge::linearizable::register::Register;
-use crate::judge::oracle::Oracle;
-use crate::judge::spec::SpecTrace;
-use crate::judge::trace::Trace;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::FaultScheduler;
+use crate::plan::fault_scheduler::FaultScheduler;
 use crate::plan::swarm::Plan;
-use crate::random::{RandomStream, Random};
+use crate::random::{Random, RandomStream};
+use crate::verification::checker::client_lease::ClientLeases;
+use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::coverage::RunCounters;
+use crate::verification::ledger::same_value;
+use crate::verification::linearizable::History;
+use crate::verification::linearizable::register::Register;
+use crate::verification::oracle::Oracle;
+use crate::verification::spec::SpecTrace;
+use crate::verification::trace::Trace;
 use crate::world::client::Client;
 use crate::world::clock::TrueTime;
 use crate::world::disk::Disk;
@@ -59,7 +59,7 @@ use crate::world::tables::DiskTables;
 use crate::world::watcher::Watchers;
 
 use event::{Event, NodeEvent};
-use holders::LeaseClient;
+use lease_clients::LeaseClient;
 
 /// One random stream for each concern.
 struct RandomStreams {
@@ -193,7 +193,7 @@ impl Cluster {
                 workload: stream(RandomStream::Workload),
                 faults: stream(RandomStream::Faults),
                 process: stream(RandomStream::Process),
-                holders: crate::plan::holding::stream(plan.seed).fork(),
+                holders: crate::plan::client_leases::stream(plan.seed).fork(),
                 lending: stream(RandomStream::Lending).fork(),
             },
             fault_scheduler: FaultScheduler::new(plan.seed, plan.omitted.clone()),
@@ -216,7 +216,7 @@ impl Cluster {
     }
 
     /// Executes the whole run: the fault phase, and then the recovery phase in which the live set must make progress.
-    pub(crate) fn run(&mut self) -> Result<RunSummary, crate::judge::checker::Violation> {
+    pub(crate) fn run(&mut self) -> Result<RunSummary, crate::verification::checker::Violation> {
         self.oracle.on_begin_run()?;
         for host in NodeIndex::all(self.plan.nodes()) {
             self.start(host)?;

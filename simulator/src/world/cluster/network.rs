@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::judge::coverage::Fault;
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::random::Random;
+use crate::verification::coverage::Fault;
 
-use super::event::{LinkChange, Event};
+use super::event::{Event, LinkChange};
 use super::{Cluster, RunPhase};
 
 /// Directed links.

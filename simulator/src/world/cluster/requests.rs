@@ -5,15 +5,15 @@ use std::collections::VecDeque;
 use paxos::{CommandId, Input, Outcome, RequestId};
 use storage::machine::CommandResult;
 
-use crate::judge::checker::{CheckResult, ensure};
-use crate::judge::commands::{CommandFacts, CommandOutcome};
-use crate::judge::coverage::{CoveragePoint, Fault};
-use crate::judge::history;
-use crate::judge::linearizable::register::Reply;
-use crate::judge::trace::digest;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::world::client::{OpOutcome, OpKind, OpenOp};
+use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::commands::{CommandFacts, CommandOutcome};
+use crate::verification::coverage::{CoveragePoint, Fault};
+use crate::verification::history;
+use crate::verification::linearizable::register::Reply;
+use crate::verification::trace::digest;
+use crate::world::client::{OpKind, OpOutcome, OpenOp};
 use crate::world::node::{PendingRequest, Process};
 use crate::world::workload::{OpId, Request};
 
@@ -131,7 +131,10 @@ impl Cluster {
 
     /// Returns the client's open operation, if it has this ID.
     fn open_operation(&self, client: usize, id: OpId) -> Option<OpenOp> {
-        self.clients[client].open.clone().filter(|open_operation| open_operation.id == id)
+        self.clients[client]
+            .open
+            .clone()
+            .filter(|open_operation| open_operation.id == id)
     }
 
     /// Handles the replica's outcome for a request.
@@ -213,7 +216,10 @@ impl Cluster {
 
     /// Records a reply in the linearizability history, if the client is still waiting for it.
     fn record(&mut self, client: usize, op: &OpenOp, reply: Option<Reply>) {
-        let listens = self.clients[client].open.as_ref().is_some_and(|open_operation| open_operation.id == op.id);
+        let listens = self.clients[client]
+            .open
+            .as_ref()
+            .is_some_and(|open_operation| open_operation.id == op.id);
         if let (Some(history), Some(call), Some(reply), true) = (&mut self.history, op.call, reply, listens) {
             history.answer(call, reply, self.trace.events());
         }

@@ -5,16 +5,16 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use paxos::{Input, MemberId, Output, Slot, SnapshotId};
-use storage::snapshot::{MemorySink, SnapshotOrigin, SnapshotError, SnapshotSource, SnapshotStager, installed};
+use storage::snapshot::{MemorySink, SnapshotError, SnapshotOrigin, SnapshotSource, SnapshotStager, installed};
 use storage::tables::{MemorySnapshot, Tables};
 
-use crate::judge::checker::CheckResult;
-use crate::judge::coverage::{CoveragePoint, CrashPoint, Fault};
-use crate::judge::trace::digest;
 use crate::mutant::Mutant;
 use crate::node_index::NodeIndex;
-use crate::plan::adversary::FaultKind;
+use crate::plan::fault_scheduler::FaultKind;
 use crate::plan::swarm::CLUSTER;
+use crate::verification::checker::CheckResult;
+use crate::verification::coverage::{CoveragePoint, CrashPoint, Fault};
+use crate::verification::trace::digest;
 use crate::world::clock::TrueTime;
 use crate::world::machine::Machine;
 use crate::world::tables::DiskTables;
@@ -334,7 +334,11 @@ impl Cluster {
 
 impl SnapshotTransfers {
     /// Stages a piece. Returns the new tables if it was the last one.
-    fn stage(&mut self, piece: &QueuedPiece, payload: &[u8]) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
+    fn stage(
+        &mut self,
+        piece: &QueuedPiece,
+        payload: &[u8],
+    ) -> Result<Option<storage::tables::MemoryTables>, StagingError> {
         if piece.number == 0 {
             let staging = SnapshotStager::new(CLUSTER, piece.snapshot.slot, MemorySink::new());
             self.staging = Some((piece.snapshot, staging));

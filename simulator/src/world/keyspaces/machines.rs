@@ -3,9 +3,9 @@
 use paxos::MemberId;
 use quorum::NodeSet;
 
-use crate::judge::checker::CheckResult;
 use crate::node_index::NodeIndex;
 use crate::random::Random;
+use crate::verification::checker::CheckResult;
 use crate::world::node::DiskCopy;
 
 use super::{DEFAULT, MultiLogCluster};
@@ -36,7 +36,9 @@ impl MultiLogCluster {
         if random.below(ROLLBACK_INTERVAL_ROUNDS) == 0 {
             self.roll_back(host)?;
         }
-        if random.below(DISK_LOSS_INTERVAL_ROUNDS) == 0 && self.logs.iter().all(|log| log.is_lost(host) || log.can_lose(host)) {
+        if random.below(DISK_LOSS_INTERVAL_ROUNDS) == 0
+            && self.logs.iter().all(|log| log.is_lost(host) || log.can_lose(host))
+        {
             if !self.logs[DEFAULT].is_lost(host) {
                 self.in_log(DEFAULT, |default| default.lose_directory(host))?;
             }
@@ -76,7 +78,9 @@ impl MultiLogCluster {
             .enumerate()
             .all(|(number, (log, (disk, record)))| {
                 let is_same = *record == self.rosters[number][host.index()];
-                let noticed = disk.as_ref().is_none_or(|disk| is_same && log.detects_rollback(host, disk));
+                let noticed = disk
+                    .as_ref()
+                    .is_none_or(|disk| is_same && log.detects_rollback(host, disk));
                 noticed && (log.is_lost(host) || log.can_lose(host))
             });
         if !may || disks[DEFAULT].0.is_none() {

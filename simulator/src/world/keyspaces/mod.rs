@@ -10,9 +10,9 @@
 //! | `admin` | removes members, and adds them again with a new disk |
 //! | `machines` | faults of a whole machine, or of one keyspace's directory |
 
-mod keeper;
+mod admin;
 mod machines;
-mod operator;
+mod supervisor;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,19 +20,19 @@ use std::time::Duration;
 use paxos::MemberId;
 use quorum::{Configuration, NodeSet};
 
-use crate::judge::checker::keyspaces::MembershipFollowChecker;
-use crate::judge::checker::{CheckResult, Violation};
-use crate::judge::coverage::RunCounters;
-use crate::judge::trace::Trace;
 use crate::node_index::NodeIndex;
 use crate::plan::swarm::Plan;
-use crate::random::{RandomStream, Random};
+use crate::random::{Random, RandomStream};
+use crate::verification::checker::keyspaces::MembershipFollowChecker;
+use crate::verification::checker::{CheckResult, Violation};
+use crate::verification::coverage::RunCounters;
+use crate::verification::trace::Trace;
 use crate::world::clock::TrueTime;
 use crate::world::cluster::{Cluster, RunSummary};
 
-use keeper::PendingStep;
+use admin::PendingChange;
 use machines::MachineCopy;
-use operator::PendingChange;
+use supervisor::PendingStep;
 
 /// The index of the log of `default`.
 const DEFAULT: usize = 0;

@@ -11,12 +11,12 @@ use rocksdb::DB;
 use serde::{Deserialize, Serialize};
 
 use super::commit::Commit;
-use super::{MARK_FILE, LogPosition};
+use super::{LogPosition, MARK_FILE};
 use crate::journal::error::OpenError;
 use crate::journal::rows::VALUE_FILES;
 use crate::journal::synced;
 use crate::values::mutant::{ValueLogMutant, mutated};
-use crate::values::{self, ValueLogError, ValueLocation};
+use crate::values::{self, ValueLocation, ValueLogError};
 
 /// The row that lists the value log files. A journal without this row has no value log.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -101,7 +101,9 @@ impl RecoveredValueLog {
     pub(in crate::journal) fn read(db: &DB, dir: &Path, owner: u32) -> Result<Option<RecoveredValueLog>, OpenError> {
         let row = db.get(VALUE_FILES);
         let row = row.map_err(|error| crate::journal::opening::open_error(dir, &error))?;
-        let found = row.map(|row| RecoveredValueLog::from_index_row(&row, dir, owner)).transpose();
+        let found = row
+            .map(|row| RecoveredValueLog::from_index_row(&row, dir, owner))
+            .transpose();
         let dir = dir.to_owned();
         found.map_err(|fault| match fault {
             ValueLogError::Damaged(what) => OpenError::Damaged { dir, what },
@@ -115,7 +117,8 @@ impl RecoveredValueLog {
         for (file, listed) in &index.files {
             values::check_length(dir, *file, listed.length.into())?;
         }
-        let mark = synced::read(&dir.join(MARK_FILE)).map_err(|error| ValueLogError::Unreadable(format!("{MARK_FILE}: {error}")))?;
+        let mark = synced::read(&dir.join(MARK_FILE))
+            .map_err(|error| ValueLogError::Unreadable(format!("{MARK_FILE}: {error}")))?;
         let mut found = RecoveredValueLog {
             index,
             unindexed: UnindexedCommits::default(),
@@ -159,7 +162,8 @@ impl RecoveredValueLog {
                 "the commit at {end} cannot be read, and it is not the last one"
             )));
         }
-        self.unsynced_tail = bytes[within(LogPosition::from_number(self.mark.0).clamp(begin, end))..within(end)].to_vec();
+        self.unsynced_tail =
+            bytes[within(LogPosition::from_number(self.mark.0).clamp(begin, end))..within(end)].to_vec();
         Ok(())
     }
 }

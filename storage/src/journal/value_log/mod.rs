@@ -23,8 +23,8 @@ use paxos::{JournalEntry, Slot, Value};
 use rocksdb::WriteBatch;
 use serde::{Deserialize, Serialize};
 
-use super::ahead::PreallocatedSpace;
 use super::engine::WriteSet;
+use super::preallocation::PreallocatedSpace;
 use super::rows::VALUE_FILES;
 use super::synced::SyncedMark;
 use crate::values::{self, SharedValueLog, ValueLocation};
@@ -147,7 +147,10 @@ impl ValueLog {
             let file = File::options()
                 .write(true)
                 .open(shared.dir.join(values::name(end.file)))?;
-            file.write_all_at(&found.unsynced_tail, u64::from(end.offset) - found.unsynced_tail.len() as u64)?;
+            file.write_all_at(
+                &found.unsynced_tail,
+                u64::from(end.offset) - found.unsynced_tail.len() as u64,
+            )?;
             file.sync_data()?;
         }
         let mark = SyncedMark::open(&shared.dir.join(MARK_FILE), owner, marked, cell, end.number())?;
@@ -155,7 +158,12 @@ impl ValueLog {
     }
 
     /// Deletes the files that a crash left behind: trimmed files, and a file whose first commit is not in RocksDB.
-    fn new(shared: Arc<SharedValueLog>, file_bytes: u32, index: ValueLogIndex, mark: SyncedMark) -> io::Result<ValueLog> {
+    fn new(
+        shared: Arc<SharedValueLog>,
+        file_bytes: u32,
+        index: ValueLogIndex,
+        mark: SyncedMark,
+    ) -> io::Result<ValueLog> {
         let mut trimmed = values::list(&shared.dir)?;
         trimmed.retain(|file| !index.files.contains_key(file));
         let mut log = ValueLog {

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::super::error::KvError;
 use super::super::keys;
 use super::permission::{Access, KeyRange};
-use super::{AuthState, ROOT, Role, User, AuthStore, role_key, user_key};
+use super::{AuthState, AuthStore, ROOT, Role, User, role_key, user_key};
 
 /// A change of users and roles.
 ///

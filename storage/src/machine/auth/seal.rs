@@ -26,7 +26,11 @@ impl AuthState {
 
     /// Creates the auth state for data that was converted from another store. It has no signing secret.
     pub(in super::super) fn without_secret(enabled: bool, revision: u64) -> AuthState {
-        let secret = if enabled { vec![SEALED_PREFIX; SEALED_LEN] } else { Vec::new() };
+        let secret = if enabled {
+            vec![SEALED_PREFIX; SEALED_LEN]
+        } else {
+            Vec::new()
+        };
         AuthState {
             enabled,
             revision,
@@ -76,7 +80,11 @@ mod tests {
         let mut found = AuthState::default();
         decode_row(&mut found, keys::AUTH, &told).expect("a row");
         assert_eq!((found.enabled, found.revision, found.signing_key()), (true, 7, None));
-        assert_eq!(seal_row(keys::AUTH, &told, seal), told, "a file from a file is the same");
+        assert_eq!(
+            seal_row(keys::AUTH, &told, seal),
+            told,
+            "a file from a file is the same"
+        );
         let off = row(&auth(b""));
         assert_eq!(seal_row(keys::AUTH, &off, seal), off);
         assert_eq!(seal_row(b"aurow", &live, seal), live);

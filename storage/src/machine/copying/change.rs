@@ -4,9 +4,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::super::auth::{Role, User};
-use super::super::contents::KeyVersion;
-use super::super::heads::KeyMetadata;
+use super::super::metadata_cache::KeyMetadata;
 use super::super::record::VersionRecord;
+use super::super::state_row::KeyVersion;
 use super::super::view::KeyValueRef;
 use super::mirror::{MirrorChange, MirrorStep};
 
@@ -151,11 +151,13 @@ impl CopiedVersion {
     }
 
     pub(super) fn record(&self) -> VersionRecord<'_> {
-        self.put.as_ref().map_or(VersionRecord::Deleted, |put| VersionRecord::Put {
-            create_revision: put.create_revision,
-            version: put.version,
-            lease: put.lease,
-            value: &put.value,
-        })
+        self.put
+            .as_ref()
+            .map_or(VersionRecord::Deleted, |put| VersionRecord::Put {
+                create_revision: put.create_revision,
+                version: put.version,
+                lease: put.lease,
+                value: &put.value,
+            })
     }
 }

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 pub use change::{CopiedPut, CopiedVersion, CopyChange, CopyStep, CopyTotals};
 pub use mirror::{
-    MirrorRange, Fingerprint, Mirror, MirrorChange, MirrorPage, MirrorStep, MirrorRejection, MirrorOrigin, SwitchOutcome, SyncRound, SourceObservation,
-    SwitchStep,
+    Fingerprint, Mirror, MirrorChange, MirrorOrigin, MirrorPage, MirrorRange, MirrorRejection, MirrorStep,
+    SourceObservation, SwitchOutcome, SwitchStep, SyncRound,
 };
 
 use super::apply::StateMachine;
@@ -199,7 +199,12 @@ impl<T: Tables> StateMachine<T> {
     }
 
     /// B3: adds the versions of a page that follow those already copied.
-    fn import_page(&mut self, copied: &mut CopyProgress, after: u64, versions: &[CopiedVersion]) -> Result<(), KvError> {
+    fn import_page(
+        &mut self,
+        copied: &mut CopyProgress,
+        after: u64,
+        versions: &[CopiedVersion],
+    ) -> Result<(), KvError> {
         let known = match copied.versions.checked_sub(after) {
             Some(1..) if mutated(StorageMutant::PageRetaken) => 0,
             Some(known) => usize::try_from(known).unwrap_or(usize::MAX),

@@ -9,8 +9,8 @@ use quorum::NodeId;
 use super::super::auth::{AuthChange, Role, User};
 use super::super::command::{Compact, DeleteRange, LeaseGrant, LeaseRevoke, Put, Range};
 use super::super::testing::{apply, reopened};
-use super::super::watch::{WatchLimits, WatchHub, Mailbox, WatchSpec, WatchPayload, EventFilter};
-use super::super::{StateRow, BootstrapOptions, LeaseEvent, CompactionFilter, RangeReply, mutant};
+use super::super::watch::{EventFilter, Mailbox, WatchHub, WatchLimits, WatchPayload, WatchSpec};
+use super::super::{BootstrapOptions, CompactionFilter, LeaseEvent, RangeReply, StateRow, mutant};
 use super::*;
 use crate::tables::{MemoryTables, ScanStep};
 
@@ -237,7 +237,10 @@ fn late_steps_have_no_effect() {
 
 fn a_page_after_a_gap_has_no_effect() {
     let steps = steps(&original(), 1);
-    assert_eq!(send(&mut store_with_steps(&steps[..2]), &steps[3]), Err(KvError::CopyIncomplete));
+    assert_eq!(
+        send(&mut store_with_steps(&steps[..2]), &steps[3]),
+        Err(KvError::CopyIncomplete)
+    );
     let without_leases = send(
         &mut store_with_steps(&[steps[0].clone(), steps[2].clone(), steps[3].clone()]),
         &steps[4],
@@ -340,7 +343,11 @@ fn no_other_store_is_made_of_a_copy_that_is_not_open() {
         seal: |_| [0; 32],
     };
     for (steps, usable) in [(&steps[..3], false), (&steps[..], true)] {
-        let row = store_with_steps(steps).tables().get(keys::COPY).expect("memory").expect("a row");
+        let row = store_with_steps(steps)
+            .tables()
+            .get(keys::COPY)
+            .expect("memory")
+            .expect("a row");
         assert_eq!(founding.row(keys::COPY, &row).ok(), usable.then_some(None));
         assert_eq!(StateRow::read(keys::COPY, &row).ok(), usable.then_some(None));
     }

@@ -14,11 +14,12 @@ impl Keyspace {
     ///
     /// # Errors
     /// Fails if the quorum system does not fit the remaining members. An administrator must then choose another one.
-    pub fn target_configuration(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, ConfigurationErrors> {
-        let members = cluster
-            .members()
-            .iter()
-            .map(|member| self.target_member(own, member));
+    pub fn target_configuration(
+        &self,
+        own: &Configuration,
+        cluster: &Configuration,
+    ) -> Result<Configuration, ConfigurationErrors> {
+        let members = cluster.members().iter().map(|member| self.target_member(own, member));
         let mut members: Vec<Member> = members.collect();
         let is_replaced = |member: &Member| {
             let present = own.member(member.node);
@@ -209,7 +210,9 @@ mod tests {
         assert_eq!(incarnation(&replaced), Some(4));
 
         let without = after(&own, |members| members.truncate(2));
-        let added = keyspace.target_configuration(&without, &initial_members(7)).expect("safe");
+        let added = keyspace
+            .target_configuration(&without, &initial_members(7))
+            .expect("safe");
         assert_eq!((added.epoch(), incarnation(&added)), (Epoch(3), Some(4)));
     }
 
@@ -260,6 +263,9 @@ mod tests {
         let left = after(&cluster, |members| {
             members.remove(0);
         });
-        assert!(keyspace.target_configuration(&own, &left).is_err(), "a hole in the grid");
+        assert!(
+            keyspace.target_configuration(&own, &left).is_err(),
+            "a hole in the grid"
+        );
     }
 }

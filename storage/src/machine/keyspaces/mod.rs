@@ -11,7 +11,7 @@
 
 mod catalogue;
 mod following;
-mod place;
+mod participation;
 #[cfg(test)]
 pub(super) mod testing;
 #[cfg(test)]
@@ -27,7 +27,7 @@ use quorum::{Configuration, Epoch};
 use serde::{Deserialize, Serialize};
 
 pub use catalogue::Keyspace;
-pub use place::{KeyspaceDiskState, Participation};
+pub use participation::{KeyspaceDiskState, Participation};
 
 use super::apply::StateMachine;
 use super::command::Command;
@@ -229,7 +229,10 @@ fn has_extended_settings(keyspaces: &Keyspaces) -> bool {
 
 fn encode(keyspaces: &Keyspaces) -> Vec<u8> {
     let row = if has_extended_settings(keyspaces) {
-        postcard::to_extend(&(keyspaces, keyspaces.reads, keyspaces.write_limit), vec![FORMAT_EXTENDED])
+        postcard::to_extend(
+            &(keyspaces, keyspaces.reads, keyspaces.write_limit),
+            vec![FORMAT_EXTENDED],
+        )
     } else {
         postcard::to_extend(keyspaces, vec![FORMAT])
     };

@@ -67,7 +67,12 @@ fn member_of(node: u64, incarnation: u64) -> MemberId {
 }
 
 /// Returns how node 2 takes part in the only keyspace, on a disk with this incarnation.
-fn participation(machine: &StateMachine<MemoryTables>, disk: u64, trusted: bool, found: KeyspaceDiskState) -> Participation {
+fn participation(
+    machine: &StateMachine<MemoryTables>,
+    disk: u64,
+    trusted: bool,
+    found: KeyspaceDiskState,
+) -> Participation {
     let known = machine.reader().keyspaces();
     known.catalogue["orders"].participation(member_of(2, disk), trusted, found)
 }
@@ -107,19 +112,28 @@ fn a_member_begins_on_the_disk_that_it_had_when_it_became_one() {
 fn a_member_that_has_begun_does_not_begin_again() {
     let mut machine = with_keyspace();
     let begun = Some(member_of(2, 1));
-    let has = |directory| KeyspaceDiskState { begun, folder: directory };
+    let has = |directory| KeyspaceDiskState {
+        begun,
+        folder: directory,
+    };
     assert_eq!(participation(&machine, 1, true, has(true)), Participation::Continues);
     assert_eq!(participation(&machine, 1, true, has(false)), Participation::FolderLost);
     let introduce = KeyspaceChange::introduce(1, grown(&genesis(3), [1, 2, 1]));
     assert!(apply(&mut machine, &Command::Keyspace(introduce)).result.is_ok());
     for directory in [true, false] {
-        assert_eq!(participation(&machine, 1, true, has(directory)), Participation::Begins(member_of(2, 2)));
+        assert_eq!(
+            participation(&machine, 1, true, has(directory)),
+            Participation::Begins(member_of(2, 2))
+        );
     }
 }
 
 fn a_node_starts_only_once_its_disk_is_trusted() {
     let machine = with_keyspace();
-    assert_eq!(participation(&machine, 1, false, KeyspaceDiskState::default()), Participation::Unproven);
+    assert_eq!(
+        participation(&machine, 1, false, KeyspaceDiskState::default()),
+        Participation::Unproven
+    );
     assert_eq!(
         participation(&machine, 1, true, KeyspaceDiskState::default()),
         Participation::Begins(member_of(2, 1))

@@ -9,7 +9,7 @@ use super::feed::FeedChange;
 use crate::machine::progress::SharedState;
 use crate::machine::record::VersionRecord;
 use crate::machine::reply::KeyValue;
-use crate::machine::view::{ValueMode, ReadView};
+use crate::machine::view::{ReadView, ValueMode};
 use crate::tables::{RowFinder, Tables, TablesError};
 
 /// A change of one key, shared by all its watches.

@@ -6,10 +6,10 @@ use std::task::Waker;
 
 use bytes::Bytes;
 
-use super::audience::{WatchGroups, WatchTopic, EventFilter};
-use super::mailbox::{CloseReason, Mailbox, WatchPayload, WatchError};
+use super::group::{EventFilter, WatchGroups, WatchTopic};
+use super::history_scan::HistoryScan;
+use super::mailbox::{CloseReason, Mailbox, WatchError, WatchPayload};
 use super::mutant::{StorageMutant, mutated};
-use super::pass::HistoryScan;
 use super::recent::RecentEvents;
 use crate::machine::StateMachine;
 use crate::machine::progress::SharedState;
@@ -328,7 +328,9 @@ impl<T: Tables> WatchHub<T> {
             return;
         };
         if let Some(number) = client.watches.remove(&watch) {
-            client.mailbox.put(revision, WatchPayload::Cancelled(watch), &mut self.wakes);
+            client
+                .mailbox
+                .put(revision, WatchPayload::Cancelled(watch), &mut self.wakes);
             self.remove_watch(number);
             self.send_requested_progress(stream);
         }
@@ -374,7 +376,9 @@ impl<T: Tables> WatchHub<T> {
         if watches.all(|watch| watch.is_caught_up(self.position)) {
             client.progress_requested = false;
             if !client.watches.is_empty() {
-                client.mailbox.put(self.position, WatchPayload::Progress(None), &mut self.wakes);
+                client
+                    .mailbox
+                    .put(self.position, WatchPayload::Progress(None), &mut self.wakes);
             }
         }
     }
@@ -383,7 +387,9 @@ impl<T: Tables> WatchHub<T> {
     pub(super) fn send_all_requested_progress(&mut self) {
         let asking = self.streams.iter().filter(|(_, stream)| stream.progress_requested);
         let asking: Vec<u64> = asking.map(|(number, _)| *number).collect();
-        asking.into_iter().for_each(|stream| self.send_requested_progress(stream));
+        asking
+            .into_iter()
+            .for_each(|stream| self.send_requested_progress(stream));
     }
 
     /// Returns the statistics for metrics.

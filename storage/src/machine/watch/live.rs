@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::event::{WatchEvent, EventBatch};
-use super::feed::{FeedChange, ChangeBatch};
+use super::event::{EventBatch, WatchEvent};
+use super::feed::{ChangeBatch, FeedChange};
 use super::hub::{WatchHub, remove_live};
 use super::mutant::{StorageMutant, mutated};
 use crate::tables::{RowFinder, Tables, TablesError};
@@ -59,7 +59,11 @@ impl<T: Tables> WatchHub<T> {
         let mut finder: Option<RowFinder<'_>> = None;
         let (mut touched, mut watching) = (Vec::new(), Vec::new());
         // A lagging watch needs the recent events once its client has read the older ones.
-        let factor = if self.counts.behind > 0 { LAGGING_BUFFER_FACTOR } else { 1 };
+        let factor = if self.counts.behind > 0 {
+            LAGGING_BUFFER_FACTOR
+        } else {
+            1
+        };
         for change in changes {
             let event = Arc::new(WatchEvent::new(change)?);
             self.groups.watching(&event.kv.key, &mut watching);

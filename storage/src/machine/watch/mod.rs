@@ -16,30 +16,30 @@
 //! recent events when there are too many, and both when the node restarts or installs a peer's snapshot. A watch whose
 //! next revision is compacted is cancelled, and its client is told the oldest revision at which it can begin.
 
-mod audience;
-mod behind;
+mod catch_up;
 mod event;
 pub(super) mod feed;
-mod handover;
+mod group;
+mod history_scan;
 mod hub;
 mod live;
 mod mailbox;
-mod pass;
 mod ranges;
 mod recent;
+mod transfer;
 
 pub(super) use super::mutant;
 
-pub use audience::EventFilter;
-pub use event::{WatchEvent, EventBatch};
-pub use handover::OpenWatches;
-pub use hub::{WatchLimits, WatchStats, WatchHub, WatchSpec};
-pub use mailbox::{CloseReason, MailboxDelivery, WatchMessage, Mailbox, WatchPayload, WatchError};
-pub use pass::HistoryScan;
+pub use event::{EventBatch, WatchEvent};
+pub use group::EventFilter;
+pub use history_scan::HistoryScan;
+pub use hub::{WatchHub, WatchLimits, WatchSpec, WatchStats};
+pub use mailbox::{CloseReason, Mailbox, MailboxDelivery, WatchError, WatchMessage, WatchPayload};
+pub use transfer::OpenWatches;
 
 //ALIAS pub use crate::deprecated::watch::*;
 
 #[cfg(test)]
-mod naive;
+mod model;
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::audience::WatchTopic;
 use super::event::WatchEvent;
+use super::group::WatchTopic;
 use super::mutant::{StorageMutant, mutated};
 
 /// The most recent events, up to a size limit.
@@ -64,7 +64,13 @@ impl RecentEvents {
     }
 
     /// Returns the events of `topic` from `next` on, up to revision `through`.
-    pub(super) fn chunk(&self, topic: &WatchTopic, next: i64, through: i64, chunk: ChunkLimits) -> (Vec<Arc<WatchEvent>>, i64) {
+    pub(super) fn chunk(
+        &self,
+        topic: &WatchTopic,
+        next: i64,
+        through: i64,
+        chunk: ChunkLimits,
+    ) -> (Vec<Arc<WatchEvent>>, i64) {
         let begin = self.events.partition_point(|event| event.revision() < next);
         gather(self.events.range(begin..), topic, through, chunk)
     }

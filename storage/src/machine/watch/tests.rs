@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
+use super::model::{Action, Simulation, TestClient};
 use super::mutant::{self, StorageMutant};
-use super::naive::{TestClient, Action, Simulation};
 use super::*;
 
 fn steps() -> impl Strategy<Value = Vec<Action>> {
@@ -76,7 +76,7 @@ proptest! {
 /// Two watches of the same keys are at different revisions, so each needs its own history scan.
 #[test]
 fn scans_for_the_same_keys_do_not_block_each_other() {
-    use Action::{RequestProgress, Delete, Scan, Put, CollectGarbage, Txn, Watch};
+    use Action::{CollectGarbage, Delete, Put, RequestProgress, Scan, Txn, Watch};
     let scenario = [
         Txn(0),
         Txn(0),
@@ -112,7 +112,9 @@ fn scans_for_the_same_keys_do_not_block_each_other() {
 fn overtaken() -> Vec<Action> {
     let puts = || (0..4).map(Action::Put);
     let watch = Action::Watch(0, 0, 5, 20, 4);
-    let begun = puts().chain(puts()).chain([watch, Action::ProcessChanges, Action::CatchUp, Action::Scan(0)]);
+    let begun = puts()
+        .chain(puts())
+        .chain([watch, Action::ProcessChanges, Action::CatchUp, Action::Scan(0)]);
     let swept = (0..6).map(|_| Action::CollectGarbage);
     begun
         .chain(puts())

@@ -12,12 +12,12 @@ use std::time::{Duration, SystemTime};
 use rocksdb::WriteBatch;
 
 use super::RocksTables;
-use super::links::{LinkedFiles, LinkedFile};
-use super::references::{ValueReference, value_log_error, back_ref_target, back_ref_key};
+use super::links::{LinkedFile, LinkedFiles};
+use super::references::{ValueReference, back_ref_key, back_ref_target, value_log_error};
 use crate::step::{self, reached};
 use crate::tables::{CachePolicy, ScanStep, Tables as _, TablesError};
 use crate::values::mutant::{ValueLogMutant, mutated};
-use crate::values::{self, ValueLogError, ValueLocation};
+use crate::values::{self, ValueLocation, ValueLogError};
 
 /// The maximum size of the values that one step moves. It is small, because the applier may have to wait for a step.
 const MAX_STEP_BYTES: u64 = 1 << 20;
@@ -89,7 +89,8 @@ impl RocksTables {
             if file.released.is_none() && journal.is_none_or(|journal| !journal.holds(*number)) {
                 let found = fs::metadata(self.dir.join(values::name(*number)));
                 let left = found.and_then(|found| Ok((found.len(), found.modified()?)));
-                file.released = Some(left.map_err(|error| value_log_error(&self.dir, ValueLogError::from_io(*number, &error)))?);
+                file.released =
+                    Some(left.map_err(|error| value_log_error(&self.dir, ValueLogError::from_io(*number, &error)))?);
             }
             file.moving |= file.is_due(old);
         }

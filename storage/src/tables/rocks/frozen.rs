@@ -4,7 +4,7 @@ use rocksdb::Snapshot;
 
 use super::references::{FilePin, ValueResolver};
 use super::{RocksTables, walk};
-use crate::tables::{TablesSnapshot, ScanStep, TablesError};
+use crate::tables::{ScanStep, TablesError, TablesSnapshot};
 
 /// Read-ahead size for scans of a snapshot.
 const READ_AHEAD_BYTES: usize = 1 << 20;

@@ -14,9 +14,11 @@ use rocksdb::WriteBatch;
 use tracing::warn;
 
 use super::RocksTables;
-use super::references::{BACK_REFS, BACK_REFS_END, FilePin, ValueReference, ValueResolver, value_log_error, back_ref_key};
-use crate::tables::{CachePolicy, ValueSource, ScanStep, TableBatch, TablesError};
-use crate::values::{self, ValueLogError, SharedValueLog, ValueLocation};
+use super::references::{
+    BACK_REFS, BACK_REFS_END, FilePin, ValueReference, ValueResolver, back_ref_key, value_log_error,
+};
+use crate::tables::{CachePolicy, ScanStep, TableBatch, TablesError, ValueSource};
+use crate::values::{self, SharedValueLog, ValueLocation, ValueLogError};
 
 /// A batch of writes for [`RocksTables`].
 pub struct RocksBatch {
@@ -173,7 +175,8 @@ impl RocksTables {
     /// Finds the value log files of newly opened tables, and checks that each is long enough for all references to it.
     pub(super) fn load_links(&self) -> Result<(), TablesError> {
         let listed = values::list(&self.dir);
-        let listed = listed.map_err(|error| value_log_error(&self.dir, ValueLogError::Unreadable(error.to_string())))?;
+        let listed =
+            listed.map_err(|error| value_log_error(&self.dir, ValueLogError::Unreadable(error.to_string())))?;
         let mut files = self.links.files();
         files
             .linked

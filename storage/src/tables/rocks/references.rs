@@ -14,7 +14,7 @@ use std::sync::Arc;
 use crate::machine::keys;
 use crate::tables::{ScanStep, StoredRow, TablesError};
 use crate::values::mutant::{ValueLogMutant, mutated};
-use crate::values::{self, ValueLogError, ValueLocation, ValueReader};
+use crate::values::{self, ValueLocation, ValueLogError, ValueReader};
 
 const REFERENCE_TAG: u8 = 0xfe;
 
@@ -71,7 +71,9 @@ pub(super) fn back_ref_key(file: u64, key: &[u8]) -> Vec<u8> {
 
 /// Returns the table key that a back-reference points to.
 pub(super) fn back_ref_target(back_ref_key: &[u8]) -> &[u8] {
-    back_ref_key.get(BACK_REFS.len() + size_of::<u64>()..).unwrap_or_default()
+    back_ref_key
+        .get(BACK_REFS.len() + size_of::<u64>()..)
+        .unwrap_or_default()
 }
 
 /// Converts the error for a value log file in the state's directory `dir`.
@@ -109,7 +111,12 @@ impl<'t> ValueResolver<'t> {
     }
 
     /// Passes a stored row to `visit`, and resolves its reference only if `visit` requests the whole row.
-    pub(super) fn visit_row<R>(&mut self, key: &[u8], mut row: &[u8], visit: impl FnOnce(&mut dyn StoredRow) -> R) -> R {
+    pub(super) fn visit_row<R>(
+        &mut self,
+        key: &[u8],
+        mut row: &[u8],
+        visit: impl FnOnce(&mut dyn StoredRow) -> R,
+    ) -> R {
         match ValueReference::decode(key, row) {
             Some(reference) => visit(&mut LazyRow {
                 reference,
@@ -139,7 +146,10 @@ impl<'t> ValueResolver<'t> {
     /// Reads the value of a reference, and returns the whole row.
     pub(super) fn resolve(&mut self, reference: ValueReference<'_>) -> Result<&[u8], TablesError> {
         let ValueReference { place, checksum, head } = reference;
-        let row = self.files.read(head, place).map_err(|fault| value_log_error(self.dir, fault))?;
+        let row = self
+            .files
+            .read(head, place)
+            .map_err(|fault| value_log_error(self.dir, fault))?;
         // C7: a value is verified on every read.
         if crc32c::crc32c(&row[head.len()..]) != checksum && !mutated(ValueLogMutant::ValueUnchecked) {
             let (offset, name) = (place.offset, values::name(place.file));

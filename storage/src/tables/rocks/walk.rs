@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use rocksdb::{DBRawIterator, ReadOptions};
 
 use super::RocksTables;
-use crate::tables::unwritten::Row;
+use crate::tables::write_buffer::Row;
 use crate::tables::{CachePolicy, ScanStep, TablesError};
 
 /// Returns the read options for rows before `to`.

@@ -2,7 +2,7 @@
 
 #![allow(dead_code, reason = "each test binary uses a part")]
 
-pub(crate) mod folder;
+pub(crate) mod directory;
 
 use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -13,7 +13,7 @@ use paxos::{
 };
 use prometheus::Registry;
 use quorum::{Epoch, Incarnation, NodeId};
-use storage::journal::{JournalHooks, Identity, Journal, JournalError, JournalSettings, OpenError};
+use storage::journal::{Identity, Journal, JournalError, JournalHooks, JournalSettings, OpenError};
 
 /// An event that the journal thread reports.
 #[derive(Debug, PartialEq)]

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use storage::step::CrashPoint;
 
-use super::lone::{BOOT_VAR, DIRECTORY_VAR, STAGE_VAR, CRASH_POINT_VAR};
 use super::model::CrashModel;
+use super::single_node::{BOOT_VAR, CRASH_POINT_VAR, DIRECTORY_VAR, STAGE_VAR};
 use crate::faulty_disk::FaultyDisk;
 
 /// Where the child keeps its data.
@@ -117,7 +117,10 @@ impl ChildProcess {
     fn exit_report(&mut self) -> String {
         let fate = match self.child.try_wait() {
             Ok(Some(status)) => format!("the child exited ({status}) before it was killed"),
-            Ok(None) => format!("the child is running, but has printed nothing for {} s", PROGRESS_TIMEOUT.as_secs()),
+            Ok(None) => format!(
+                "the child is running, but has printed nothing for {} s",
+                PROGRESS_TIMEOUT.as_secs()
+            ),
             Err(error) => error.to_string(),
         };
         let mut said = String::new();
@@ -286,7 +289,11 @@ impl CrashRunner {
             .collect();
         let step = steps[usize::try_from(self.random.below(steps.len() as u64)).expect("few")];
         let occurrence = 1 + match step {
-            CrashPoint::Commit | CrashPoint::Appended | CrashPoint::Synced | CrashPoint::Released | CrashPoint::Persisted => self.soon_or_late(),
+            CrashPoint::Commit
+            | CrashPoint::Appended
+            | CrashPoint::Synced
+            | CrashPoint::Released
+            | CrashPoint::Persisted => self.soon_or_late(),
             CrashPoint::Apply | CrashPoint::TableWrite | CrashPoint::TableWritten => self.soon_or_late(),
             CrashPoint::Flush | CrashPoint::Flushed => self.random.below(8),
             _ => 0,
@@ -303,10 +310,17 @@ impl CrashRunner {
     }
 
     pub(crate) fn crash_at(&mut self, step: CrashPoint, occurrence: u64) -> Result<String, String> {
-        let mut child = self.start(Some(format!("{step:?} {occurrence}")), activity_of(step) == Activity::Staging);
+        let mut child = self.start(
+            Some(format!("{step:?} {occurrence}")),
+            activity_of(step) == Activity::Staging,
+        );
         let begun = Instant::now();
         // The creation of a store includes all these steps.
-        let timeout = if activity_of(step) == Activity::Creating { PROGRESS_TIMEOUT } else { RARE_EVENT_TIMEOUT };
+        let timeout = if activity_of(step) == Activity::Creating {
+            PROGRESS_TIMEOUT
+        } else {
+            RARE_EVENT_TIMEOUT
+        };
         while begun.elapsed() < timeout && self.read_line(&child, timeout)? {}
         let aborted = self.kill_child(&mut child)?.signal() == Some(SIGABRT);
         Ok(if aborted {
@@ -360,7 +374,9 @@ impl CrashRunner {
     /// Makes the disk drop unsynced data in a random mode, and restores its power.
     pub(crate) fn drop_unsynced(&mut self) {
         let way = self.random.below(4);
-        let DataLocation::Disk(disk) = &mut self.place else { return };
+        let DataLocation::Disk(disk) = &mut self.place else {
+            return;
+        };
         if self.kills.contains(&KillMode::PowerCut) {
             disk.order("heal");
         }

@@ -17,11 +17,11 @@
 //! next start installs it. Another test kills a store at each crash point of its creation.
 
 mod cycles;
-mod lone;
 mod model;
+mod single_node;
 
 use crate::faulty_disk::FaultyDisk;
-use cycles::{CrashRunner, KillMode, DataLocation, CrashReport};
+use cycles::{CrashReport, CrashRunner, DataLocation, KillMode};
 use storage::step::CrashPoint;
 
 /// Default number of cycles.
@@ -50,7 +50,9 @@ fn run(kills: &[KillMode], place: impl Fn(u64) -> Option<DataLocation> + Sync) -
             done.unwrap_or_else(|what| panic!("store {store} of seed {}: {what}", seed()));
             Some(cycles.report())
         };
-        let threads: Vec<_> = (0..PARALLEL_STORES).map(|store| scope.spawn(move || work(store))).collect();
+        let threads: Vec<_> = (0..PARALLEL_STORES)
+            .map(|store| scope.spawn(move || work(store)))
+            .collect();
         let reports = threads.into_iter().map(|thread| thread.join());
         reports.map(|report| report.expect("nothing is lost")).collect()
     });
@@ -71,7 +73,7 @@ fn seed() -> u64 {
 /// The child; without its variables, it does nothing.
 #[test]
 fn child() {
-    lone::run_if_requested();
+    single_node::run_if_requested();
 }
 
 #[test]
@@ -80,7 +82,10 @@ fn what_was_acknowledged_survives_kill_9_at_every_step() {
     let place = |store: u64| Some(DataLocation::Directory(directory.path().join(store.to_string())));
     let report = run(&[KillMode::AtMoment, KillMode::AtStep], place).expect("there is a folder");
     // A few cycles may miss this event.
-    assert!(report.installed > 0 || cycles() <= DEFAULT_CYCLES, "states were installed");
+    assert!(
+        report.installed > 0 || cycles() <= DEFAULT_CYCLES,
+        "states were installed"
+    );
 }
 
 /// After the crash, the directory is either created again or already complete. Neither case needs an administrator.

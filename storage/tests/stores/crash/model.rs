@@ -75,7 +75,11 @@ impl CrashModel {
             ["vote", round, slot, hash] => self.voted(number(round)?, number(slot)?, number(hash)?),
             ["put", request, key, value] => {
                 let put = ((*key).to_owned(), (*value).to_owned());
-                self.keys.entry(put.0.clone()).or_default().unacknowledged.push(put.1.clone());
+                self.keys
+                    .entry(put.0.clone())
+                    .or_default()
+                    .unacknowledged
+                    .push(put.1.clone());
                 self.puts.insert(number(request)?, put);
                 Ok(())
             }
@@ -139,7 +143,11 @@ impl CrashModel {
         self.acknowledged += 1;
         let key = self.keys.entry(key).or_default();
         // Puts of one client are done in order.
-        if let Some(at) = key.unacknowledged.iter().position(|unacknowledged| *unacknowledged == value) {
+        if let Some(at) = key
+            .unacknowledged
+            .iter()
+            .position(|unacknowledged| *unacknowledged == value)
+        {
             key.unacknowledged.drain(..=at);
         }
         key.certain = Some(value);

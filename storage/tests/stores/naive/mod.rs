@@ -346,7 +346,9 @@ impl ReferenceStore {
         for step in &plan.steps {
             let now = if self.history.len() > length { next } else { next - 1 };
             let result = match step {
-                PlannedOp::Plain(Op::Range(range)) => OpResult::Range(self.range_at(range, now).expect("it was checked")),
+                PlannedOp::Plain(Op::Range(range)) => {
+                    OpResult::Range(self.range_at(range, now).expect("it was checked"))
+                }
                 PlannedOp::Plain(Op::Put(put)) => OpResult::Put(self.put(put, next)),
                 PlannedOp::Plain(Op::DeleteRange(delete)) => OpResult::DeleteRange(self.delete(delete, next)),
                 PlannedOp::Plain(Op::Txn(_)) => unreachable!("nested transactions are planned"),

@@ -9,7 +9,7 @@
 
 use http::uri::Authority;
 
-use crate::context::host::{SEPARATOR, Host};
+use crate::context::host::{Host, SEPARATOR};
 
 /// Returns a valid replacement of the same length for an invalid `:authority`, or `None` if `value` is valid.
 pub(crate) fn sanitize(value: &[u8]) -> Option<Vec<u8>> {

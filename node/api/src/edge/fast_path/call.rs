@@ -10,8 +10,8 @@ use proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnReque
 use tonic::{Request, Response, Status};
 
 use super::headers::CallHeaders;
-use crate::reads::answer::take_encoded;
 use crate::reads::budget::UnsentResponse;
+use crate::reads::range_encoder::take_encoded;
 
 /// The length of gRPC's message prefix: a compression flag and the message length.
 const PREFIX_LEN: usize = 5;
@@ -99,7 +99,8 @@ pub(crate) async fn handle(handler: Arc<impl Kv>, request: Request<Message>) -> 
             let request = Request::from_parts(metadata, extensions, message);
             let answered = handler.range(request).await;
             answered.and_then(|mut response| {
-                take_encoded(&mut response).map_or_else(|| encode_response(response), |unsent| Ok(KvReply::Chunked(unsent)))
+                take_encoded(&mut response)
+                    .map_or_else(|| encode_response(response), |unsent| Ok(KvReply::Chunked(unsent)))
             })
         }
         Message::Put(message) => {

@@ -22,10 +22,10 @@ use tonic::{Request, Response, Status};
 
 use super::super::connection::MAX_RESET_STREAMS;
 use super::super::http2::ResponseFuture;
-use super::call::{self, KvService, Message, KvReplyFuture};
+use super::call::{self, KvReplyFuture, KvService, Message};
 use super::{CallHeaders, FastPathService, frame};
-use crate::reads::answer::{self, RangeEncoder};
 use crate::reads::budget::ResponseBudget;
+use crate::reads::range_encoder::{self, RangeEncoder};
 
 /// Limits on the work that one request can cause.
 const MAX_YIELDS: i32 = 8;
@@ -142,7 +142,10 @@ impl CountingService {
         let budget = ResponseBudget::new(gauge);
         let gate = watch::Sender::new(true);
         CountingService {
-            echo: Arc::new(EchoKv { budget, puts_enabled: gate }),
+            echo: Arc::new(EchoKv {
+                budget,
+                puts_enabled: gate,
+            }),
             fast: Arc::default(),
             slow: Arc::default(),
         }
@@ -157,7 +160,9 @@ impl Service<http::Request<Incoming>> for CountingService {
     fn call(&self, request: http::Request<Incoming>) -> ResponseFuture {
         self.slow.fetch_add(1, Ordering::Relaxed);
         let answer = KvServer::from_arc(self.echo.clone()).call(request);
-        ResponseFuture::plain(Box::pin(async move { answer.await.map(answer::use_encoded_body) }))
+        ResponseFuture::plain(Box::pin(
+            async move { answer.await.map(range_encoder::use_encoded_body) },
+        ))
     }
 }
 

@@ -112,7 +112,14 @@ mod tests {
 
     #[test]
     fn a_long_header_block_is_split_into_frames_that_are_read_together() {
-        for length in [0, 1, MAX_PAYLOAD_LEN - 1, MAX_PAYLOAD_LEN, MAX_PAYLOAD_LEN + 1, 3 * MAX_PAYLOAD_LEN + 5] {
+        for length in [
+            0,
+            1,
+            MAX_PAYLOAD_LEN - 1,
+            MAX_PAYLOAD_LEN,
+            MAX_PAYLOAD_LEN + 1,
+            3 * MAX_PAYLOAD_LEN + 5,
+        ] {
             let block: Vec<u8> = (0..length).map(|at| at as u8).collect();
             let mut bytes = BytesMut::new();
             write_headers(END_STREAM, 7, &block, &mut bytes);
@@ -122,7 +129,10 @@ mod tests {
                 assert_eq!(next_complete(&bytes[..cut]), None, "{length}");
             }
             let (head, total) = next_complete(&bytes).expect("it is whole");
-            assert!(head.has_flag(END_STREAM) && head.stream == 7 && total == whole, "{length}");
+            assert!(
+                head.has_flag(END_STREAM) && head.stream == 7 && total == whole,
+                "{length}"
+            );
             let (mut at, mut payloads) = (0, Vec::new());
             while at < whole {
                 let head = FrameHeader::parse(&bytes[at..]).expect("a frame");

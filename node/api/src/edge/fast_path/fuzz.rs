@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::runtime::{Builder, Runtime};
 
 use super::FastPathConnection;
-use super::fixtures::{PREFACE, CountingService, block, request, violations};
+use super::fixtures::{CountingService, PREFACE, block, request, violations};
 use super::frame::{self, FrameHeader};
 use super::headers::HpackDecoder;
 use super::hpack;
@@ -90,7 +90,12 @@ fn serve(sent: &[u8], chunk: usize) -> Vec<u8> {
     let is_readable = socket.is_readable.clone();
     {
         let stop = std::future::pending();
-        let mut server = pin!(FastPathConnection::new(&mut socket, BytesMut::new(), CountingService::new(), stop));
+        let mut server = pin!(FastPathConnection::new(
+            &mut socket,
+            BytesMut::new(),
+            CountingService::new(),
+            stop
+        ));
         // One more round delivers the end of the stream.
         'connection: for _ in 0..=sent.len().div_ceil(chunk) {
             is_readable.store(true, Ordering::Relaxed);

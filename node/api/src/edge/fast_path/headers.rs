@@ -78,7 +78,9 @@ impl FieldKind {
             (b":method", b"POST") => FieldKind::Required(POST),
             (b":scheme", b"http" | b"https") => FieldKind::Required(SCHEME),
             (b":path", path) => KvMethod::from_path(path).map_or(FieldKind::Unsupported, FieldKind::Path),
-            (b":authority", _) => Authority::from_maybe_shared(value.clone()).map_or(FieldKind::Unsupported, FieldKind::Host),
+            (b":authority", _) => {
+                Authority::from_maybe_shared(value.clone()).map_or(FieldKind::Unsupported, FieldKind::Host)
+            }
             (b"content-type", b"application/grpc" | b"application/grpc+proto") => FieldKind::Required(GRPC),
             (b"te", b"trailers") | (b"grpc-encoding", b"identity") => FieldKind::Ignored,
             (b"user-agent" | b"grpc-accept-encoding" | b"accept-encoding", _) if is_valid() => FieldKind::Ignored,
@@ -226,7 +228,9 @@ impl HpackDecoder {
                 }
                 0x20.. if fields.list.is_empty() => {
                     changed = true;
-                    let max_size = cursor.read_integer(5).filter(|max_size| *max_size <= DYNAMIC_TABLE_BYTES);
+                    let max_size = cursor
+                        .read_integer(5)
+                        .filter(|max_size| *max_size <= DYNAMIC_TABLE_BYTES);
                     self.max_size = max_size.ok_or(Reason::COMPRESSION_ERROR)?;
                     self.evict();
                     continue;
@@ -420,7 +424,10 @@ mod tests {
         block.extend_from_slice(&[0xbe; 100]);
         let passed = table.decode(&block).expect("below the abuse limit").encode_literal();
         let size = HpackDecoder::new().decode(&passed).expect("a block").size;
-        assert!((MAX_HEADER_LIST_BYTES..MAX_HEADER_LIST_BYTES + 100).contains(&size), "{size}");
+        assert!(
+            (MAX_HEADER_LIST_BYTES..MAX_HEADER_LIST_BYTES + 100).contains(&size),
+            "{size}"
+        );
         block.extend_from_slice(&[0xbe; 100]);
         assert_eq!(table.decode(&block).err(), Some(Reason::ENHANCE_YOUR_CALM));
     }

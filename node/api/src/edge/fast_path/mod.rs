@@ -50,7 +50,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::connection::{HyperConnection, HyperService};
-use call::{KvService, KvReply, KvReplyFuture};
+use call::{KvReply, KvReplyFuture, KvService};
 pub(crate) use headers::CallHeaders;
 use pipe::{FastPathEnd, pipe};
 use requests::{ReadyRequest, RequestReader};
@@ -98,7 +98,10 @@ pub(crate) struct FastPathConnection<S, C> {
 
 /// A future that the connection polls: a fast-path call, or hyper's connection.
 enum ConnectionTask {
-    Call { stream: u32, reply: Abortable<KvReplyFuture> },
+    Call {
+        stream: u32,
+        reply: Abortable<KvReplyFuture>,
+    },
     Hyper(Pin<Box<dyn Future<Output = hyper::Result<()>> + Send>>),
 }
 

@@ -154,7 +154,9 @@ impl RequestReader {
             (frame::DATA, _) => return self.on_data(head, frame, responses),
             (frame::RST_STREAM, 4) if self.on_reset(head.stream, responses)? => return Ok(()),
             (frame::WINDOW_UPDATE, 4) if self.on_window_update(head.stream, payload, responses)? => return Ok(()),
-            (frame::SETTINGS, length) if !head.has_flag(frame::ACK) && head.stream == 0 && length % SETTING_LEN == 0 => {
+            (frame::SETTINGS, length)
+                if !head.has_flag(frame::ACK) && head.stream == 0 && length % SETTING_LEN == 0 =>
+            {
                 self.on_settings(payload, responses);
                 return Ok(());
             }
@@ -180,7 +182,10 @@ impl RequestReader {
 
     /// Forwards the pending requests up to stream `last` to hyper.
     fn forward_pending(&mut self, last_stream: u32) {
-        while self.pending.front().is_some_and(|pending| pending.stream <= last_stream)
+        while self
+            .pending
+            .front()
+            .is_some_and(|pending| pending.stream <= last_stream)
             && let Some(pending) = self.release(0)
         {
             self.last_forwarded = pending.stream;
@@ -199,7 +204,9 @@ impl RequestReader {
     }
 
     fn find(&self, stream: u32) -> Option<usize> {
-        self.pending.binary_search_by_key(&stream, |pending| pending.stream).ok()
+        self.pending
+            .binary_search_by_key(&stream, |pending| pending.stream)
+            .ok()
     }
 
     /// Returns whether the fast path has already served or refused this stream, so that hyper never saw it.
@@ -207,7 +214,12 @@ impl RequestReader {
         stream % 2 == 1 && stream > self.last_forwarded && stream <= self.last_stream
     }
 
-    fn on_headers(&mut self, head: FrameHeader, mut payload: &[u8], responses: &mut ResponseWriter) -> Result<(), Reason> {
+    fn on_headers(
+        &mut self,
+        head: FrameHeader,
+        mut payload: &[u8],
+        responses: &mut ResponseWriter,
+    ) -> Result<(), Reason> {
         if head.has_flag(frame::PADDED) {
             let (padding, rest) = payload.split_first().ok_or(Reason::PROTOCOL_ERROR)?;
             let length = rest.len().checked_sub(usize::from(*padding));
@@ -228,7 +240,12 @@ impl RequestReader {
         Ok(())
     }
 
-    fn on_continuation(&mut self, head: FrameHeader, payload: &[u8], responses: &mut ResponseWriter) -> Result<(), Reason> {
+    fn on_continuation(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+        responses: &mut ResponseWriter,
+    ) -> Result<(), Reason> {
         let block = self.block.as_mut().ok_or(Reason::PROTOCOL_ERROR)?;
         if head.kind != frame::CONTINUATION || head.stream != block.first.stream {
             return Err(Reason::PROTOCOL_ERROR);
@@ -249,7 +266,12 @@ impl RequestReader {
     }
 
     /// Processes a complete header block: the headers or the trailers of a request.
-    fn on_header_block(&mut self, head: FrameHeader, block: &[u8], responses: &mut ResponseWriter) -> Result<(), Reason> {
+    fn on_header_block(
+        &mut self,
+        head: FrameHeader,
+        block: &[u8],
+        responses: &mut ResponseWriter,
+    ) -> Result<(), Reason> {
         let fields = self.decoder.decode(block)?;
         let stream = head.stream;
         if responses.has(stream) {
@@ -314,7 +336,9 @@ impl RequestReader {
     /// is full.
     fn buffer_message(&mut self, at: usize, frame: &[u8]) -> bool {
         let is_first = self.pending[at].data.is_empty();
-        let holds = is_first && is_single_message(&frame[frame::HEADER_LEN..]) && self.pending_bytes + frame.len() <= MAX_PENDING_BYTES;
+        let holds = is_first
+            && is_single_message(&frame[frame::HEADER_LEN..])
+            && self.pending_bytes + frame.len() <= MAX_PENDING_BYTES;
         if holds {
             self.pending_bytes += frame.len();
             self.pending[at].data = frame.to_vec();
@@ -393,7 +417,12 @@ impl RequestReader {
     }
 
     /// Handles WINDOW_UPDATE. Returns `false` if the stream belongs to hyper.
-    fn on_window_update(&mut self, stream: u32, payload: &[u8], responses: &mut ResponseWriter) -> Result<bool, Reason> {
+    fn on_window_update(
+        &mut self,
+        stream: u32,
+        payload: &[u8],
+        responses: &mut ResponseWriter,
+    ) -> Result<bool, Reason> {
         let bytes = payload
             .first_chunk()
             .map_or(0, |bytes| u32::from_be_bytes(*bytes) & !(1 << 31));

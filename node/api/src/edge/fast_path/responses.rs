@@ -199,7 +199,9 @@ impl ResponseWriter {
 
     /// Returns whether any output has not been written to the socket yet.
     pub(super) fn has_unsent(&self) -> bool {
-        !self.out.is_empty() || !self.blocked_frames.is_empty() || self.streams.values().any(|stream| stream.response.is_some())
+        !self.out.is_empty()
+            || !self.blocked_frames.is_empty()
+            || self.streams.values().any(|stream| stream.response.is_some())
     }
 
     pub(super) fn sent_goaway(&self) -> bool {

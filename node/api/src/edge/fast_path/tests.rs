@@ -18,9 +18,9 @@ use tokio::sync::oneshot;
 use tokio::task::yield_now;
 
 use super::super::connection::HyperConnection;
-use super::super::refusal::RequestRejection;
+use super::super::rejection::RequestRejection;
 use super::FastPathConnection;
-use super::fixtures::{PREFACE, CountingService, block, request, violations};
+use super::fixtures::{CountingService, PREFACE, block, request, violations};
 use super::frame::{self, FrameHeader};
 use super::headers::HpackDecoder;
 
@@ -59,9 +59,14 @@ const BUFFER_BYTES: usize = 16 << 20;
 async fn serve(shop: CountingService, socket: ChunkedSocket, is_fast: bool, stop: oneshot::Receiver<()>) -> bool {
     let stop = async { _ = stop.await };
     if is_fast {
-        FastPathConnection::new(socket, BytesMut::new(), shop, stop).await.is_ok()
+        FastPathConnection::new(socket, BytesMut::new(), shop, stop)
+            .await
+            .is_ok()
     } else {
-        HyperConnection::new(socket, shop, Arc::default()).serve(stop).await.is_ok()
+        HyperConnection::new(socket, shop, Arc::default())
+            .serve(stop)
+            .await
+            .is_ok()
     }
 }
 
@@ -162,7 +167,13 @@ async fn send_one(client: &h2::client::SendRequest<Bytes>, ask: TestRequest) -> 
 }
 
 /// Sends all requests concurrently with the given stream window, and returns the responses.
-async fn send_all(asks: &[TestRequest], is_fast: bool, cut: usize, window: u32, shop: &CountingService) -> Vec<ReceivedResponse> {
+async fn send_all(
+    asks: &[TestRequest],
+    is_fast: bool,
+    cut: usize,
+    window: u32,
+    shop: &CountingService,
+) -> Vec<ReceivedResponse> {
     let (near, far) = duplex(BUFFER_BYTES);
     let (stop, stopped) = oneshot::channel();
     let server = tokio::spawn(serve(shop.clone(), ChunkedSocket(far, cut), is_fast, stopped));
@@ -346,7 +357,10 @@ async fn responses_respect_the_stream_window() {
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\0\0", &mut bytes);
     bytes.extend_from_slice(&request(1, "Range"));
     let (mut raw, _stop) = RawClient::connect(&CountingService::new(), true, &bytes).await;
-    assert_eq!(raw.next_of_kind(frame::HEADERS).await.map(|(head, _)| head.stream), Some(1));
+    assert_eq!(
+        raw.next_of_kind(frame::HEADERS).await.map(|(head, _)| head.stream),
+        Some(1)
+    );
     let mut whole = Vec::new();
     for bytes in [1, 2, 100] {
         let mut more = BytesMut::new();
@@ -365,7 +379,10 @@ async fn responses_respect_the_stream_window() {
 
     // A larger initial window applies only after the server has acknowledged the settings.
     raw.0.write_all(&request(3, "Range")).await.expect("the write succeeds");
-    assert_eq!(raw.next_of_kind(frame::HEADERS).await.map(|(head, _)| head.stream), Some(3));
+    assert_eq!(
+        raw.next_of_kind(frame::HEADERS).await.map(|(head, _)| head.stream),
+        Some(3)
+    );
     let mut more = BytesMut::new();
     frame::write(frame::SETTINGS, 0, 0, b"\0\x04\0\0\x10\0", &mut more);
     raw.0.write_all(&more).await.expect("the write succeeds");
@@ -388,7 +405,10 @@ async fn a_stopping_server_finishes_started_requests_and_announces_the_last_stre
     let last = |payload: &[u8]| payload.first_chunk().map(|last| u32::from_be_bytes(*last));
     let (_, payload) = raw.next_of_kind(frame::GOAWAY).await.expect("the first GOAWAY");
     assert_eq!(last(&payload), Some(u32::MAX >> 1));
-    let (_, ping) = raw.next_of_kind(frame::PING).await.expect("a PING after the first GOAWAY");
+    let (_, ping) = raw
+        .next_of_kind(frame::PING)
+        .await
+        .expect("a PING after the first GOAWAY");
     let mut more = request(7, "Put");
     frame::write(frame::PING, frame::ACK, 0, &ping, &mut more);
     more.extend_from_slice(&request(9, "Put"));
@@ -422,7 +442,12 @@ async fn a_rejected_client_with_an_invalid_authority_gets_a_status_and_goaway() 
             let (head, payload) = raw.next().await.expect("a response and GOAWAY");
             got_goaway |= head.kind == frame::GOAWAY;
             if head.kind == frame::HEADERS {
-                headers = Some(HpackDecoder::new().decode(&payload).expect("a header block").encode_literal());
+                headers = Some(
+                    HpackDecoder::new()
+                        .decode(&payload)
+                        .expect("a header block")
+                        .encode_literal(),
+                );
             }
         }
         let headers = String::from_utf8_lossy(&headers.unwrap_or_default()).into_owned();

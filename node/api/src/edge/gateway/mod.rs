@@ -6,12 +6,12 @@
 //! files as the generated code.
 //!
 //! A streaming call returns one line per response: `{"result":{…}}`. Watches are also served over WebSocket
-//! ([`socket`]).
+//! ([`websocket`]).
 
 pub(crate) mod origin;
 mod paths;
-mod socket;
 mod stream;
+mod websocket;
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ pub(crate) fn client_router(calls: ServiceRouter, origins: Arc<AllowedOrigins>) 
 pub(crate) fn router(calls: ServiceRouter) -> Router {
     let mut router = Router::new();
     for version in VERSIONS {
-        router = router.route(&format!("/{version}/{{*path}}"), post(handle).get(socket::handle));
+        router = router.route(&format!("/{version}/{{*path}}"), post(handle).get(websocket::handle));
     }
     router.with_state(calls)
 }
@@ -99,7 +99,7 @@ async fn translate(
     // Release the request budget. The decoded request is no larger than a gRPC request.
     drop(json);
     // A watch client sends nothing more but keeps reading, so its request stream must stay open.
-    let body = if call == socket::WATCH {
+    let body = if call == websocket::WATCH {
         let first = futures_util::stream::iter([Ok::<_, std::convert::Infallible>(frames)]);
         Body::from_stream(first.chain(futures_util::stream::pending()))
     } else {

@@ -18,7 +18,7 @@ use tonic::Status;
 use super::error_response;
 use crate::context::ConnectionInfo;
 use crate::context::host::is_address;
-use crate::edge::entrance::KeyspaceSelector;
+use crate::edge::keyspace_selector::KeyspaceSelector;
 
 const CROSS_ORIGIN_MESSAGE: &str = "synod: cross-origin requests are not allowed. Add the origin to listen.cors, or proxy the request through the page's own server without the Origin header";
 
@@ -35,7 +35,11 @@ fn allowed_origin(origins: &AllowedOrigins, headers: &HeaderMap) -> Option<Heade
 }
 
 /// Middleware that adds CORS headers to responses and handles preflight requests.
-pub(crate) async fn add_cors_headers(State(origins): State<Arc<AllowedOrigins>>, request: Request, next: Next) -> Response {
+pub(crate) async fn add_cors_headers(
+    State(origins): State<Arc<AllowedOrigins>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let Some(permitted) = allowed_origin(&origins, request.headers()) else {
         return next.run(request).await;
     };
@@ -79,7 +83,9 @@ fn is_cross_origin(request: &Request) -> bool {
     // Another site can make its own name resolve to this node (DNS rebinding). Such a site has no certificate for this
     // node and cannot use one of the cluster's host names.
     let is_proven = is_address(called)
-        || extensions.get::<ConnectionInfo>().is_some_and(|reached| reached.encrypted)
+        || extensions
+            .get::<ConnectionInfo>()
+            .is_some_and(|reached| reached.encrypted)
         || extensions
             .get::<Arc<KeyspaceSelector>>()
             .is_some_and(|selector| selector.is_cluster_host(called));

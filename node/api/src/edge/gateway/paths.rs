@@ -57,5 +57,8 @@ const PATHS: [(&str, &str); 52] = [
 ];
 
 pub(super) fn grpc_method(path: &str) -> Option<&'static str> {
-    PATHS.iter().find(|(known, _)| *known == path).map(|(_, grpc_method)| *grpc_method)
+    PATHS
+        .iter()
+        .find(|(known, _)| *known == path)
+        .map(|(_, grpc_method)| *grpc_method)
 }

@@ -19,7 +19,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::token;
 use crate::context::CertificateName;
-use crate::error::{is_kv_error, from_kv_error};
+use crate::error::{from_kv_error, is_kv_error};
 use crate::{Api, deadline};
 
 /// The revision of the users and roles at which a request was authorized.
@@ -119,7 +119,10 @@ impl ClientCredentials {
 impl Api {
     /// Returns the API for a request that was authorized at this auth revision.
     fn with_auth_revision(&self, rights: Option<AuthRevision>) -> Api {
-        Api { auth_revision: rights, ..self.clone() }
+        Api {
+            auth_revision: rights,
+            ..self.clone()
+        }
     }
 
     /// Encodes a command for the log. If authentication is enabled, the command carries the auth revision at which it
@@ -267,7 +270,8 @@ impl AuthGuard {
         }
         self.check_locally(metadata, extensions, |asker| {
             check(asker)?;
-            keys.iter().try_for_each(|key| asker.check_access(Access::Write, key, b""))
+            keys.iter()
+                .try_for_each(|key| asker.check_access(Access::Write, key, b""))
         })
     }
 

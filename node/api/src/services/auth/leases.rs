@@ -12,7 +12,7 @@ use tonic::Status;
 use super::guard::{Principal, require};
 use crate::Api;
 use crate::error::from_state_error;
-use crate::reads::reading::run_blocking;
+use crate::reads::scheduling::run_blocking;
 
 impl Api {
     /// Returns the keys that are attached to a lease.
@@ -34,7 +34,12 @@ impl Api {
     }
 
     /// Returns whether `user` has `access` to all keys of `leases`.
-    pub(super) async fn can_access_lease_keys(&self, user: &str, access: Access, leases: Vec<i64>) -> Result<bool, Status> {
+    pub(super) async fn can_access_lease_keys(
+        &self,
+        user: &str,
+        access: Access,
+        leases: Vec<i64>,
+    ) -> Result<bool, Status> {
         let (store, user) = (self.inner.store.clone(), user.to_owned());
         let permitted = run_blocking(move || {
             let auth = store.auth();
@@ -47,6 +52,8 @@ impl Api {
             }
             Ok(true)
         });
-        permitted.await?.map_err(|unread| from_state_error(unread, &self.status()))
+        permitted
+            .await?
+            .map_err(|unread| from_state_error(unread, &self.status()))
     }
 }

@@ -6,7 +6,7 @@ use proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
-use super::super::holding::DelayedMarker;
+use super::super::admission::DelayedMarker;
 use super::super::open_stream::needs_leader;
 use super::{RpcResult, guard, token};
 use crate::Api;
@@ -43,9 +43,14 @@ impl Api {
 
     /// Checks the password, and retries a delayed login if the queue is full. Logins that waited for a leader all
     /// resume at once and can overflow the queue.
-    async fn check_password_with_retries(&self, request: Request<AuthenticateRequest>) -> RpcResult<AuthenticateResponse> {
+    async fn check_password_with_retries(
+        &self,
+        request: Request<AuthenticateRequest>,
+    ) -> RpcResult<AuthenticateResponse> {
         let (metadata, extensions, login) = request.into_parts();
-        if extensions.get::<DelayedMarker>().is_some() && login.name.len() + login.password.len() <= MAX_RETRIED_LOGIN_BYTES {
+        if extensions.get::<DelayedMarker>().is_some()
+            && login.name.len() + login.password.len() <= MAX_RETRIED_LOGIN_BYTES
+        {
             for _ in 0..MAX_ATTEMPTS {
                 let again = Request::from_parts(metadata.clone(), extensions.clone(), login.clone());
                 match self.check_password(again).await {

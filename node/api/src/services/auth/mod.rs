@@ -13,22 +13,22 @@ mod leases;
 mod login;
 mod password;
 mod queue;
-mod renewal;
 mod services;
-mod standing;
+mod signing_secret;
+mod stream_auth;
 mod token;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use storage::machine::KvError;
-use storage::machine::auth::{Access, AuthState as Users, AuthChange, KeyRange};
+use storage::machine::auth::{Access, AuthChange, AuthState as Users, KeyRange};
 use tonic::{Request, Response, Status};
 
-use guard::{Principal, ClientCredentials};
 pub(crate) use guard::{AuthGuard, AuthRevision};
+use guard::{ClientCredentials, Principal};
 pub(crate) use password::PasswordHasher;
-pub(crate) use standing::StreamAuth;
+pub(crate) use stream_auth::StreamAuth;
 
 use proto::authpb::{Permission, permission};
 use proto::etcdserverpb::auth_server::Auth;
@@ -190,7 +190,7 @@ impl Auth for AuthGuard {
     async fn auth_enable(&self, request: Request<AuthEnableRequest>) -> RpcResult<AuthEnableResponse> {
         let enable = |_, _| async {
             Ok(AuthChange::Enable {
-                secret: renewal::generate_secret()?,
+                secret: signing_secret::generate_secret()?,
             })
         };
         self.change(request, enable, |header| AuthEnableResponse { header })
@@ -226,7 +226,10 @@ impl Auth for AuthGuard {
             let password = if user.options.is_some_and(|options| options.no_password) {
                 String::new()
             } else {
-                api.inner.passwords.hash_or_decode(user.password, &user.hashed_password).await?
+                api.inner
+                    .passwords
+                    .hash_or_decode(user.password, &user.hashed_password)
+                    .await?
             };
             Ok(AuthChange::AddUser {
                 name: user.name,
@@ -245,7 +248,10 @@ impl Auth for AuthGuard {
             }
         };
         self.query(request, own_or_root, |auth, get, header| {
-            let user = auth.users.get(&get.name).ok_or_else(|| from_kv_error(KvError::UserNotFound))?;
+            let user = auth
+                .users
+                .get(&get.name)
+                .ok_or_else(|| from_kv_error(KvError::UserNotFound))?;
             let roles = user.roles.iter().cloned().collect();
             Ok(AuthUserGetResponse { header, roles })
         })
@@ -271,7 +277,11 @@ impl Auth for AuthGuard {
         request: Request<AuthUserChangePasswordRequest>,
     ) -> RpcResult<AuthUserChangePasswordResponse> {
         let change = |api: Api, user: AuthUserChangePasswordRequest| async move {
-            let password = api.inner.passwords.hash_or_decode(user.password, &user.hashed_password).await?;
+            let password = api
+                .inner
+                .passwords
+                .hash_or_decode(user.password, &user.hashed_password)
+                .await?;
             Ok(AuthChange::ChangePassword {
                 name: user.name,
                 password,
@@ -281,7 +291,10 @@ impl Auth for AuthGuard {
             .await
     }
 
-    async fn user_grant_role(&self, request: Request<AuthUserGrantRoleRequest>) -> RpcResult<AuthUserGrantRoleResponse> {
+    async fn user_grant_role(
+        &self,
+        request: Request<AuthUserGrantRoleRequest>,
+    ) -> RpcResult<AuthUserGrantRoleResponse> {
         let grant = |_, grant: AuthUserGrantRoleRequest| async {
             Ok(AuthChange::GrantRole {
                 user: grant.user,
@@ -313,11 +326,21 @@ impl Auth for AuthGuard {
 
     async fn role_get(&self, request: Request<AuthRoleGetRequest>) -> RpcResult<AuthRoleGetResponse> {
         let own_or_root = |asker: &Principal<'_>, get: &AuthRoleGetRequest| {
-            if asker.has_role(&get.role) { Ok(()) } else { asker.check_root() }
+            if asker.has_role(&get.role) {
+                Ok(())
+            } else {
+                asker.check_root()
+            }
         };
         self.query(request, own_or_root, |auth, get, header| {
-            let role = auth.roles.get(&get.role).ok_or_else(|| from_kv_error(KvError::RoleNotFound))?;
-            let perm = role.permissions.iter().map(|(keys, access)| to_permission(keys, *access));
+            let role = auth
+                .roles
+                .get(&get.role)
+                .ok_or_else(|| from_kv_error(KvError::RoleNotFound))?;
+            let perm = role
+                .permissions
+                .iter()
+                .map(|(keys, access)| to_permission(keys, *access));
             Ok(AuthRoleGetResponse {
                 header,
                 perm: perm.collect(),

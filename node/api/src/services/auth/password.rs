@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tonic::Status;
 
 use super::queue::{LoginClient, LoginQueue};
-use crate::reads::reading::run_blocking;
+use crate::reads::scheduling::run_blocking;
 
 /// The bcrypt cost that etcd uses.
 const BCRYPT_COST: u32 = 10;
@@ -71,7 +71,9 @@ impl PasswordHasher {
             return Err(Status::unknown("bcrypt: password length exceeds 72 bytes"));
         }
         let place = self.enqueue(None, "")?;
-        let hashed = place.run_with_permit(move || bcrypt::hash(password, BCRYPT_COST)).await?;
+        let hashed = place
+            .run_with_permit(move || bcrypt::hash(password, BCRYPT_COST))
+            .await?;
         hashed.map_err(|error| Status::invalid_argument(format!("synod: the password cannot be hashed: {error}")))
     }
 
@@ -79,7 +81,11 @@ impl PasswordHasher {
     pub(super) fn enqueue(&self, address: Option<IpAddr>, name: &str) -> Result<QueuedLogin, Status> {
         let client = LoginClient::new(address, self.hasher.hash_one(name));
         let (grant_permits, permit) = oneshot::channel();
-        let number = self.lock().queue.push(client, grant_permits).ok_or_else(queue_full_error)?;
+        let number = self
+            .lock()
+            .queue
+            .push(client, grant_permits)
+            .ok_or_else(queue_full_error)?;
         Ok(QueuedLogin {
             passwords: self.clone(),
             number,
@@ -123,7 +129,10 @@ struct HashPermit(PasswordHasher);
 
 impl QueuedLogin {
     /// Runs `work`, and fails early if this login is evicted from the queue.
-    pub(super) async fn run_unless_evicted<T>(&mut self, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    pub(super) async fn run_unless_evicted<T>(
+        &mut self,
+        work: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
         tokio::select! {
             biased;
             done = work => done,
@@ -195,7 +204,9 @@ mod tests {
         for eve in &mut order {
             assert!(poll_fn(|cx| Poll::Ready(eve.as_mut().poll(cx).is_pending())).await);
         }
-        let ann = passwords.enqueue(LOCALHOST_ADDRESS, "ann").expect("ann evicts one of eve's logins");
+        let ann = passwords
+            .enqueue(LOCALHOST_ADDRESS, "ann")
+            .expect("ann evicts one of eve's logins");
         let displaced = order.pop().expect("the last of them").await;
         assert_eq!(
             displaced.expect_err("the login was evicted").message(),
@@ -213,8 +224,12 @@ mod tests {
     #[tokio::test]
     async fn an_evicted_login_fails_immediately() {
         let passwords = PasswordHasher::default();
-        let mut places: Vec<_> = (0..QUEUE_CAPACITY).map_while(|_| passwords.enqueue(None, "eve").ok()).collect();
-        let _ann = passwords.enqueue(LOCALHOST_ADDRESS, "ann").expect("there is a place for her");
+        let mut places: Vec<_> = (0..QUEUE_CAPACITY)
+            .map_while(|_| passwords.enqueue(None, "eve").ok())
+            .collect();
+        let _ann = passwords
+            .enqueue(LOCALHOST_ADDRESS, "ann")
+            .expect("there is a place for her");
         let mut last = places.pop().expect("they were many");
         let lost = last.run_unless_evicted(pending::<Result<(), Status>>()).await;
         assert_eq!(

@@ -116,7 +116,10 @@ impl<T> LoginQueue<T> {
         let mark_ready = self.waiting.iter().filter(|waiting| waiting.ready);
         let pop = mark_ready.min_by_key(|waiting| {
             let client = &waiting.client;
-            let turns = (self.addresses.last_served(&client.address), self.names.last_served(client));
+            let turns = (
+                self.addresses.last_served(&client.address),
+                self.names.last_served(client),
+            );
             (turns, waiting.number)
         })?;
         let (number, client) = (pop.number, pop.client);
@@ -202,7 +205,11 @@ mod tests {
         for names in [1, 6, 1000] {
             let mut queue = LoginQueue::default();
             flood(&mut queue, "10.0.0.1", names);
-            assert_eq!(queue.waiting.len(), QUEUE_CAPACITY, "a single client may fill the queue");
+            assert_eq!(
+                queue.waiting.len(),
+                QUEUE_CAPACITY,
+                "a single client may fill the queue"
+            );
             for _ in 0..3 {
                 let ann = queue.push(client("10.0.0.2", 7), "ann".to_owned());
                 assert!(ann.is_some(), "{names} names");

@@ -15,9 +15,9 @@ use proto::v3lockpb::*;
 use storage::machine::auth::Access::{Read, Write};
 use tonic::{Request, Status, Streaming};
 
-use super::super::lock_queue::{prefix_end, prefix};
+use super::super::lock_queue::{prefix, prefix_end};
 use super::RpcResult;
-use super::guard::{Principal, AuthGuard, require};
+use super::guard::{AuthGuard, Principal, require};
 use crate::Api;
 
 /// Allows any existing user.
@@ -177,8 +177,10 @@ impl Lease for AuthGuard {
         &self,
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> RpcResult<Self::LeaseKeepAliveStream> {
-        self.check_permissions(request.metadata(), request.extensions(), &[], |asker| asker.check_exists())
-            .await?;
+        self.check_permissions(request.metadata(), request.extensions(), &[], |asker| {
+            asker.check_exists()
+        })
+        .await?;
         self.api.lease_keep_alive(request).await
     }
 
@@ -271,7 +273,11 @@ impl Maintenance for AuthGuard {
     async fn alarm(&self, request: Request<AlarmRequest>) -> RpcResult<AlarmResponse> {
         if request.get_ref().action == i32::from(alarm_request::AlarmAction::Get) {
             return self
-                .authorize_read(request, any_user, |api, request| async move { api.alarm(request).await })
+                .authorize_read(
+                    request,
+                    any_user,
+                    |api, request| async move { api.alarm(request).await },
+                )
                 .await;
         }
         self.authorize(request, root, |api, request| async move { api.alarm(request).await })
@@ -370,7 +376,8 @@ impl Election for AuthGuard {
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> RpcResult<ProclaimResponse> {
         let lease = |proclaim: &ProclaimRequest| lease_ids(proclaim.leader.as_ref().map_or(0, |leader| leader.lease));
-        let check = |asker: &Principal<'_>, proclaim: &ProclaimRequest| check_leader_key(asker, proclaim.leader.as_ref());
+        let check =
+            |asker: &Principal<'_>, proclaim: &ProclaimRequest| check_leader_key(asker, proclaim.leader.as_ref());
         self.authorize_with_leases(request, lease, check, |api, request| async move {
             api.proclaim(request).await
         })

@@ -5,18 +5,23 @@ use std::task::{Poll, ready};
 
 use bytes::Bytes;
 use storage::machine::Revision;
-use storage::machine::watch::{WatchSpec, WatchPayload, EventFilter, WatchError};
+use storage::machine::watch::{EventFilter, WatchError, WatchPayload, WatchSpec};
 use tonic::Status;
 
-use super::dispatcher::WatchCommand;
 use super::closed_status;
+use super::dispatcher::WatchCommand;
 use crate::Api;
 use crate::error::not_served;
 
 impl Api {
     /// Waits until a key in `key..range_end` (or just `key`, if `range_end` is empty) changes after `revision`, or
     /// until the store is compacted past `revision`. In both cases, the caller must read the keys again.
-    pub(crate) async fn wait_for_change(&self, key: &Bytes, range_end: &Bytes, revision: Revision) -> Result<(), Status> {
+    pub(crate) async fn wait_for_change(
+        &self,
+        key: &Bytes,
+        range_end: &Bytes,
+        revision: Revision,
+    ) -> Result<(), Status> {
         let watches = self.watches.as_ref().ok_or_else(|| not_served("watching"))?;
         let registration = watches.open(false).await?;
         watches.try_send(WatchCommand::Watch(
@@ -46,7 +51,10 @@ impl Api {
                     WatchPayload::Refused(WatchError::TooMany) => {
                         Err(Status::resource_exhausted("etcdserver: too many requests"))
                     }
-                    WatchPayload::Events { .. } | WatchPayload::Compacted { .. } | WatchPayload::Refused(_) | WatchPayload::Cancelled(_) => Ok(()),
+                    WatchPayload::Events { .. }
+                    | WatchPayload::Compacted { .. }
+                    | WatchPayload::Refused(_)
+                    | WatchPayload::Cancelled(_) => Ok(()),
                 });
             }
         })

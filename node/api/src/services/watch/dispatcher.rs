@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::metrics::WatchMetrics;
 use settings::TimingSettings;
-use storage::machine::watch::{CloseReason, WatchHub, Mailbox, OpenWatches, HistoryScan, WatchSpec};
+use storage::machine::watch::{CloseReason, HistoryScan, Mailbox, OpenWatches, WatchHub, WatchSpec};
 use storage::tables::{Tables, TablesError};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -327,7 +327,10 @@ impl<T: Tables> DispatcherThread<T> {
         let (finished_scans, inbox) = (self.finished_scans.clone(), self.inbox.clone());
         self.runtime.spawn_blocking(move || {
             let spawn_scan_step = pass.step(SCAN_STEP_VERSIONS).map(|()| pass);
-            finished_scans.lock().unwrap_or_else(PoisonError::into_inner).push(spawn_scan_step);
+            finished_scans
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(spawn_scan_step);
             inbox.notify_updates();
         });
     }

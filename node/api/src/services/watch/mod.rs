@@ -24,7 +24,7 @@ use storage::machine::watch::CloseReason;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use dispatcher::{WatchDispatcher, WatchIntervals, WatchHandle};
+pub use dispatcher::{WatchDispatcher, WatchHandle, WatchIntervals};
 use proto::etcdserverpb::WatchRequest;
 use proto::etcdserverpb::watch_server::Watch;
 use status::NodeStatus;
@@ -80,7 +80,10 @@ impl Api {
         let Some(watches) = &self.watches else { return };
         // Record the first leader immediately, even if its term is shorter than the check interval.
         let first = async {
-            self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader).await;
+            self.inner
+                .requests
+                .wait_for_status(NodeStatus::has_healthy_leader)
+                .await;
             self.record_leader();
             pending().await
         };
@@ -93,7 +96,10 @@ impl Api {
     /// Checks the node's status periodically, and returns when all watches must be closed.
     async fn poll_stream_conditions(&self, watches: &WatchHandle, stop: &mut watch::Receiver<bool>) {
         // A dropped sender also means that the node is stopping.
-        while tokio::time::timeout(STREAM_CHECK_INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
+        while tokio::time::timeout(STREAM_CHECK_INTERVAL, stop.wait_for(|stop| *stop))
+            .await
+            .is_err()
+        {
             let status = self.status();
             if status.may_stop.is_some() {
                 self.inner.removed.send_replace(true);

@@ -7,7 +7,7 @@ use prost::Message;
 use proto::etcdserverpb::watch_create_request::FilterType;
 use proto::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchResponse};
 use proto::mvccpb;
-use storage::machine::watch::{WatchEvent, WatchMessage, WatchPayload, EventFilter, WatchError};
+use storage::machine::watch::{EventFilter, WatchError, WatchEvent, WatchMessage, WatchPayload};
 use storage::machine::{KeyValue, KvError, watch};
 use tonic::Status;
 
@@ -170,7 +170,7 @@ mod tests {
 
     use paxos::{Batch, Command, CommandId, Entry, Slot, Value};
     use quorum::NodeId;
-    use storage::machine::{StateMachine, Op, Put, Txn};
+    use storage::machine::{Op, Put, StateMachine, Txn};
     use storage::tables::MemoryTables;
 
     use super::*;

@@ -9,11 +9,11 @@ use engine::metrics::StreamGuard;
 use proto::etcdserverpb::watch_request::RequestUnion;
 use proto::etcdserverpb::{WatchRequest, WatchResponse};
 use storage::machine::Revision;
-use storage::machine::watch::{WatchPayload, WatchError};
+use storage::machine::watch::{WatchError, WatchPayload};
 use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
-use super::dispatcher::{WatchCommand, StreamRegistration, WatchHandle};
+use super::dispatcher::{StreamRegistration, WatchCommand, WatchHandle};
 use super::{closed_status, responses};
 use crate::Api;
 use crate::services::auth::WatchAuth;
@@ -115,7 +115,9 @@ impl Stream {
                 }
                 WatchCommand::Watch(self.registration.stream_id, wanted)
             }
-            Some(RequestUnion::CancelRequest(wanted)) => WatchCommand::Cancel(self.registration.stream_id, wanted.watch_id),
+            Some(RequestUnion::CancelRequest(wanted)) => {
+                WatchCommand::Cancel(self.registration.stream_id, wanted.watch_id)
+            }
             Some(RequestUnion::ProgressRequest(_)) => WatchCommand::Progress(self.registration.stream_id),
             None => return Ok(()),
         };
@@ -155,7 +157,8 @@ impl tokio_stream::Stream for Stream {
                         return Poll::Ready(Some(Err(status)));
                     }
                     if delivery.room {
-                        this.watches.send(WatchCommand::MailboxDrained(this.registration.stream_id));
+                        this.watches
+                            .send(WatchCommand::MailboxDrained(this.registration.stream_id));
                     }
                     let header = this.api.header(Revision(delivery.letter.revision));
                     if let WatchPayload::Refused(WatchError::Denied) = delivery.letter.told {
@@ -185,7 +188,8 @@ impl tokio_stream::Stream for Stream {
             if let Some(progress_timer) = &mut this.progress_timer
                 && progress_timer.as_mut().poll(context).is_ready()
             {
-                this.watches.send(WatchCommand::ProgressTick(this.registration.stream_id));
+                this.watches
+                    .send(WatchCommand::ProgressTick(this.registration.stream_id));
                 progress_timer.set(sleep(interval));
                 continue;
             }

@@ -40,7 +40,11 @@ impl ComputeQueue {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ComputeError> {
-        let _place = self.queue_slots.clone().try_acquire_owned().map_err(|_| ComputeError::Full)?;
+        let _place = self
+            .queue_slots
+            .clone()
+            .try_acquire_owned()
+            .map_err(|_| ComputeError::Full)?;
         let turn = self
             .turn
             .clone()

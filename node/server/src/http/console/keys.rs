@@ -15,7 +15,7 @@ use serde::Deserialize;
 use settings::keyspace::DEFAULT;
 use tonic::codegen::Service as _;
 
-use crate::http::{AdminState, operators};
+use crate::http::{AdminState, admin_auth};
 
 /// The permitted calls: reading, and logging in.
 const ALLOWED_CALLS: [&str; 2] = ["/v3/kv/range", "/v3/auth/authenticate"];
@@ -24,12 +24,12 @@ pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
     let refuse = async || (StatusCode::NOT_FOUND, "the console is read-only\n");
     let mut router = Router::new().route("/console/v3/{*call}", any(refuse));
     for call in ALLOWED_CALLS {
-        let pass = async move |State(pages): State<Arc<AdminState>>, Query(place): Query<CallQuery>, request: Request| {
-            forward(&pages, place, call, request).await
-        };
+        let pass = async move |State(pages): State<Arc<AdminState>>,
+                               Query(place): Query<CallQuery>,
+                               request: Request| { forward(&pages, place, call, request).await };
         router = router.route(&format!("/console{call}"), any(pass));
     }
-    router.route_layer(middleware::from_fn_with_state(pages.clone(), operators::authenticate))
+    router.route_layer(middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate))
 }
 
 /// The query parameters of a call.

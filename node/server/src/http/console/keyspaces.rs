@@ -1,7 +1,7 @@
 //! The console's list of keyspaces, as this node sees them.
 
-use client::survey::live::ClusterStatus;
-use client::survey::now::Availability;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
 use serde::Serialize;
 use serde_json::{Value, json};
 use settings::keyspace::DEFAULT;

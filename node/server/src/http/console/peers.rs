@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use client::survey::around::guess_admin_endpoints;
-use client::survey::get::get;
+use client::survey::admin::get;
+use client::survey::discovery::guess_admin_endpoints;
 use engine::metrics::LastCommit;
 use quorum::{Member, NodeId};
 use status::{NodeStatus, RequestSummary};

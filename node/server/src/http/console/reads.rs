@@ -1,7 +1,7 @@
 //! The trade-off of local reads for each keyspace and region: how much faster reads get, and how much slower writes.
 
-use quorum::everywhere::ReadModeComparison;
 use quorum::latency::RoundTrips;
+use quorum::local_reads::ReadModeComparison;
 use serde::Serialize;
 use settings::keyspace::DEFAULT;
 
@@ -22,9 +22,13 @@ pub(super) struct ReadLatencies {
 /// Returns the predictions for all keyspaces that this node serves, `default` first.
 pub(super) fn list(pages: &AdminState, round_trips: &RoundTrips) -> Vec<ReadLatencies> {
     let others = pages.others.as_ref().map(|others| others.list()).unwrap_or_default();
-    let others = others
-        .into_iter()
-        .filter_map(|other| Some(ReadLatencies::of(&other.name, &other.entry.ok()?.admin_state, round_trips)));
+    let others = others.into_iter().filter_map(|other| {
+        Some(ReadLatencies::of(
+            &other.name,
+            &other.entry.ok()?.admin_state,
+            round_trips,
+        ))
+    });
     std::iter::once(ReadLatencies::of(DEFAULT, pages, round_trips))
         .chain(others)
         .collect()

@@ -6,14 +6,14 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use client::survey::live::ClusterStatus;
-use client::survey::now::Availability;
+use client::survey::availability::Availability;
+use client::survey::cluster_status::ClusterStatus;
 use engine::metrics::LastCommit;
-use quorum::everywhere::LocalReadModel;
+use quorum::local_reads::LocalReadModel;
 use quorum::{Member, NodeId, Role as Part};
 use serde::Serialize;
 use serde_json::Value;
-use status::{SnapshotTransferStatus, NodeStatus, LatencyQuantiles, Role, DiskStatus};
+use status::{DiskStatus, LatencyQuantiles, NodeStatus, Role, SnapshotTransferStatus};
 
 use super::keyspaces::{self, KeyspaceRow};
 use super::peers::PeerStatus;

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorum::planner::{PlanError, FailureCounts, OutageReport, PlanRequest, outage, plan};
+use quorum::planner::{FailureCounts, OutageReport, PlanError, PlanRequest, outage, plan};
 use quorum::{NodeId, SystemSpec};
 use serde::{Deserialize, Serialize};
 
@@ -83,7 +83,8 @@ struct RegionLatency {
 
 pub(super) async fn answer(State(pages): State<Arc<AdminState>>, Json(question): Json<WhatIfRequest>) -> Response {
     if question.systems.len() > MAX_SYSTEMS || question.systems.iter().any(|system| system.len() > MAX_SYSTEM_BYTES) {
-        let reason = format!("at most {MAX_SYSTEMS} systems can be compared, of at most {MAX_SYSTEM_BYTES} bytes each\n");
+        let reason =
+            format!("at most {MAX_SYSTEMS} systems can be compared, of at most {MAX_SYSTEM_BYTES} bytes each\n");
         return (StatusCode::BAD_REQUEST, reason).into_response();
     }
     let survey = match ClusterSurvey::collect(&pages).await {
@@ -191,7 +192,13 @@ impl PlannerInput {
         }
     }
 
-    fn row(&self, named: String, system: Result<SystemSpec, String>, gone: &[NodeId], best_leader: Option<u64>) -> SystemRow {
+    fn row(
+        &self,
+        named: String,
+        system: Result<SystemSpec, String>,
+        gone: &[NodeId],
+        best_leader: Option<u64>,
+    ) -> SystemRow {
         let told = system.and_then(|system| {
             let compute = |wish| outage(wish, &system, self.leader, gone).map_err(|reason| reason.to_string());
             let least = compute(&self.least)?;

@@ -8,15 +8,15 @@
 use std::time::Duration;
 
 use base::clock::unix_time;
-use quorum::resilience::{FailureDomain, DurabilityHazard};
+use quorum::resilience::{DurabilityHazard, FailureDomain};
 use settings::keyspace::DEFAULT;
 use status::NodeStatus;
 use storage::machine::{Keyspace, KeyspaceChange};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use super::refused::lacks_quorum;
-use super::{KeyspaceAdmin, KeyspaceError, DeletionRisk, catalogue_entry};
+use super::error::lacks_quorum;
+use super::{DeletionRisk, KeyspaceAdmin, KeyspaceError, catalogue_entry};
 
 /// How often an undelete checks whether the keyspace is served again.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -83,7 +83,8 @@ impl KeyspaceAdmin {
     pub(super) async fn undelete(&self, name: &str) -> Result<(), KeyspaceError> {
         let known = self.read_catalogue().await?;
         let row = catalogue_entry(&known, name)?;
-        self.update_catalogue(KeyspaceChange::Undelete { number: row.number }).await?;
+        self.update_catalogue(KeyspaceChange::Undelete { number: row.number })
+            .await?;
         let deadline = Instant::now() + self.pages.request_timeout * 2;
         loop {
             let opened = match self.log_of(row) {
@@ -92,7 +93,10 @@ impl KeyspaceAdmin {
             };
             match opened {
                 Err(KeyspaceError { retryable: true, .. }) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
-                Err(KeyspaceError { retryable: true, reason }) => {
+                Err(KeyspaceError {
+                    retryable: true,
+                    reason,
+                }) => {
                     return Err(KeyspaceError::temporary(format!(
                         "{name} is undeleted, but may reject writes until this command is repeated successfully: {reason}"
                     )));
@@ -116,7 +120,8 @@ impl KeyspaceAdmin {
                 "{name} is not deleted, so nothing is erased. First: synod keyspace delete {name}"
             )));
         }
-        self.update_catalogue(KeyspaceChange::Purge { number: row.number }).await?;
+        self.update_catalogue(KeyspaceChange::Purge { number: row.number })
+            .await?;
         Ok(None)
     }
 }

@@ -2,9 +2,9 @@
 
 use std::hash::{BuildHasher, RandomState};
 
-use engine::allowance::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
-use engine::builds;
 use engine::capacity::admit_keyspace;
+use engine::peer_versions;
+use engine::resource_limits::{MAX_CONCURRENT_OPENS, check_keyspace_limits};
 use quorum::{Configuration, Epoch, Member, Proposal};
 use settings::keyspace::{DEFAULT, check_name};
 use settings::restored::RESTORE_EPOCH;
@@ -101,14 +101,16 @@ impl KeyspaceAdmin {
         if *known != Keyspaces::default() {
             return Ok(());
         }
-        builds::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces").map_err(KeyspaceError::temporary)
+        peer_versions::check(&self.pages.requests.status(), KEYSPACES_SINCE, "keyspaces")
+            .map_err(KeyspaceError::temporary)
     }
 }
 
 /// Returns the members of the newest configuration.
 fn members_of(status: &NodeStatus) -> Result<&[Member], KeyspaceError> {
     let members = status.newest().map(|newest| &newest.configuration.members[..]);
-    members.ok_or_else(|| KeyspaceError::temporary("this node is starting and does not know the members yet: try again"))
+    members
+        .ok_or_else(|| KeyspaceError::temporary("this node is starting and does not know the members yet: try again"))
 }
 
 /// Checks that `members` are members of the cluster, with their current incarnations.

@@ -6,11 +6,11 @@
 //! * `error` builds the error responses.
 
 mod deletion;
+mod error;
 mod home;
 mod limit;
+mod listing;
 mod reads;
-mod refused;
-mod shown;
 
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -27,15 +27,15 @@ use serde_json::json;
 use storage::machine::{Command, Keyspace, KeyspaceChange, Keyspaces, KvError};
 use tracing::info;
 
-pub use refused::no_quorum_advice;
+pub use error::no_quorum_advice;
 
-use engine::builds::{self, VersionError};
-use engine::present::CurrentState;
+use engine::current_state::CurrentState;
+use engine::peer_versions::{self, VersionError};
 use engine::requests::{RequestError, RequestHandle};
 use settings::keyspace::DEFAULT;
 
-use super::{KeyspaceDirectory, LookupError, AdminState, UnservedReason, operators};
-use refused::KeyspaceError;
+use super::{AdminState, KeyspaceDirectory, LookupError, UnservedReason, admin_auth};
+use error::KeyspaceError;
 
 /// The sources of the keyspace routes.
 pub struct KeyspaceSources {
@@ -134,11 +134,11 @@ struct KeyspaceAdmin {
 }
 
 pub(super) fn router(pages: Arc<AdminState>, catalogue: KeyspaceSources) -> Router {
-    let admit = middleware::from_fn_with_state(pages.clone(), operators::authenticate);
+    let admit = middleware::from_fn_with_state(pages.clone(), admin_auth::authenticate);
     Router::new()
         .route("/v1/keyspaces", post(change))
         .route_layer(admit)
-        .route("/v1/keyspaces", get(shown::list))
+        .route("/v1/keyspaces", get(listing::list))
         .with_state(Arc::new(KeyspaceAdmin { pages, catalogue }))
 }
 
@@ -216,7 +216,8 @@ impl KeyspaceAdmin {
         if row.deleted.is_some() {
             return Err(KeyspaceError::deleted(name));
         }
-        self.log_of(row).map_err(|reason| KeyspaceError::unserved(name, &reason))
+        self.log_of(row)
+            .map_err(|reason| KeyspaceError::unserved(name, &reason))
     }
 
     /// Checks the wire versions of a log's members, and of the cluster's members, which become members of every
@@ -225,7 +226,7 @@ impl KeyspaceAdmin {
         let statuses = [log.status(), self.pages.requests.status()];
         statuses
             .iter()
-            .try_for_each(|status| builds::check(status, since, what))
+            .try_for_each(|status| peer_versions::check(status, since, what))
     }
 
     /// Proposes a change. The inner error is a rejection by the state machine.

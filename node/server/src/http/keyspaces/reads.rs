@@ -34,7 +34,8 @@ impl KeyspaceAdmin {
             (Err(_), None) if !log.status().reads.everywhere => Ok(()),
             _ if dry_run => Ok(()),
             _ => {
-                let reads = write_within.map_or(ReadMode::AtLeader, |write_within| ReadMode::Everywhere { write_within });
+                let reads =
+                    write_within.map_or(ReadMode::AtLeader, |write_within| ReadMode::Everywhere { write_within });
                 self.write(name, &log, KeyspaceChange::Reads(reads)).await
             }
         }

@@ -1,13 +1,19 @@
 //! Applies the source's changes to a mirror, revision by revision (B7).
 
-use super::super::super::heads::KeyMetadata;
+use super::super::super::metadata_cache::KeyMetadata;
 use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::CopiedVersion;
-use super::{MirrorUpdate, MirrorRejection, SyncRound, StepResult};
+use super::{MirrorRejection, MirrorUpdate, StepResult, SyncRound};
 use crate::tables::Tables;
 
 impl<T: Tables> MirrorUpdate<'_, '_, T> {
-    pub(super) fn apply_changes(&mut self, after: i64, part: u64, versions: &[CopiedVersion], more: bool) -> StepResult {
+    pub(super) fn apply_changes(
+        &mut self,
+        after: i64,
+        part: u64,
+        versions: &[CopiedVersion],
+        more: bool,
+    ) -> StepResult {
         let (Some(first), Some(last)) = (versions.first(), versions.last()) else {
             return Ok(Err(MirrorRejection::Malformed));
         };

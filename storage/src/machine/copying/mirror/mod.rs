@@ -18,7 +18,9 @@ mod tests;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub use change::{MirrorRange, Fingerprint, MirrorChange, MirrorStep, MirrorRejection, MirrorOrigin, SourceObservation};
+pub use change::{
+    Fingerprint, MirrorChange, MirrorOrigin, MirrorRange, MirrorRejection, MirrorStep, SourceObservation,
+};
 pub use rounds::MirrorPage;
 pub use switch::{SwitchOutcome, SwitchStep};
 
@@ -118,7 +120,10 @@ impl<T: Tables> StateMachine<T> {
     /// B6: checks that a step belongs to this mirror and turn. Returns a copy of the progress for the step to modify.
     fn admit(&self, source: u64, change: &MirrorChange) -> Result<(CopyProgress, Mirror), MirrorRejection> {
         let (mut copied, mirror) = match (self.copying.progress.as_deref(), &change.step) {
-            (Some(copied), _) => (copied.clone(), copied.mirror.clone().ok_or(MirrorRejection::OtherSource)?),
+            (Some(copied), _) => (
+                copied.clone(),
+                copied.mirror.clone().ok_or(MirrorRejection::OtherSource)?,
+            ),
             (None, MirrorStep::Claim(origin)) => {
                 let first = Revision::FIRST.0;
                 let copied = self.begin_copy(source, first, self.compacted);
@@ -169,7 +174,10 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
             MirrorStep::Compact(revision) => return Ok(self.compact(revision)),
             MirrorStep::Users { users, roles } => self.machine.import_users(users, roles),
             MirrorStep::Leases(leases) => {
-                return Ok(self.machine.import_leases(&leases).map_err(|_| MirrorRejection::Malformed));
+                return Ok(self
+                    .machine
+                    .import_leases(&leases)
+                    .map_err(|_| MirrorRejection::Malformed));
             }
             MirrorStep::Open { at, inventory } => return self.open(at, inventory),
             MirrorStep::Abandon => self.mirror.abandoned = true,

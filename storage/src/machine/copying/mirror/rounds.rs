@@ -10,9 +10,9 @@ use super::super::super::keys;
 use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::super::span::KeySpan;
 use super::super::CopiedVersion;
-use super::{MirrorRange, Fingerprint, MirrorUpdate, MirrorRejection, SyncRound, StepResult};
+use super::{Fingerprint, MirrorRange, MirrorRejection, MirrorUpdate, StepResult, SyncRound};
 use crate::machine::reader::Reader;
-use crate::machine::view::{ValueMode, ReadView};
+use crate::machine::view::{ReadView, ValueMode};
 use crate::tables::{Tables, TablesError};
 
 /// The limits of a [`MirrorPage`]. They are small, because comparing a page blocks the applier.

@@ -54,7 +54,9 @@ impl SwitchStep {
             // Lifting the fence is safe, because no other process proposes `Open` in this turn.
             (SwitchStep::Fence | SwitchStep::Drain, _) => SwitchStep::Lift,
             (SwitchStep::Open, Unknown) if mutated(StorageMutant::LiftedFirst) => SwitchStep::Lift,
-            (SwitchStep::Void, Done | Refused(MirrorRejection::OtherTurn | MirrorRejection::Abandoned)) => SwitchStep::Lift,
+            (SwitchStep::Void, Done | Refused(MirrorRejection::OtherTurn | MirrorRejection::Abandoned)) => {
+                SwitchStep::Lift
+            }
             (SwitchStep::Open | SwitchStep::Void, _) => SwitchStep::Void,
             (SwitchStep::Lift, Done) => SwitchStep::Undone,
             (SwitchStep::Lift, _) => SwitchStep::Lift,

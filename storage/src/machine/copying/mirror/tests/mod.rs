@@ -7,8 +7,10 @@ use proptest::prelude::*;
 use super::super::super::auth::User;
 use super::super::super::command::{Command, Compact, DeleteRange, LeaseRevoke};
 use super::super::super::testing::{apply, reopened};
-use super::super::super::{Alarm, AlarmChange, StateRow, KvError, GcLimits, mutant};
-use super::super::tests::{SOURCE, TestStore, store_after, apply_in_one_batch, commands, delete, empty, grant, put, rows, read_all};
+use super::super::super::{Alarm, AlarmChange, GcLimits, KvError, StateRow, mutant};
+use super::super::tests::{
+    SOURCE, TestStore, apply_in_one_batch, commands, delete, empty, grant, put, read_all, rows, store_after,
+};
 use super::super::{CopiedVersion, CopyChange, CopyStep};
 use super::*;
 
@@ -192,7 +194,10 @@ impl MirrorFixture {
         assert_eq!(source.revision, target.revision);
         for revision in source.compacted.max(target.compacted).max(1)..=source.revision.0 {
             for limit in [0, 1] {
-                assert_eq!(read_all(&self.target, revision, limit), read_all(&self.source, revision, limit));
+                assert_eq!(
+                    read_all(&self.target, revision, limit),
+                    read_all(&self.source, revision, limit)
+                );
             }
         }
         for id in 1..3 {
@@ -351,7 +356,11 @@ fn changes_are_taken_once_and_without_a_gap() {
             versions: chosen.iter().map(|index| history[*index].clone()).collect(),
             more: false,
         };
-        assert_eq!(pair.send(changes), Err(MirrorRejection::Misplaced), "{after} {chosen:?}");
+        assert_eq!(
+            pair.send(changes),
+            Err(MirrorRejection::Misplaced),
+            "{after} {chosen:?}"
+        );
     }
     pair.follow(3);
     assert_eq!(

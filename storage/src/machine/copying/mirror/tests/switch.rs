@@ -72,7 +72,9 @@ impl Simulation {
                 self.deliver(request);
             }
             SwitchEvent::ReadProgress => self.seen_progress = self.pair.mirror(),
-            SwitchEvent::RemoveFences => self.fences.retain(|fence| !self.seen_progress.is_obsolete_fence(*fence)),
+            SwitchEvent::RemoveFences => self
+                .fences
+                .retain(|fence| !self.seen_progress.is_obsolete_fence(*fence)),
             SwitchEvent::Abandon => _ = self.pair.send(MirrorStep::Abandon),
             SwitchEvent::Write if self.fences.is_empty() => self.pair.write(&[put("a", 0)]),
             _ => {}
@@ -166,8 +168,18 @@ fn the_fence_stays_while_an_open_is_under_way() {
 }
 
 fn a_slow_command_does_not_remove_the_fence_of_a_later_switch() {
-    use SwitchEvent::{ReadProgress, Start, Step, RemoveFences};
-    let world = Simulation::after(&[Start, Step(0), Start, ReadProgress, Start, Step(2), Step(2), RemoveFences, Step(2)]);
+    use SwitchEvent::{ReadProgress, RemoveFences, Start, Step};
+    let world = Simulation::after(&[
+        Start,
+        Step(0),
+        Start,
+        ReadProgress,
+        Start,
+        Step(2),
+        Step(2),
+        RemoveFences,
+        Step(2),
+    ]);
     assert!(world.is_open() && world.fences.len() == 1);
 }
 

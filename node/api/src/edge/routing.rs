@@ -1,0 +1,82 @@
+//! The services of a keyspace, and the routing of a connection's requests to them.
+
+use std::borrow::Cow;
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::response::Response;
+use axum::{Router, middleware};
+use tokio::sync::watch;
+use tonic::codegen::{BoxFuture, Service as _};
+
+use super::dispatch::ServiceRouter;
+use super::keyspace_selector::KeyspaceSelector;
+use super::rejection::RequestRejection;
+use super::{gateway, reflection};
+use crate::Api;
+use crate::context::host::hosts;
+use crate::services::health_page;
+
+/// The gRPC services and HTTP routes of one keyspace.
+pub struct KeyspaceServices {
+    pub(crate) grpc: ServiceRouter,
+    pages: Router,
+    /// Becomes true when the keyspace's clients must be disconnected.
+    pub(crate) stop: watch::Receiver<bool>,
+}
+
+impl KeyspaceServices {
+    /// Serves `api` together with `pages`. `stop` becomes true when the clients must be disconnected.
+    #[must_use]
+    pub fn new(api: Api, pages: Router, stop: &watch::Receiver<bool>) -> KeyspaceServices {
+        tokio::spawn(api.clone().supervise_streams(stop.clone()));
+        let grpc = ServiceRouter::new(api.clone());
+        let origins = api.origins.clone();
+        let more = gateway::client_router(grpc.clone(), origins.clone()).merge(health_page::router(api.clone()));
+        let pages = pages.merge(more).merge(reflection::router(api));
+        let pages = pages.layer(middleware::from_fn_with_state(
+            origins,
+            gateway::origin::add_cors_headers,
+        ));
+        KeyspaceServices {
+            grpc,
+            pages,
+            stop: stop.clone(),
+        }
+    }
+}
+
+/// Routes the requests of one connection to their keyspaces. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct ConnectionRouter {
+    pub(crate) selector: Arc<KeyspaceSelector>,
+    /// The keyspace for requests that do not name one.
+    pub(crate) fallback: Arc<KeyspaceServices>,
+    pub(crate) client: IpAddr,
+}
+
+impl ConnectionRouter {
+    /// Returns the services of the keyspace that `hosts` select.
+    pub(crate) fn services<'h>(
+        &self,
+        hosts: impl Iterator<Item = &'h [u8]>,
+    ) -> Result<Cow<'_, Arc<KeyspaceServices>>, RequestRejection> {
+        let services = match self.selector.select(hosts)? {
+            None => Cow::Borrowed(&self.fallback),
+            Some(name) => Cow::Owned(self.selector.services(&name)?),
+        };
+        services.grpc.api.record_client(self.client);
+        Ok(services)
+    }
+
+    /// Handles a request for an HTTP page, the JSON gateway, or gRPC reflection or health.
+    pub(crate) fn handle_http(&self, mut request: Request) -> BoxFuture<Response, Infallible> {
+        request.extensions_mut().insert(self.selector.clone());
+        match self.services(hosts(&request)) {
+            Ok(services) => Box::pin(services.pages.clone().call(request)),
+            Err(refusal) => Box::pin(async move { Ok(refusal.respond(request).await) }),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, date_time_ymd,
+};
+use rustls::sign::{CertifiedKey, Signer, SigningKey, SingleCertAndKey};
+use rustls::{
+    ClientConfig, ClientConnection, ProtocolVersion, RootCertStore, ServerConfig, ServerConnection, SignatureAlgorithm,
+};
+use rustls_pki_types::{PrivateKeyDer, ServerName};
+
+use super::*;
+
+const V1_PEM: &[u8] = include_bytes!("../old_client.pem");
+
+const V1_RSA_PEM: &[u8] = include_bytes!("../old_rsa_client.pem");
+
+fn certificates(file: &[u8]) -> [CertificateDer<'static>; 2] {
+    let found = pem::certificates("certificate", file).expect("certificates");
+    found.try_into().expect("a CA and a client")
+}
+
+/// A key that supports only one signature scheme, like those of old smart cards.
+#[derive(Debug)]
+struct SingleSchemeKey(Arc<dyn SigningKey>, SignatureScheme);
+
+impl SigningKey for SingleSchemeKey {
+    fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
+        let offered = offered.contains(&self.1).then_some(self.1);
+        self.0.choose_scheme(offered.as_slice())
+    }
+
+    fn algorithm(&self) -> SignatureAlgorithm {
+        self.0.algorithm()
+    }
+}
+
+/// Returns client credentials with the certificate from `file`, the key from `key`, and optionally a fixed signature
+/// scheme.
+fn client(file: &[u8], key: &[u8], scheme: Option<SignatureScheme>) -> CertifiedKey {
+    let key = pem::private_key(key).expect("the client's key");
+    let key = provider().key_provider.load_private_key(key).expect("a key");
+    let key: Arc<dyn SigningKey> = match scheme {
+        Some(scheme) => Arc::new(SingleSchemeKey(key, scheme)),
+        None => key,
+    };
+    CertifiedKey::new(certificates(file)[1..].to_vec(), key)
+}
+
+fn handshake(accepted: Arc<dyn ClientCertVerifier>, newest: bool) -> Result<ProtocolVersion, Error> {
+    handshake_as(client(V1_PEM, V1_PEM, None), accepted, newest)
+}
+
+/// Runs a handshake against a server with this verifier: TLS 1.3 if `newest` is set, otherwise TLS 1.2.
+fn handshake_as(
+    shown: CertifiedKey,
+    accepted: Arc<dyn ClientCertVerifier>,
+    newest: bool,
+) -> Result<ProtocolVersion, Error> {
+    let versions = [if newest {
+        &rustls::version::TLS13
+    } else {
+        &rustls::version::TLS12
+    }];
+    let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
+    let key = PrivateKeyDer::try_from(own.signing_key.serialize_der()).expect("a key");
+    let server = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&versions)?
+        .with_client_cert_verifier(accepted)
+        .with_single_cert(vec![own.cert.der().clone()], key)?;
+    let mut roots = RootCertStore::empty();
+    roots.add(own.cert.der().clone())?;
+    let client = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&versions)?
+        .with_root_certificates(roots)
+        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(shown)));
+    let name = ServerName::try_from("localhost").expect("a name");
+    let mut client = ClientConnection::new(Arc::new(client), name)?;
+    let mut server = ServerConnection::new(Arc::new(server))?;
+    while client.is_handshaking() || server.is_handshaking() {
+        let mut sent = Vec::new();
+        client.write_tls(&mut sent).expect("memory");
+        server.read_tls(&mut sent.as_slice()).expect("memory");
+        server.process_new_packets()?;
+        let mut sent = Vec::new();
+        server.write_tls(&mut sent).expect("memory");
+        client.read_tls(&mut sent.as_slice()).expect("memory");
+        client.process_new_packets()?;
+    }
+    Ok(server.protocol_version().expect("the handshake is complete"))
+}
+
+#[test]
+fn a_v1_certificate_is_accepted_if_a_trusted_ca_signed_it() {
+    let [authority, client] = certificates(V1_PEM);
+    for newest in [true, false] {
+        let accepted = verifier(vec![authority.clone()], true, RevokedCertificates::new()).expect("a CA");
+        let met = handshake(accepted, newest).expect("the handshake succeeds");
+        assert_eq!(met == ProtocolVersion::TLSv1_3, newest);
+    }
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "authority");
+    let key = KeyPair::generate().expect("a key");
+    let namesake = params.self_signed(&key).expect("a CA").der().clone();
+    let stranger = verifier(vec![namesake], true, RevokedCertificates::new()).expect("a CA");
+    assert_eq!(
+        handshake(stranger, true),
+        Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
+    );
+    // The certificate has expired by this time.
+    let accepted = verifier(vec![authority], true, RevokedCertificates::new()).expect("a CA");
+    let late = UnixTime::since_unix_epoch(std::time::Duration::from_secs(5_000_000_000));
+    let result = accepted.verify_client_cert(&client, &[], late);
+    assert_eq!(
+        result.expect_err("expired"),
+        Error::InvalidCertificate(CertificateError::Expired)
+    );
+}
+
+#[test]
+fn a_v1_client_may_use_any_tls_1_2_signature_scheme() {
+    let [authority, _] = certificates(V1_RSA_PEM);
+    let accepted = |authority| verifier(vec![authority], true, RevokedCertificates::new()).expect("a CA");
+    for scheme in [
+        SignatureScheme::RSA_PKCS1_SHA256,
+        SignatureScheme::RSA_PKCS1_SHA512,
+        SignatureScheme::RSA_PSS_SHA256,
+    ] {
+        let met = handshake_as(
+            client(V1_RSA_PEM, V1_RSA_PEM, Some(scheme)),
+            accepted(authority.clone()),
+            false,
+        );
+        assert_eq!(met, Ok(ProtocolVersion::TLSv1_2), "{scheme:?}");
+    }
+    let met = handshake_as(client(V1_RSA_PEM, V1_RSA_PEM, None), accepted(authority.clone()), true);
+    assert_eq!(met, Ok(ProtocolVersion::TLSv1_3));
+    // A client that has the certificate but not its key.
+    let thief = client(V1_RSA_PEM, V1_PEM, None);
+    let met = handshake_as(thief, accepted(authority), false);
+    assert_eq!(met, Err(CertificateError::BadSignature.into()));
+}
+
+#[test]
+fn a_revoked_certificate_is_rejected() {
+    let listed = parse_crl(V1_PEM).expect("a list");
+    assert_eq!(listed.len(), 1);
+    let accepted = verifier(certificates(V1_PEM)[..1].to_vec(), true, listed).expect("a CA");
+    assert_eq!(
+        handshake(accepted, true),
+        Err(Error::InvalidCertificate(CertificateError::Revoked))
+    );
+    let list = CertificateRevocationListDer::from_pem_slice(V1_PEM).expect("a list");
+    assert_eq!(parse_crl(&list).expect("a list").len(), 1, "in DER as well");
+    assert!(matches!(parse_crl(b"nonsense"), Err(CrlError::NotFound)));
+}
+
+/// A certificate with its key.
+struct TestCertificate {
+    certificate: CertificateDer<'static>,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
+
+impl TestCertificate {
+    /// Creates a certificate that is signed by `above`, or self-signed.
+    fn new(name: &str, is_ca: IsCa, above: Option<&TestCertificate>) -> TestCertificate {
+        TestCertificate::with(name, above, |params| params.is_ca = is_ca)
+    }
+
+    fn with(
+        name: &str,
+        above: Option<&TestCertificate>,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> TestCertificate {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().expect("a key"));
+        params.distinguished_name.push(DnType::CommonName, name);
+        change(&mut params);
+        let signed = match above {
+            Some(above) => params.signed_by(&key, &above.issuer),
+            None => params.self_signed(&key),
+        };
+        TestCertificate {
+            certificate: signed.expect("a certificate").der().clone(),
+            issuer: Issuer::new(params, key),
+        }
+    }
+}
+
+/// Runs a handshake for a client with `chain`, against a server with these trusted and revoked certificates.
+fn verify(chain: &[&TestCertificate], trusted: &[&TestCertificate], revoked: &[&TestCertificate]) -> Result<(), Error> {
+    let all = |holders: &[&TestCertificate]| holders.iter().map(|one| one.certificate.clone()).collect::<Vec<_>>();
+    let revoked = revoked.iter().map(|one| {
+        let one = parse_certificate(&one.certificate).expect("a certificate");
+        (one.issuer().as_raw().to_vec(), one.raw_serial().to_vec())
+    });
+    let accepted = verifier(all(trusted), true, revoked.collect()).expect("CA certificates");
+    let key = PrivateKeyDer::try_from(chain[0].issuer.key().serialize_der()).expect("a key");
+    let key = provider().key_provider.load_private_key(key).expect("a key");
+    let [new, old] = [true, false]
+        .map(|newest| handshake_as(CertifiedKey::new(all(chain), key.clone()), accepted.clone(), newest).map(drop));
+    assert_eq!(format!("{new:?}"), format!("{old:?}"), "TLS 1.3 and 1.2 agree");
+    new
+}
+
+#[test]
+fn a_client_certificate_in_the_ca_file_is_trusted() {
+    let unknown = Err(CertificateError::UnknownIssuer.into());
+    let forged = Err(CertificateError::BadSignature.into());
+    for (kind, of_namesake, of_made) in [
+        (CA, &unknown, &Ok(())),
+        (IsCa::NoCa, &forged, &Ok(())),
+        (IsCa::ExplicitNoCa, &unknown, &unknown),
+    ] {
+        let (own, namesake) = (
+            TestCertificate::new("ann", kind, None),
+            TestCertificate::new("ann", kind, None),
+        );
+        assert_eq!(verify(&[&own], &[&namesake, &own], &[]), Ok(()), "{kind:?}");
+        assert_eq!(&verify(&[&namesake], &[&own], &[]), of_namesake, "{kind:?}");
+        assert_eq!(verify(&[&own], &[&own], &[&own]), Err(CertificateError::Revoked.into()));
+        let made = TestCertificate::new("root", IsCa::NoCa, Some(&own));
+        assert_eq!(&verify(&[&made], &[&own], &[]), of_made, "{kind:?}");
+    }
+    let client = TestCertificate::with("carl", None, |params| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]
+    });
+    let made = TestCertificate::new("root", IsCa::NoCa, Some(&client));
+    assert_eq!(verify(&[&made], &[&client], &[]), unknown);
+    let pinned = TestCertificate::new("bob", IsCa::NoCa, Some(&TestCertificate::new("elsewhere", CA, None)));
+    assert_eq!(verify(&[&pinned], &[&pinned], &[]), Ok(()));
+    let old = TestCertificate::with("old", None, |params| params.not_after = date_time_ymd(2001, 1, 1));
+    assert_eq!(verify(&[&old], &[&old], &[]), Err(CertificateError::Expired.into()));
+    let server = TestCertificate::with("server", None, |params| {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]
+    });
+    assert_eq!(
+        verify(&[&server], &[&server], &[]),
+        Err(CertificateError::InvalidPurpose.into())
+    );
+}
+
+#[test]
+fn a_revoked_ca_revokes_all_certificates_below_it() {
+    let root = TestCertificate::new("root", CA, None);
+    let (upper, beside) = (
+        TestCertificate::new("upper", CA, Some(&root)),
+        TestCertificate::new("beside", CA, Some(&root)),
+    );
+    let lower = TestCertificate::new("lower", CA, Some(&upper));
+    let client = TestCertificate::new("client", IsCa::NoCa, Some(&lower));
+    for (chain, trusted) in [
+        (&[&client, &lower, &upper][..], &[&root][..]),
+        (&[&client, &lower], &[&root, &upper]),
+        (&[&client], &[&lower, &upper, &root]),
+        (&[&client], &[&client, &lower, &upper]),
+    ] {
+        assert_eq!(verify(chain, trusted, &[&beside]), Ok(()));
+        for revoked in [&client, &lower, &upper] {
+            assert_eq!(
+                verify(chain, trusted, &[revoked]),
+                Err(CertificateError::Revoked.into())
+            );
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Delays or rejects calls after startup, during an election, and during a restore or migration.
+//!
+//! After startup, the state may be older than what clients have already seen on this node, including its users and the
+//! revision in headers. Every call therefore waits until the state has caught up.
+//!
+//! etcd clients abort a watch permanently if its stream or its login fails with `no leader`. These calls therefore wait
+//! out an election, as open streams do. etcd opens its port only once there is a leader, but a Synod node opens its
+//! port at startup. So right after startup, all calls that require a leader wait for one. Until there has been a
+//! leader, streams and logins fail with an error that clients retry.
+//!
+//! While a backup is being restored into a keyspace, its clients are rejected (B5), after this node has checked that
+//! the restore has not just finished. During a live migration, clients are rejected immediately, with an error that
+//! makes them try their next endpoint, which is the etcd cluster. The same applies after a rollback to etcd, except for
+//! the calls that make a backup.
+
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use status::NodeStatus;
+use storage::machine::KvError;
+use tokio::time::timeout;
+use tonic::Status;
+
+use super::recent_clients::RecentClients;
+use super::watch::STREAM_CHECK_INTERVAL;
+use crate::Api;
+use crate::context::stopped;
+use crate::error::{RETRY_NEXT_ENDPOINT, from_kv_error, state_unavailable};
+
+const LOGIN_PATH: &str = "/etcdserverpb.Auth/Authenticate";
+
+const MAINTENANCE_PREFIX: &str = "/etcdserverpb.Maintenance/";
+
+/// The only call that is served while a backup is being restored.
+const STATUS_PATH: &str = "/etcdserverpb.Maintenance/Status";
+
+/// The timeout for checking whether a restore has finished.
+const RESTORE_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The streams that are closed when there is no leader, if their client requires one.
+const LEADER_STREAM_PATHS: [&str; 3] = [
+    "/etcdserverpb.Watch/Watch",
+    "/etcdserverpb.Lease/LeaseKeepAlive",
+    "/v3electionpb.Election/Observe",
+];
+
+/// A request extension that marks a request as having been delayed here.
+#[derive(Clone)]
+pub(crate) struct DelayedMarker;
+
+impl Api {
+    /// Returns the future that the call with this path must wait for, or `None` if the call can be served immediately.
+    pub(crate) fn admission_delay(
+        &self,
+        path: &str,
+        needs_leader: bool,
+    ) -> Option<impl Future<Output = Result<(), Status>> + Send + use<>> {
+        let status = self.status();
+        let lacks_leader = (needs_leader || path == LOGIN_PATH) && !status.has_healthy_leader();
+        let needs_open = path != STATUS_PATH;
+        let redirects = (needs_open && status.take_over.is_some())
+            || (status.handed_back && path != LOGIN_PATH && !path.starts_with(MAINTENANCE_PREFIX));
+        let is_closed = needs_open && status.restoring;
+        if !lacks_leader && !redirects && !is_closed && self.is_restored() {
+            return None;
+        }
+        let (api, is_long_lived) = (self.clone(), path == LOGIN_PATH || LEADER_STREAM_PATHS.contains(&path));
+        Some(async move {
+            if redirects {
+                return Err(Status::unavailable(RETRY_NEXT_ENDPOINT));
+            }
+            let ready = async {
+                if lacks_leader {
+                    let since = if is_long_lived {
+                        api.leader_seen_at()
+                    } else {
+                        api.inner.created_at
+                    };
+                    let is_led = api.wait_for_leader(since).await;
+                    if !is_led && is_long_lived && needs_leader && api.inner.leader_seen_at.borrow().is_none() {
+                        let reason =
+                            "synod: this member has known no leader since its start: try again, or use another member";
+                        return Err(Status::unavailable(reason));
+                    }
+                }
+                api.wait_until_restored().await?;
+                if needs_open { api.check_open().await } else { Ok(()) }
+            };
+            tokio::select! {
+                biased;
+                ready = ready => ready,
+                () = stopped(api.inner.leases.stopping.clone()) => Err(Status::unavailable("synod: this member is stopping: use another member")),
+            }
+        })
+    }
+
+    /// Returns whether the state has caught up to where it was before this node started.
+    pub(crate) fn is_restored(&self) -> bool {
+        *self.inner.restored.borrow()
+    }
+
+    /// Rejects a call while a backup is being restored into this keyspace.
+    pub(crate) async fn check_open(&self) -> Result<(), Status> {
+        let requests = &self.inner.requests;
+        let learn = async {
+            if requests.status().restoring {
+                let slot = requests
+                    .read_barrier(RESTORE_CHECK_TIMEOUT)
+                    .await
+                    .map_or(u64::MAX, |slot| slot.0);
+                requests
+                    .wait_for_status(|status| !status.restoring || status.applied >= slot)
+                    .await;
+            }
+        };
+        // Without a quorum, the local state decides.
+        let _ = timeout(RESTORE_CHECK_TIMEOUT, learn).await;
+        let status = requests.status();
+        match status.take_over {
+            Some(_) => Err(Status::unavailable(RETRY_NEXT_ENDPOINT)),
+            None if status.restoring => Err(from_kv_error(KvError::Restoring)),
+            None => Ok(()),
+        }
+    }
+
+    /// Records a client's address if this keyspace is being migrated from a live etcd.
+    pub(crate) fn record_client(&self, client: IpAddr) {
+        if self.keyspace_urls.is_some() && self.status().take_over.is_some() {
+            self.inner.recent_clients.record(client);
+        }
+    }
+
+    /// Returns the clients that have called this keyspace during a live migration.
+    #[must_use]
+    pub fn recent_clients(&self) -> RecentClients {
+        self.inner.recent_clients.clone()
+    }
+
+    /// Records that there currently is a leader with a quorum.
+    pub(crate) fn record_leader(&self) {
+        self.inner.leader_seen_at.send_replace(Some(Instant::now()));
+    }
+
+    /// Returns when there last was a leader with a quorum, up to [`STREAM_CHECK_INTERVAL`] too early. If there has been
+    /// none, returns when this API was created.
+    pub(crate) fn leader_seen_at(&self) -> Instant {
+        self.inner.leader_seen_at.borrow().unwrap_or(self.inner.created_at)
+    }
+
+    /// Waits for a leader and returns whether there is one. Gives up when open streams would, measured from `since`.
+    async fn wait_for_leader(&self, since: Instant) -> bool {
+        let longest = self
+            .watches
+            .as_ref()
+            .map(|watches| watches.intervals().leaderless + STREAM_CHECK_INTERVAL);
+        let left = longest.map_or(Duration::ZERO, |longest| longest.saturating_sub(since.elapsed()));
+        let led = self.inner.requests.wait_for_status(NodeStatus::has_healthy_leader);
+        timeout(left, led).await.is_ok()
+    }
+
+    async fn wait_until_restored(&self) -> Result<(), Status> {
+        let mut wait_until_restored = self.inner.restored.clone();
+        let wait_until_restored = timeout(
+            self.inner.default_deadline,
+            wait_until_restored.wait_for(|wait_until_restored| *wait_until_restored),
+        );
+        let is_restored = wait_until_restored
+            .await
+            .is_ok_and(|wait_until_restored| wait_until_restored.is_ok());
+        is_restored.then_some(()).ok_or_else(state_unavailable)
+    }
+}

@@ -1,0 +1,150 @@
+//! The governing configuration of each slot, as far as the disks know it (R1, R2).
+
+use std::collections::BTreeMap;
+
+use paxos::{Configurations, Slot};
+use quorum::{Configuration, Epoch, NodeSet, Phase, QuorumSystem as _};
+use storage::RecoveredDisk;
+
+use super::member_index;
+
+/// The configurations found on any disk, each with the first slot that it governs.
+///
+/// A disk stores only the newest two, so there may be unknown configurations between the initial one and those.
+pub(super) struct ConfigurationHistory {
+    known: BTreeMap<Epoch, (Slot, Configuration)>,
+    /// Whether a disk has recorded a change. If so, the settings do not apply to later slots.
+    pub(super) changed: bool,
+}
+
+impl ConfigurationHistory {
+    /// Creates a history with only the initial configuration.
+    pub(super) fn new(genesis: &Configuration) -> ConfigurationHistory {
+        ConfigurationHistory {
+            known: BTreeMap::from([(genesis.epoch(), (Slot(1), genesis.clone()))]),
+            changed: false,
+        }
+    }
+
+    /// Adds a configuration from a disk, or from a decided slot.
+    pub(super) fn learn(&mut self, configurations: &Configurations) {
+        self.changed = true;
+        for (from, configuration) in configurations.entries() {
+            // The disks override the settings, which may have been edited since the bootstrap.
+            self.known.insert(configuration.epoch(), (*from, configuration.clone()));
+        }
+    }
+
+    /// Returns the configuration that governs `slot`, if it is known.
+    pub(super) fn for_slot(&self, slot: Slot) -> Option<&Configuration> {
+        let (epoch, (_, configuration)) = self.known.iter().rfind(|(_, (from, _))| *from <= slot)?;
+        let next = self.known.range(Epoch(epoch.0 + 1)..).next();
+        // If the next epoch is missing, it may have begun before `slot`.
+        let sure = next.is_none_or(|(later, _)| later.0 == epoch.0 + 1);
+        sure.then_some(configuration)
+    }
+
+    /// Returns the configurations that govern `slot` or later slots, oldest first, each with the first slot that it
+    /// governs.
+    pub(super) fn since(&self, slot: Slot) -> impl Iterator<Item = &(Slot, Configuration)> {
+        let first = self.known.values().rev().find(|(from, _)| *from <= slot);
+        let first = first.map_or(Slot::ZERO, |(from, _)| *from);
+        self.known.values().filter(move |(from, _)| *from >= first)
+    }
+
+    /// Returns the newest configuration.
+    pub(super) fn newest(&self) -> &Configuration {
+        let newest = self.known.values().next_back();
+        &newest.expect("the initial configuration is always present").1
+    }
+
+    /// Returns whether the disks form a quorum of every configuration that governs `slot` or later slots.
+    ///
+    /// Every such configuration is needed, as in phase 1 (R1): slots of the last configuration may have been chosen as
+    /// soon as the change to it was chosen, even before earlier slots.
+    pub(super) fn have_quorum<'s>(
+        &self,
+        phase: Phase,
+        slot: Slot,
+        survivors: impl Iterator<Item = &'s RecoveredDisk> + Clone,
+    ) -> bool {
+        self.since(slot).all(|(_, configuration)| {
+            let mut set = NodeSet::default();
+            for index in survivors
+                .clone()
+                .filter_map(|survivor| member_index(configuration, survivor.identity()))
+            {
+                set.insert(index);
+            }
+            configuration.is_quorum(phase, set)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::{Incarnation, Member, NodeId, Proposal, Role};
+
+    use super::*;
+
+    fn configuration(epoch: u64) -> Configuration {
+        let member = Member {
+            node: NodeId(1),
+            incarnation: Incarnation(1),
+            name: "n1".to_owned(),
+            region: "r".to_owned(),
+            zone: "z".to_owned(),
+            address: "127.0.0.1:7001".to_owned(),
+            client_url: String::new(),
+            role: Role::Voter,
+        };
+        let proposal = Proposal {
+            epoch: Epoch(epoch),
+            alpha: 16,
+            system: "majority".parse().expect("a system"),
+            members: vec![member],
+        };
+        Configuration::new(proposal).expect("a valid configuration")
+    }
+
+    fn configurations(entries: &[(u64, u64)]) -> Configurations {
+        let entries = entries.iter().map(|(slot, epoch)| (Slot(*slot), configuration(*epoch)));
+        Configurations::from_entries(entries.collect()).expect("they follow each other")
+    }
+
+    fn epoch_of(governing: &ConfigurationHistory, slot: u64) -> Option<u64> {
+        governing
+            .for_slot(Slot(slot))
+            .map(|configuration| configuration.epoch().0)
+    }
+
+    #[test]
+    fn configurations_from_several_disks_are_combined() {
+        let mut governing = ConfigurationHistory::new(&configuration(1));
+        assert_eq!(
+            (epoch_of(&governing, 1), epoch_of(&governing, 1 << 40)),
+            (Some(1), Some(1))
+        );
+        // One disk is ahead of another.
+        governing.learn(&configurations(&[(100, 2), (200, 3)]));
+        governing.learn(&configurations(&[(1, 1), (100, 2)]));
+        let found: Vec<_> = [1, 99, 100, 199, 200, 999]
+            .map(|slot| epoch_of(&governing, slot))
+            .into();
+        assert_eq!(found, [1, 1, 2, 2, 3, 3].map(Some));
+        let later = |slot| -> Vec<u64> { governing.since(Slot(slot)).map(|(_, of)| of.epoch().0).collect() };
+        assert_eq!((later(5), later(199), later(200)), (vec![1, 2, 3], vec![2, 3], vec![3]));
+        assert_eq!(governing.newest().epoch(), Epoch(3));
+    }
+
+    #[test]
+    fn a_forgotten_configuration_is_not_guessed() {
+        let mut governing = ConfigurationHistory::new(&configuration(1));
+        governing.learn(&configurations(&[(400, 5), (500, 6)]));
+        assert_eq!(epoch_of(&governing, 399), None, "epochs 2 to 4 began before");
+        assert_eq!(
+            (epoch_of(&governing, 400), epoch_of(&governing, 500)),
+            (Some(5), Some(6))
+        );
+    }
+}

@@ -1,0 +1,360 @@
+//! An administrator who changes the quorum system, members and leader with Synod's own commands, during all other
+//! faults.
+//!
+//! Most changes may fail: if a command gives up, the next change starts from the nodes' current configuration. The
+//! exception is a lost disk or directory. Until that node is back with a new identity there is no other change and no
+//! other loss, because the quorum systems used here survive only one.
+
+use std::time::Duration;
+
+use quorum::{Member, NodeId, Proposal, Role};
+use simulator::random::Random;
+use status::NodeStatus;
+
+use super::FaultContext;
+use crate::cluster::leader;
+use crate::node_process::NodeState;
+use crate::plan::{KEYSPACE, Plan, REGIONS, systems};
+
+/// The time that a command waits for its change to complete.
+const CHANGE_TIMEOUT: &str = "20s";
+/// The timeout of a command's process. It is longer than `CHANGE_TIMEOUT`, so that the command can give up first.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Changes the cluster with administrative commands.
+pub(crate) struct Administrator {
+    pub(crate) context: FaultContext,
+    pub(crate) random: Random,
+    /// The node that has lost its disk, until it is a member again.
+    lost_disk: Option<NodeId>,
+    /// The node that has lost keyspace directories, until it serves all keyspaces again.
+    lost_directories: Option<NodeId>,
+    /// A node that is being removed, and the last epoch in which it was a member.
+    leaving: Option<(NodeId, u64)>,
+}
+
+impl Administrator {
+    pub(crate) fn new(context: FaultContext, random: Random) -> Administrator {
+        Administrator {
+            context,
+            random,
+            lost_disk: None,
+            lost_directories: None,
+            leaving: None,
+        }
+    }
+
+    /// Makes changes until the fault phase ends, and then completes the unfinished ones.
+    pub(crate) async fn run(mut self) -> anyhow::Result<()> {
+        let millis = Duration::from_millis;
+        while !self.context.is_over() {
+            let pause = self.random.duration_between(millis(300), millis(4000));
+            self.context.sleep(pause).await;
+            if !self.context.is_over() {
+                self.make_change().await?;
+            }
+        }
+        // All other faults have ended, so this must succeed. The round enforces the timeout.
+        loop {
+            let settled = self.settled().await;
+            if let Some(newest) = &settled {
+                self.reconcile(newest).await?;
+            }
+            if !self.repair().await?
+                && let Some(newest) = &settled
+                && self.context.have_keyspaces_followed(newest).await
+                && self
+                    .leaving
+                    .is_none_or(|(node, _)| newest.members.iter().any(|member| member.node == node))
+            {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Repairs the node that has lost its disk or directories. Returns whether such a node remains or was just
+    /// repaired.
+    async fn repair(&mut self) -> anyhow::Result<bool> {
+        if let Some(node) = self.lost_disk {
+            return self.replace_disk(node).await.map(|()| true);
+        }
+        let Some(node) = self.lost_directories else {
+            return Ok(false);
+        };
+        let missing = self.context.missing_directories(node).await;
+        if missing.as_ref().is_some_and(Vec::is_empty) {
+            self.lost_directories = None;
+        }
+        for keyspace in missing.into_iter().flatten() {
+            let arguments = ["member", "replace", &format!("n{node}"), "--keyspace", &keyspace].map(str::to_owned);
+            self.reconfigure("a lost folder replaced", arguments.to_vec()).await;
+        }
+        Ok(self.lost_directories.is_some())
+    }
+
+    async fn make_change(&mut self) -> anyhow::Result<()> {
+        if self.repair().await? {
+            return Ok(());
+        }
+        if self.context.cluster.plan.read_everywhere && self.random.chance(100) {
+            self.toggle_local_reads().await;
+        }
+        let Some(newest) = self.settled().await else {
+            // There may be a leader with a change in progress, which is a good moment for a leadership transfer.
+            if self.random.chance(300) {
+                self.move_leader().await;
+            }
+            return Ok(());
+        };
+        if self.reconcile(&newest).await? {
+            return Ok(());
+        }
+        let voters = newest.members.iter().filter(|member| member.role.votes()).count() as u64;
+        let learner = newest.members.iter().find(|member| member.role == Role::Learner);
+        // Count and grid systems rarely fit one more voter, so a learner is promoted only under a majority system.
+        let is_majority = newest.system.to_string() == "majority";
+        if self.context.cluster.plan.in_keyspace && self.random.chance(400) {
+            return self.inject_keyspace_fault(&newest).await;
+        }
+        match self.random.below(100) {
+            0..20 => self.move_leader().await,
+            20..30 => self.change_role(&newest).await,
+            30..55 => {
+                let systems = systems(voters);
+                let system = self.random.pick(&systems).clone();
+                let arguments = ["quorum", "apply", "--system", &system].map(str::to_owned);
+                self.reconfigure("another quorum system", arguments.to_vec()).await;
+            }
+            _ if is_majority && learner.is_some() => {
+                let name = learner.map_or(String::new(), |member| member.name.clone());
+                let arguments = ["member", "promote", &name].map(str::to_owned);
+                self.reconfigure("a learner promoted", arguments.to_vec()).await;
+            }
+            55..75 if learner.is_none() => self.add().await?,
+            75..87 if voters > 3 => {
+                let node = self.random.pick(&newest.members).node;
+                if leaders_without(&newest, node) > 1 {
+                    self.remove(node, newest.epoch.0).await;
+                }
+            }
+            _ if is_majority => {
+                let node = self.random.pick(&newest.members).node;
+                if !self.may_lose(&newest, node).await {
+                    return Ok(());
+                }
+                self.context.record_fault("a disk lost", &format!("node {node}"));
+                {
+                    let mut process = self.context.cluster.process(node);
+                    process.kill();
+                    process.state = NodeState::Reserved;
+                    process.wipe();
+                }
+                self.lost_disk = Some(node);
+                self.replace_disk(node).await?;
+            }
+            _ => {
+                let arguments = ["quorum", "apply", "--system", "majority"].map(str::to_owned);
+                self.reconfigure("another quorum system", arguments.to_vec()).await;
+            }
+        }
+        Ok(())
+    }
+
+    async fn inject_keyspace_fault(&mut self, newest: &Proposal) -> anyhow::Result<()> {
+        let node = self.random.pick(&newest.members).node;
+        match self.random.below(100) {
+            0..20 => self.context.unmount(&mut self.random).await?,
+            20..70 if self.may_lose(newest, node).await => {
+                self.lost_directories = Some(node);
+                self.context.lose_directories(node, &mut self.random).await?;
+            }
+            _ => self.move_home().await,
+        }
+        Ok(())
+    }
+
+    /// Returns whether all logs survive the loss of this node's data.
+    async fn may_lose(&self, newest: &Proposal, node: NodeId) -> bool {
+        leaders_without(newest, node) > 0
+            && self.context.have_keyspaces_followed(newest).await
+            && self.context.cluster.process(node).state == NodeState::Up
+    }
+
+    /// Turns a random voter into an acceptor, or an acceptor into a voter.
+    async fn change_role(&mut self, newest: &Proposal) {
+        let voters: Vec<&Member> = newest.members.iter().filter(|member| member.role.votes()).collect();
+        let leaders = voters.iter().filter(|member| member.role.leads()).count();
+        let member = *self.random.pick(&voters);
+        // Keep two nodes that may lead, because one of them can be down.
+        let role = match member.role {
+            Role::Voter if leaders > 2 => "acceptor",
+            Role::Voter => return,
+            Role::Acceptor | Role::Learner => "voter",
+        };
+        let arguments = ["member", "role", &member.name, role].map(str::to_owned);
+        self.reconfigure("another role", arguments.to_vec()).await;
+    }
+
+    /// Returns the newest configuration, if the leader reports no change in progress.
+    async fn settled(&self) -> Option<Proposal> {
+        let statuses = self.context.cluster.statuses().await;
+        let leader = leader(&statuses).filter(|status| !status.is_changing())?;
+        let newest = leader.newest()?;
+        let epoch = |status: &NodeStatus| status.newest().map(|newest| newest.configuration.epoch);
+        let known = statuses.iter().filter_map(epoch).max()?;
+        (known == newest.configuration.epoch).then(|| newest.configuration.clone())
+    }
+
+    /// Starts and stops processes to match the members, in case a command gave up but its change took effect. Returns
+    /// whether there was anything to do.
+    async fn reconcile(&mut self, newest: &Proposal) -> anyhow::Result<bool> {
+        let is_member = |node: NodeId| newest.members.iter().any(|member| member.node == node);
+        if let Some((node, epoch)) = self.leaving {
+            if newest.epoch.0 > epoch && !is_member(node) {
+                if self.context.have_keyspaces_followed(newest).await {
+                    self.decommission(node);
+                }
+                return Ok(true);
+            }
+            if newest.epoch.0 > epoch {
+                self.leaving = None;
+            }
+        }
+        let vacant = self.context.cluster.nodes_in(&[NodeState::Vacant]);
+        let Some(node) = vacant.into_iter().find(|node| is_member(*node)) else {
+            return Ok(false);
+        };
+        let document = format!("n{node}.join.toml");
+        let arguments = ["member", "join", &format!("n{node}"), "--out", &document].map(str::to_owned);
+        match self.context.cluster.synod(&arguments, COMMAND_TIMEOUT).await {
+            Ok(_) => self.join(node, &document)?,
+            Err(error) => self
+                .context
+                .history
+                .note(&format!("no join document for node {node}: {error:#}")),
+        }
+        Ok(true)
+    }
+
+    async fn add(&mut self) -> anyhow::Result<()> {
+        let vacant = self.context.cluster.nodes_in(&[NodeState::Vacant]);
+        if vacant.is_empty() {
+            return Ok(());
+        }
+        let node = *self.random.pick(&vacant);
+        let ports = self.context.cluster.process(node).ports;
+        let document = format!("n{node}.join.toml");
+        let arguments = [
+            "member",
+            "add",
+            &format!("n{node}"),
+            "--node",
+            &node.to_string(),
+            "--region",
+            Plan::region(node),
+            "--address",
+            &format!("127.0.0.1:{}", ports.peers),
+            "--client-url",
+            &format!("http://127.0.0.1:{}", ports.clients),
+            "--out",
+            &document,
+        ]
+        .map(str::to_owned);
+        if self.reconfigure("a member added", arguments.to_vec()).await {
+            self.join(node, &document)?;
+        }
+        Ok(())
+    }
+
+    /// Starts a node on an empty disk.
+    fn join(&self, node: NodeId, document: &str) -> anyhow::Result<()> {
+        let document = self.context.cluster.directory.join(document);
+        {
+            let mut process = self.context.cluster.process(node);
+            process.wipe();
+            process.join = Some(document);
+        }
+        self.context.cluster.boot(node, false, None)
+    }
+
+    async fn remove(&mut self, node: NodeId, epoch: u64) {
+        self.leaving = Some((node, epoch));
+        let arguments = ["member", "remove", &format!("n{node}")].map(str::to_owned);
+        if self.reconfigure("a member removed", arguments.to_vec()).await {
+            self.decommission(node);
+        }
+    }
+
+    /// Stops and wipes a node that is no longer a member.
+    fn decommission(&mut self, node: NodeId) {
+        self.leaving = None;
+        let mut process = self.context.cluster.process(node);
+        process.kill();
+        process.wipe();
+        process.state = NodeState::Vacant;
+    }
+
+    /// Replaces a node that has lost its disk with a new identity.
+    async fn replace_disk(&mut self, node: NodeId) -> anyhow::Result<()> {
+        let document = format!("n{node}.join.toml");
+        let arguments = ["member", "replace", &format!("n{node}"), "--out", &document].map(str::to_owned);
+        if self.reconfigure("a lost disk replaced", arguments.to_vec()).await {
+            self.lost_disk = None;
+            self.join(node, &document)?;
+        }
+        Ok(())
+    }
+
+    /// Moves the clients' keyspace to a random home region.
+    async fn move_home(&mut self) {
+        let home = *self.random.pick(&REGIONS);
+        let arguments = ["keyspace", "move", KEYSPACE, "--home", home].map(str::to_owned);
+        self.context.command("another home", &arguments, COMMAND_TIMEOUT).await;
+    }
+
+    /// Disables local reads, and then enables them again.
+    async fn toggle_local_reads(&mut self) {
+        let within = *self.random.pick(&["0", "0", "300ms"]);
+        for how in [&["--at-leader"][..], &["--everywhere", "--write-within", within]] {
+            let arguments = self
+                .context
+                .cluster
+                .plan
+                .reads_command(&[how, &["--timeout", "700ms"]].concat());
+            self.context.command("reads moved", &arguments, COMMAND_TIMEOUT).await;
+        }
+    }
+
+    async fn move_leader(&mut self) {
+        let nodes = self.context.cluster.nodes_in(&[NodeState::Up]);
+        let mut arguments = vec!["move-leader".to_owned(), "--timeout".to_owned(), "3s".to_owned()];
+        if !nodes.is_empty() && self.random.chance(700) {
+            arguments.extend(["--to".to_owned(), self.random.pick(&nodes).to_string()]);
+        }
+        self.context
+            .command("leadership handed over", &arguments, COMMAND_TIMEOUT)
+            .await;
+    }
+
+    /// Runs a command that changes the configuration. Returns whether it reports the change as complete.
+    async fn reconfigure(&self, kind: &'static str, mut arguments: Vec<String>) -> bool {
+        let how = [
+            "--patience",
+            CHANGE_TIMEOUT,
+            "--timeout",
+            "700ms",
+            "--accept-risk",
+            "one-zone",
+        ];
+        arguments.extend(how.map(str::to_owned));
+        self.context.command(kind, &arguments, COMMAND_TIMEOUT).await
+    }
+}
+
+/// Returns the number of members other than `node` that may lead.
+fn leaders_without(newest: &Proposal, node: NodeId) -> usize {
+    let others = newest.members.iter().filter(|member| member.node != node);
+    others.filter(|member| member.role.leads()).count()
+}

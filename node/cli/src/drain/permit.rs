@@ -1,0 +1,144 @@
+//! `synod drain --wait`: waits for a maintenance permit, which means that the cluster can spare the node.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow};
+use client::survey::admin::{AdminCredentials, request};
+use serde_json::Value;
+use server::maintenance::routes::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
+use status::NodeStatus;
+use storage::machine::PermitKind;
+
+use super::shutdown::ShutdownDetector;
+use super::{RESPONSE_GRACE_PERIOD, legacy};
+
+/// The duration of the requested permit. It covers the drain, the stop, a reboot or a new pod, and catching up.
+const PERMIT_DURATION: Duration = Duration::from_secs(600);
+
+/// The delay before a rejected request is retried.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+/// After this many consecutive failed requests, the node is assumed to have stopped or to serve no clients.
+const MAX_FAILED_REQUESTS: u32 = 3;
+
+/// The node that is being drained, and the state of its wait for a permit.
+pub(super) struct DrainingNode<'a> {
+    pub(super) endpoint: &'a str,
+    pub(super) operator: &'a AdminCredentials,
+    pub(super) started_at: Instant,
+    /// How long to wait before the node stops without a permit.
+    pub(super) max_wait: Duration,
+    /// The latest expiry of any permit that the node has held during this drain. An administrator may have requested
+    /// more than [`PERMIT_DURATION`].
+    pub(super) granted_until: Cell<Instant>,
+}
+
+/// The response to a request for a permit.
+pub(super) enum PermitDecision {
+    Granted,
+    Wait(String),
+}
+
+impl DrainingNode<'_> {
+    /// Retries until the node holds a permit of this kind. Returns false, after printing why, if the node must stop
+    /// without one.
+    pub(super) fn wait_for(&self, kind: PermitKind, watch: &mut ShutdownDetector) -> bool {
+        let (mut last_reason, mut failures) = (String::new(), 0);
+        loop {
+            match self.request_permit(kind) {
+                Ok(PermitDecision::Granted) => return true,
+                Ok(PermitDecision::Wait(reason)) if self.started_at.elapsed() >= self.max_wait => {
+                    eprintln!(
+                        "synod drain: WARNING: --wait has expired, stopping without a maintenance permit: {reason}"
+                    );
+                    self.record_forced_permit();
+                    return false;
+                }
+                Ok(PermitDecision::Wait(reason)) => {
+                    if let Some(cause) = watch.check(self) {
+                        eprintln!("synod drain: stopping without a maintenance permit: {cause}");
+                        self.record_forced_permit();
+                        return false;
+                    }
+                    if reason != last_reason {
+                        eprintln!("synod drain: waiting for a maintenance permit: {reason}");
+                    }
+                    (last_reason, failures) = (reason, 0);
+                }
+                Err(reason) if failures + 1 == MAX_FAILED_REQUESTS => {
+                    eprintln!("synod drain: continuing without a maintenance permit: {reason:#}");
+                    return false;
+                }
+                Err(_) => failures += 1,
+            }
+            std::thread::sleep(RETRY_DELAY);
+        }
+    }
+
+    /// Records a forced permit, so that other nodes do not count on this one. This has no effect without a quorum.
+    pub(super) fn record_forced_permit(&self) {
+        let _ = self.request_permit(PermitKind::Forced);
+    }
+
+    fn request_permit(&self, kind: PermitKind) -> Result<PermitDecision> {
+        let status = self.status("")?;
+        if status.may_stop.is_some() {
+            return Ok(PermitDecision::Granted);
+        }
+        let asked = PermitRequest {
+            node: status.node.to_string(),
+            seconds: self.permit_duration(&status).as_secs(),
+            anyway: kind == PermitKind::Forced,
+            taken: kind == PermitKind::Taken,
+        };
+        let json = serde_json::to_string(&asked)?;
+        let (code, body) = request(
+            "POST",
+            self.endpoint,
+            PATH,
+            &json,
+            self.operator,
+            RESPONSE_TIMEOUT + RESPONSE_GRACE_PERIOD,
+        )?;
+        let response: Value = serde_json::from_str(&body).unwrap_or_default();
+        match (code, response["reason"].as_str()) {
+            // A node that is not a member needs no permit.
+            (200, _) | (404, Some(_)) => Ok(PermitDecision::Granted),
+            (409, Some(reason)) => Ok(PermitDecision::Wait(reason.to_owned())),
+            // This node or another member runs a version without permits.
+            (404 | 501, _) => legacy::decide(self, status, kind),
+            _ => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
+        }
+    }
+
+    /// Returns the duration to request, chosen so that a renewal never shortens the permit.
+    fn permit_duration(&self, status: &NodeStatus) -> Duration {
+        let fetch = self.fetch(PATH).ok().flatten().unwrap_or_default();
+        let mut fetch: Value = serde_json::from_str(&fetch).unwrap_or_default();
+        let leaves = fetch.get_mut("leaves").map(Value::take).unwrap_or_default();
+        let leaves: Vec<PermitStatus> = serde_json::from_value(leaves).unwrap_or_default();
+        let name = status.member(status.node).map_or(&status.name, |me| &me.name);
+        let now = Instant::now();
+        if let Some(own) = leaves.iter().find(|leave| leave.node == *name) {
+            let until = now + Duration::from_secs(own.seconds_left);
+            self.granted_until.set(self.granted_until.get().max(until));
+        }
+        PERMIT_DURATION.max(self.granted_until.get().saturating_duration_since(now))
+    }
+
+    /// Fetches `path` from the node's admin port. Returns `None` on status 404.
+    pub(super) fn fetch(&self, path: &str) -> Result<Option<String>> {
+        match request("GET", self.endpoint, path, "", self.operator, RESPONSE_GRACE_PERIOD)? {
+            (200, body) => Ok(Some(body)),
+            (404, _) => Ok(None),
+            (code, body) => Err(anyhow!("{}: HTTP status {code}: {}", self.endpoint, body.trim())),
+        }
+    }
+
+    /// Returns the node's status in the keyspace with the URL prefix `log`.
+    pub(super) fn status(&self, log: &str) -> Result<NodeStatus> {
+        let fetch = self.fetch(&format!("{log}/v1/status"))?.unwrap_or_default();
+        serde_json::from_str(&fetch).with_context(|| format!("{}: invalid status response", self.endpoint))
+    }
+}

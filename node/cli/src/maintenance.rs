@@ -1,0 +1,185 @@
+//! `synod maintenance`: lists, requests and ends maintenance permits.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+use clap::{Args, Subcommand};
+use client::survey::admin::{AdminCredentials, request, split_keyspace};
+use client::survey::cluster_status::Endpoints;
+use serde_json::Value;
+use server::maintenance::routes::{PATH, PermitRequest, PermitStatus, RESPONSE_TIMEOUT};
+use settings::parse_duration;
+use tabled::builder::Builder;
+use tabled::settings::Style;
+
+use crate::Format;
+use crate::output::exit_code;
+
+/// Lists the nodes in maintenance, or requests or ends a maintenance permit
+///
+/// A node gets a maintenance permit if every keyspace keeps its quorums without that node and without the nodes that
+/// are already down or in maintenance. The permit ends when the node has restarted and caught up, or when it expires.
+/// `synod drain --wait` requests a permit automatically.
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "\
+Examples:
+  synod maintenance
+  synod maintenance request eu-west-1-1 --for 10m && ssh root@10.2.0.2 reboot
+  synod maintenance end eu-west-1-1
+
+Exit codes: 0 success; 1 the request was rejected, or no node responded."
+)]
+pub(super) struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
+    /// Output format
+    #[arg(short, long, value_enum, default_value = "table")]
+    output: Format,
+    /// Same as `--output json`
+    #[arg(long, hide = true)]
+    json: bool,
+    #[command(flatten)]
+    admin: Endpoints,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Requests or renews a maintenance permit for a node
+    #[command(alias = "ask")]
+    Request {
+        /// How long the permit lasts; at most 24h
+        #[arg(long = "for", value_name = "TIME", value_parser = parse_duration, default_value = "10m")]
+        time: Duration,
+        /// Grants the permit even if a keyspace would lose its quorum
+        #[arg(long, alias = "anyway")]
+        force: bool,
+        #[command(flatten)]
+        about: NodeArgs,
+    },
+    /// Ends the permit of a node that will not be stopped after all, or will not be back soon
+    End(NodeArgs),
+}
+
+#[derive(Debug, Args)]
+struct NodeArgs {
+    /// The node, by name or number
+    #[arg(value_parser = parse_node_name)]
+    node: String,
+    #[command(flatten)]
+    admin: Endpoints,
+    #[command(flatten)]
+    operator: AdminCredentials,
+}
+
+/// Validates a node name, which becomes part of a URL path.
+fn parse_node_name(text: &str) -> Result<String> {
+    let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
+    if text.is_empty() || !text.chars().all(is_plain) {
+        bail!("a node name may contain only letters, digits, -, _ and .");
+    }
+    Ok(text.to_owned())
+}
+
+pub(super) fn run(arguments: &Arguments) -> ExitCode {
+    let done = match &arguments.command {
+        None => list(arguments),
+        Some(Command::Request { time, force, about }) => request_permit(about, *time, *force),
+        Some(Command::End(about)) => end_permit(about),
+    };
+    exit_code("maintenance", done.map(|message| println!("{message}")))
+}
+
+fn list(arguments: &Arguments) -> Result<String> {
+    let page = send_request(&arguments.admin, &AdminCredentials::default(), "GET", PATH, "")?;
+    if arguments.json || arguments.output == Format::Json {
+        return Ok(format!("{page:#}"));
+    }
+    let leaves: Vec<PermitStatus> = serde_json::from_value(page["leaves"].clone()).context("invalid response")?;
+    if leaves.is_empty() {
+        return Ok("no node is in maintenance".to_owned());
+    }
+    let mut table = Builder::default();
+    table.push_record(["node", "permit", "time left"]);
+    for leave in leaves {
+        table.push_record([
+            leave.node,
+            leave.kind.name().to_owned(),
+            format_seconds(leave.seconds_left),
+        ]);
+    }
+    Ok(table.build().with(Style::sharp()).to_string())
+}
+
+fn request_permit(about: &NodeArgs, time: Duration, force: bool) -> Result<String> {
+    let asked = PermitRequest {
+        node: about.node.clone(),
+        seconds: time.as_secs(),
+        anyway: force,
+        taken: false,
+    };
+    let json = serde_json::to_string(&asked)?;
+    let response = send_request(&about.admin, &about.operator, "POST", PATH, &json)?;
+    let leave: PermitStatus = serde_json::from_value(response).context("invalid response")?;
+    Ok(format!(
+        "{} is in maintenance for {}",
+        leave.node,
+        format_seconds(leave.seconds_left)
+    ))
+}
+
+fn end_permit(about: &NodeArgs) -> Result<String> {
+    send_request(
+        &about.admin,
+        &about.operator,
+        "DELETE",
+        &format!("{PATH}/{}", about.node),
+        "",
+    )?;
+    Ok(format!("{} is not in maintenance", about.node))
+}
+
+/// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
+/// because another node may reach more leaders.
+fn send_request(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
+    admin.trust.install();
+    let timeout = admin.timeout
+        + if method == "GET" {
+            Duration::ZERO
+        } else {
+            RESPONSE_TIMEOUT
+        };
+    let (mut refusal, mut failures) = (None, Vec::new());
+    for endpoint in admin.endpoints.iter().map(|endpoint| split_keyspace(endpoint).0) {
+        let (code, body) = match request(method, endpoint, path, json, operator, timeout) {
+            Ok(response) => response,
+            Err(reason) => {
+                failures.push(reason.to_string());
+                continue;
+            }
+        };
+        let response: Value = serde_json::from_str(&body).unwrap_or_default();
+        match (code, response["reason"].as_str()) {
+            (200, _) => return Ok(response),
+            (_, Some(reason)) if response["again"] == true => {
+                _ = refusal.get_or_insert(format!("try again later: {reason}"))
+            }
+            (_, Some(reason)) => bail!("{reason}"),
+            (404, None) => failures.push(format!(
+                "{endpoint} runs an older version that does not support maintenance permits"
+            )),
+            _ => failures.push(format!("{endpoint}: {}", body.trim())),
+        }
+    }
+    Err(anyhow!(refusal.unwrap_or_else(|| failures.join("\n"))))
+}
+
+fn format_seconds(seconds: u64) -> String {
+    match (seconds / 60, seconds % 60) {
+        (0, seconds) => format!("{seconds} s"),
+        (minutes, 0) => format!("{minutes} min"),
+        (minutes, seconds) => format!("{minutes} min {seconds} s"),
+    }
+}

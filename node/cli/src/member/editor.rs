@@ -1,0 +1,181 @@
+//! Computes the configuration that results from changing one member.
+
+use anyhow::{Context, Result, anyhow};
+use quorum::{Configuration, ConfigurationError, ErrorLocation, Incarnation, Member, NodeId, Proposal, Role};
+use settings::normalize::{host_and_port, normalize_member, trimmed};
+
+/// Derives new configurations from the current one, changing one member at a time.
+pub(super) struct MemberEditor<'a> {
+    current: &'a Configuration,
+}
+
+/// A node to add to the cluster.
+pub(super) struct NewMember<'a> {
+    pub(super) name: &'a str,
+    pub(super) node: Option<NodeId>,
+    pub(super) region: &'a str,
+    pub(super) zone: &'a str,
+    pub(super) address: &'a str,
+    pub(super) client_url: &'a str,
+}
+
+impl MemberEditor<'_> {
+    pub(super) fn new(current: &Configuration) -> MemberEditor<'_> {
+        MemberEditor { current }
+    }
+
+    /// Returns the member with this name or number.
+    pub(super) fn find(&self, member: &str) -> Result<&Member> {
+        let member = trimmed(member);
+        let members = self.current.members();
+        let named = members.iter().find(|known| known.name == member);
+        let found = named.or_else(|| members.iter().find(|known| member.parse() == Ok(known.node.0)));
+        found.with_context(|| {
+            let known: Vec<String> = members
+                .iter()
+                .map(|known| format!("{} ({})", known.name, known.node))
+                .collect();
+            format!("{member} is not a member; the members are {}", known.join(", "))
+        })
+    }
+
+    /// Adds a learner.
+    pub(super) fn add(&self, new: &NewMember<'_>) -> Result<Configuration> {
+        let used = |node: NodeId| self.current.member(node).is_some();
+        let free = (1..).map(NodeId).find(|node| !used(*node)).unwrap_or(NodeId(u64::MAX));
+        let mut proposal = self.current.proposal().clone();
+        let mut member = Member {
+            node: new.node.unwrap_or(free),
+            incarnation: Incarnation(1),
+            name: new.name.to_owned(),
+            region: new.region.to_owned(),
+            zone: new.zone.to_owned(),
+            address: new.address.to_owned(),
+            client_url: new.client_url.to_owned(),
+            role: Role::Learner,
+        };
+        normalize_member(&mut member);
+        proposal.members.push(member);
+        self.validate(proposal)
+    }
+
+    pub(super) fn set_role(&self, member: &str, role: Role) -> Result<Configuration> {
+        self.update(member, |member| member.role = role)
+    }
+
+    pub(super) fn remove(&self, member: &str) -> Result<Configuration> {
+        let node = self.find(member)?.node;
+        let mut proposal = self.current.proposal().clone();
+        proposal.members.retain(|member| member.node != node);
+        self.validate(proposal)
+    }
+
+    /// Gives a member a new incarnation. The member keeps its role: the old incarnation no longer responds, so the
+    /// change does not reduce availability.
+    pub(super) fn replace(&self, member: &str, address: Option<&str>) -> Result<Configuration> {
+        self.update(member, |member| {
+            member.incarnation = self.current.next_incarnation(member.node);
+            if let Some(address) = address {
+                host_and_port(address).clone_into(&mut member.address);
+            }
+        })
+    }
+
+    pub(super) fn update(&self, member: &str, change: impl Fn(&mut Member)) -> Result<Configuration> {
+        let node = self.find(member)?.node;
+        let mut proposal = self.current.proposal().clone();
+        let members = proposal.members.iter_mut().filter(|member| member.node == node);
+        members.for_each(change);
+        self.validate(proposal)
+    }
+
+    fn validate(&self, proposal: Proposal) -> Result<Configuration> {
+        self.current.followed_by(proposal).map_err(|faults| {
+            let is_of_member = |fault: &&ConfigurationError| !fault.locations().contains(&ErrorLocation::Key("system"));
+            let mistakes: Vec<String> = faults.iter().filter(is_of_member).map(ToString::to_string).collect();
+            if !mistakes.is_empty() {
+                return anyhow!(mistakes.join("\n")); }
+anyhow!(
+                "the quorum system {} would not fit the new members: {faults}. Change both together: synod quorum apply FILE",
+                self.current.spec(),
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn now(system: &str) -> Configuration {
+        let mut text = format!("epoch = 4\nsystem = \"{system}\"\n");
+        for node in [1, 2, 4] {
+            text += &format!(
+                "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"r{node}\"\naddress = \"h:{node}\"\n"
+            );
+        }
+        Configuration::new(toml::from_str(&text).expect("a proposal")).expect("safe")
+    }
+
+    #[test]
+    fn a_new_member_is_a_learner_with_an_unused_incarnation() {
+        let now = now("majority");
+        let new = NewMember {
+            name: "n3",
+            node: None,
+            region: " r1",
+            zone: "r1 ",
+            address: "http://h:3/",
+            client_url: "",
+        };
+        let after = MemberEditor::new(&now).add(&new).expect("safe");
+        let member = after.member(NodeId(3)).expect("the first number that is free");
+        assert_eq!((member.role, member.incarnation), (Role::Learner, Incarnation(5)));
+        assert_eq!([&member.region, &member.zone, &member.address], ["r1", "r1", "h:3"]);
+        for role in [Role::Voter, Role::Acceptor] {
+            let promoted = MemberEditor::new(&after).set_role("n3", role).expect("safe");
+            let member = promoted.member(NodeId(3)).expect("still there");
+            assert_eq!((member.role, member.incarnation), (role, Incarnation(5)));
+        }
+    }
+
+    #[test]
+    fn a_node_with_a_new_disk_is_another_member() {
+        let now = now("majority");
+        let after = MemberEditor::new(&now).replace("4", Some("new:4")).expect("safe");
+        let member = after.member(NodeId(4)).expect("still there");
+        assert_eq!((member.incarnation, member.address.as_str()), (Incarnation(5), "new:4"));
+        assert!(after.obstacles(&now).is_empty());
+    }
+
+    #[test]
+    fn unknown_members_and_invalid_quorum_systems_are_explained() {
+        let now = now("grid [1 2 4] rows/columns");
+        let stranger = MemberEditor::new(&now)
+            .set_role("n9", Role::Voter)
+            .expect_err("an unknown member");
+        assert_eq!(
+            stranger.to_string(),
+            "n9 is not a member; the members are n1 (1), n2 (2), n4 (4)"
+        );
+        let misfit = MemberEditor::new(&now).remove("n4").expect_err("a hole in the grid");
+        assert!(
+            misfit
+                .to_string()
+                .contains("would not fit the new members: row 1, column 3 of the grid holds node 4"),
+            "{misfit}"
+        );
+    }
+
+    #[test]
+    fn a_mistyped_address_is_not_blamed_on_the_quorum_system() {
+        let now = now("majority");
+        let mistyped = MemberEditor::new(&now)
+            .replace("n4", Some("10.2.0.3"))
+            .expect_err("no port");
+        assert_eq!(
+            mistyped.to_string(),
+            "n4: the address \"10.2.0.3\" is not of the form host:port"
+        );
+    }
+}

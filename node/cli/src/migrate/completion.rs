@@ -1,0 +1,219 @@
+//! The ways in which a migration ends: the keyspace opens, the migration is aborted or rolled back, or it fails with an
+//! error.
+
+use std::time::Instant;
+
+use anyhow::{Result, anyhow, bail};
+use indicatif::HumanCount;
+use server::http::import::ROLLBACK_PATH;
+use storage::machine::{CopyProgress, MirrorRejection, MirrorStep};
+
+use super::etcd::EtcdClient;
+use super::replicator::{CHECK_INTERVAL, Replicator};
+use super::report::{format_clients, line};
+use super::switch::SwitchSummary;
+use super::{Migration, MigrationMode};
+use crate::copy::{CopyError, RETRY_DELAY, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, retry_until};
+use crate::keyspace::list_keyspaces;
+
+impl Migration<'_> {
+    /// Runs `--abort`. The abort is recorded in the log before the fences are lifted (B11).
+    pub(super) fn abort(&self, mut follower: Replicator<'_>, copied: Option<&CopyProgress>) -> Result<()> {
+        let name = self.name;
+        if copied.is_none() && self.keyspace().is_none_or(|keyspace| !keyspace.restoring) {
+            bail!("{name} is not being migrated, so there is nothing to abort");
+        }
+        if copied.is_none() {
+            // The first run exited before it proposed its first step.
+            follower
+                .claim(&self.origin())
+                .map_err(|trouble| self.explain(trouble))?;
+        }
+        match follower.end_turn(&MirrorStep::Abandon) {
+            Ok(()) | Err(CopyError::Rejected(MirrorRejection::Abandoned)) => follower.mirror.abandoned = true,
+            Err(trouble) => return Err(self.explain(trouble)),
+        }
+        let lifted = retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || follower.lift_fences());
+        lifted.map_err(|trouble| {
+            anyhow!("{name} will never open, but the old etcd may still be fenced: {trouble}. Repeat the command")
+        })?;
+        println!(
+            "{}",
+            line(
+                "copy",
+                &format!("aborted: {name} will never open, and the old etcd is not fenced")
+            )
+        );
+        let clients = self.clients();
+        if !clients.is_empty() && !self.arguments.yes {
+            // Keep the keyspace for now: clients would not fail over to their next endpoint on the error of a deleted
+            // keyspace.
+            println!(
+                "{}",
+                line("clients", &format!("at {name}: {}", format_clients(&clients)))
+            );
+            let next = format!(
+                "1. remove the address of {name} from these clients   2. a minute later, run this command again to delete the copy"
+            );
+            println!("{}", line("next", &next));
+            return Ok(());
+        }
+        self.admin.delete_and_purge(name)?;
+        println!("{}", line("next", &format!("nothing: {name} is deleted")));
+        Ok(())
+    }
+
+    /// Runs `--rollback`.
+    pub(super) fn roll_back(&self) -> Result<()> {
+        let name = self.name;
+        if self.keyspace().is_none_or(|keyspace| keyspace.deleted.is_some()) {
+            bail!("there is no keyspace {name}: see `synod keyspace list`");
+        }
+        let mut sender = StepSender::new(name, self.admin)?;
+        let revision = match retry_until(Instant::now() + STEP_RETRY_TIMEOUT, || {
+            sender.post(ROLLBACK_PATH, "", STEP_TIMEOUT)
+        }) {
+            Ok(revision) => HumanCount(revision),
+            Err(CopyError::Fatal(reason)) => bail!(reason),
+            Err(trouble) => bail!("{trouble}. {name} may still accept writes: repeat the command"),
+        };
+        let copy = format!(
+            "{name} is frozen at revision {revision}; `etcdctl alarm disarm` at its address would open it again"
+        );
+        println!("{}", line("copy", &copy));
+        self.warn_of_unfrozen_nodes();
+        let next = format!(
+            "1. `etcdctl snapshot save` at {name}; `etcdutl snapshot status` must show that revision   2. `etcdutl snapshot restore` into new \
+             directories for the old members   3. start them"
+        );
+        println!("{}", line("next", &next));
+        Ok(())
+    }
+
+    /// Warns about the nodes that may not yet treat the keyspace as rolled back.
+    fn warn_of_unfrozen_nodes(&self) {
+        let (name, deadline) = (self.name, Instant::now() + CHECK_INTERVAL);
+        let has_applied = |endpoint: &str| loop {
+            let all = list_keyspaces(endpoint, self.arguments.timeout()).unwrap_or_default();
+            let has_applied = all.iter().any(|one| one.name == name && one.handed_back);
+            if has_applied || Instant::now() > deadline {
+                return has_applied;
+            }
+            std::thread::sleep(RETRY_DELAY);
+        };
+        let (mut unconfirmed, mut outdated) = (Vec::new(), Vec::new());
+        for member in self.live.newest().members() {
+            let node = self.live.nodes.iter().find(|(_, node)| node.node == member.node.0);
+            if !node.is_some_and(|(endpoint, _)| has_applied(endpoint)) {
+                unconfirmed.push(member.name.as_str());
+            }
+            if node.is_some_and(|(endpoint, _)| self.has_address(endpoint).is_none()) {
+                outdated.push(member.name.as_str());
+            }
+        }
+        for (nodes, consequence) in [
+            (
+                unconfirmed,
+                "not confirmed. A node that is cut off still answers serializable reads with old data",
+            ),
+            (
+                outdated,
+                "an older version, which lets leases expire, and serves a backup even if it is behind",
+            ),
+        ] {
+            if !nodes.is_empty() {
+                println!("{}", line("warning", &format!("{}: {consequence}", nodes.join(", "))));
+            }
+        }
+    }
+
+    /// Prints the final status and the next step for a keyspace that was opened at `revision`.
+    pub(super) fn report_opened(
+        &self,
+        etcd: &EtcdClient,
+        is_trial: bool,
+        revision: i64,
+        opened: Option<SwitchSummary>,
+    ) -> Result<()> {
+        let (name, aim, revision) = (self.name, self.arguments.mode(), HumanCount(revision.cast_unsigned()));
+        if is_trial {
+            let end = format!("`synod keyspace delete {name}` ends the trial");
+            if aim != MigrationMode::Trial {
+                bail!("{name} is open for a trial, and has writes of its own: {end}");
+            }
+            println!(
+                "{}",
+                line(
+                    "copy",
+                    &format!("{name} is open for a trial, with the keys of revision {revision}")
+                )
+            );
+            println!(
+                "{}",
+                line("next", &format!("give its address to test clients only; {end}"))
+            );
+            return Ok(());
+        }
+        if matches!(aim, MigrationMode::Abort | MigrationMode::Trial) {
+            return Err(self.explain(CopyError::Rejected(MirrorRejection::Open)));
+        }
+        let pause = opened
+            .as_ref()
+            .map(|opened| format!("; writes paused for {:.2} s", opened.paused.as_secs_f64()));
+        println!(
+            "{}",
+            line(
+                "copy",
+                &format!("{name} is open since revision {revision}{}", pause.unwrap_or_default())
+            )
+        );
+        let running: Vec<&str> = etcd
+            .reachable_members()
+            .into_iter()
+            .map(|member| etcd.url(member))
+            .collect();
+        let urgency = opened.and_then(|opened| opened.shortest_lease);
+        let urgency = urgency.map_or("now".to_owned(), |ttl| {
+            format!("now, because its shortest lease has a TTL of {ttl} s")
+        });
+        let next = if running.is_empty() {
+            "no member of the old etcd answers: keep them stopped, and remove their addresses from the clients"
+                .to_owned()
+        } else {
+            format!(
+                "stop the old etcd {urgency}, and keep it stopped. Stale data can still be read at {}",
+                running.join(", ")
+            )
+        };
+        println!("{}", line("next", &next));
+        Ok(())
+    }
+
+    /// Turns an error into a message that includes the next step.
+    pub(super) fn explain(&self, trouble: CopyError) -> anyhow::Error {
+        let name = self.name;
+        let message = match trouble {
+            CopyError::Rejected(MirrorRejection::NotEmpty) => {
+                format!("{name} has data, and a migration needs an empty keyspace: choose another name")
+            }
+            CopyError::Rejected(MirrorRejection::OtherSource) => format!(
+                "{name} is the copy of another etcd, with another cluster id (see `synod keyspace list`): check the address, or choose another name"
+            ),
+            CopyError::Rejected(MirrorRejection::Open) => format!(
+                "{name} is open, and may have writes that the old etcd lacks: keep the old etcd fenced. To return to etcd, use --rollback"
+            ),
+            CopyError::Rejected(MirrorRejection::Abandoned) => {
+                format!(
+                    "the migration into {name} was aborted: run the command with --abort to delete the copy, and then start again"
+                )
+            }
+            CopyError::Rejected(MirrorRejection::Diverged) => format!(
+                "the old etcd contradicts the history that {name} has of it: it was recreated or restored, or its members differ \
+                 (`etcdctl endpoint hashkv --cluster`). Run the command with --abort to delete the copy, and then start again"
+            ),
+            CopyError::Fatal(reason) => reason,
+            trouble => format!("{trouble}. The old etcd is unchanged: repeat the command"),
+        };
+        anyhow!(message)
+    }
+}

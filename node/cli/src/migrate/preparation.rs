@@ -1,0 +1,197 @@
+//! Reads, before the fence goes up, what a watch does not deliver: users, leases, and the old etcd's latency.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use archive::{AuthData, quote_key};
+use bytes::Bytes;
+use proto::etcdserverpb::RangeRequest;
+use storage::machine::{Command, CopyChange, CopyStep, CopyTotals, MirrorStep};
+
+use super::error::{EtcdError, retry};
+use super::etcd::{AuthFingerprint, EtcdClient};
+use crate::copy::{CopyError, retry_until};
+
+/// How long a switch waits for both sides to be ready before it starts.
+pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The time limit of the fence, as a multiple of the request timeout.
+pub(super) const FENCE_TIMEOUT_FACTOR: u32 = 5;
+
+/// The minimum timeout for a request while the fence is up. It is short, because a member that has lost its leader
+/// blocks requests that the other members could serve.
+const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The approximate number of sequential requests while the fence is up.
+const FENCED_CALLS: u32 = 8;
+
+pub(super) struct SwitchPreparation {
+    pub(super) stamp: AuthFingerprint,
+    pub(super) accounts: AccountSteps,
+    /// The granted TTL of each lease, in seconds.
+    pub(super) lease_ttls: BTreeMap<i64, i64>,
+    /// The members that respond.
+    pub(super) members: Vec<usize>,
+    /// The latency of one request.
+    latency: Duration,
+    /// The timeout for each request while the fence is up.
+    pub(super) call_timeout: Duration,
+}
+
+/// The steps that copy the users and roles, and their part of the inventory.
+#[derive(Default)]
+pub(super) struct AccountSteps {
+    pub(super) steps: Vec<MirrorStep>,
+    pub(super) inventory: CopyTotals,
+}
+
+impl SwitchPreparation {
+    /// Reads the data from the old etcd. `leased` maps each lease that has keys attached to one of those keys.
+    /// `largest` is the cluster's `limits.max_request_bytes`.
+    pub(super) fn read(
+        etcd: &EtcdClient,
+        leased: &BTreeMap<i64, Bytes>,
+        largest: usize,
+    ) -> Result<SwitchPreparation, CopyError> {
+        let deadline = || Instant::now() + PREPARE_TIMEOUT;
+        let leases = retry(deadline(), || etcd.leases())?;
+        if let Some((lease, key)) = retry(deadline(), || find_orphan(etcd, leased, &leases))? {
+            return Err(CopyError::Fatal(format!(
+                "the old etcd's key {} is attached to the lease {lease:x}, which does not exist. Put that key again without a lease, or delete it",
+                quote_key(&key)
+            )));
+        }
+        let mut lease_ttls: BTreeMap<_, _> = retry(deadline(), || etcd.lease_ttls(&leases))?.into_iter().collect();
+        // Forget expired leases, because their IDs may be granted again.
+        lease_ttls.retain(|_, ttl| *ttl > 0);
+        let (stamp, accounts) = retry_until(deadline(), || read_accounts(etcd))?;
+        let members = retry_until(deadline(), || {
+            let members = Some(etcd.reachable_members()).filter(|members| !members.is_empty());
+            members.ok_or_else(|| CopyError::Transient("no member of the old etcd answers".to_owned()))
+        })?;
+        // Take the faster of two measurements, because one may include a failover.
+        let latency = retry(deadline(), || Ok(measure_latency(etcd)?.min(measure_latency(etcd)?)))?;
+        Ok(SwitchPreparation {
+            stamp,
+            accounts: AccountSteps::new(accounts, largest)?,
+            lease_ttls,
+            members,
+            latency,
+            call_timeout: (4 * latency)
+                .max(etcd.timeout() / FENCE_TIMEOUT_FACTOR)
+                .max(MIN_CALL_TIMEOUT),
+        })
+    }
+
+    /// Returns a warning if the switch will pause writes for long.
+    pub(super) fn latency_warning(&self) -> Option<String> {
+        let pause = FENCED_CALLS * self.latency;
+        (pause > MIN_CALL_TIMEOUT).then(|| {
+            format!(
+                "a call to the old etcd takes {:.2} s, so the switch pauses writes for about {:.0} s",
+                self.latency.as_secs_f64(),
+                pause.as_secs_f64()
+            )
+        })
+    }
+}
+
+impl AccountSteps {
+    /// Packs the users and roles into steps of at most `largest` bytes.
+    pub(super) fn new(accounts: AuthData, largest: usize) -> Result<AccountSteps, CopyError> {
+        let inventory = CopyTotals {
+            accounts: (accounts.users.len() + accounts.roles.len()) as u64,
+            auth_enabled: accounts.enabled,
+            auth_revision: accounts.revision,
+            ..CopyTotals::default()
+        };
+        let users = (accounts.users.into_iter()).map(|user| (format!("user {}", user.0), vec![user], Vec::new()));
+        let roles = (accounts.roles.into_iter()).map(|role| (format!("role {}", role.0), Vec::new(), vec![role]));
+        let (mut steps, mut room) = (Vec::new(), 0);
+        for (name, user, role) in users.chain(roles) {
+            let step = CopyStep::Users {
+                users: user.clone(),
+                roles: role.clone(),
+            };
+            let size = Command::Copy(CopyChange { source: 0, step }).encode().len();
+            if size > largest {
+                return Err(CopyError::Fatal(format!(
+                    "the {name} is too large: it takes {size} bytes, and limits.max_request_bytes of this cluster is {largest}. Raise that \
+                     limit on every node, and repeat the command"
+                )));
+            }
+            match steps.last_mut() {
+                Some(MirrorStep::Users { users, roles }) if size <= room => {
+                    users.extend(user);
+                    roles.extend(role);
+                }
+                _ => {
+                    room = largest;
+                    steps.push(MirrorStep::Users {
+                        users: user,
+                        roles: role,
+                    });
+                }
+            }
+            room -= size;
+        }
+        Ok(AccountSteps { steps, inventory })
+    }
+}
+
+/// Measures the latency of one request. It is the slower of a request through etcd's log, and the mean of the two
+/// requests that count keys and list leases.
+fn measure_latency(etcd: &EtcdClient) -> Result<Duration, EtcdError> {
+    let started_at = Instant::now();
+    etcd.alarms()?;
+    let through_log = started_at.elapsed();
+    etcd.summary()?;
+    Ok(through_log.max((started_at.elapsed() - through_log) / 2))
+}
+
+/// Finds a key whose lease does not exist, which some etcd bugs leave behind. The mirror would refuse to open with such
+/// a key (B10).
+fn find_orphan(
+    etcd: &EtcdClient,
+    leased: &BTreeMap<i64, Bytes>,
+    leases: &[i64],
+) -> Result<Option<(i64, Bytes)>, EtcdError> {
+    let leases: BTreeSet<&i64> = leases.iter().collect();
+    for (lease, key) in leased.iter().filter(|(lease, _)| !leases.contains(lease)) {
+        let is_attached = || {
+            let response = etcd.read(&RangeRequest {
+                key: key.clone(),
+                ..RangeRequest::default()
+            })?;
+            Ok::<_, EtcdError>(response.is_some_and(|response| response.kvs.iter().any(|kv| kv.lease == *lease)))
+        };
+        // Check again, because usually the lease has just expired and its keys are gone too.
+        if is_attached()? && !etcd.summary()?.leases.contains(lease) && is_attached()? {
+            return Ok(Some((*lease, key.clone())));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the users and roles, with a fingerprint that was taken before they were read.
+fn read_accounts(etcd: &EtcdClient) -> Result<(AuthFingerprint, AuthData), CopyError> {
+    let stamp = etcd.auth_fingerprint()?;
+    if stamp.users.is_empty() && stamp.roles.is_empty() {
+        return Ok((stamp, AuthData::default()));
+    }
+    let file = tempfile::NamedTempFile::new();
+    let file = file.map_err(|error| CopyError::Fatal(format!("cannot create a file in TMPDIR: {error}")))?;
+    etcd.save(file.as_file())?;
+    let accounts = AuthData::read(file.path()).context("the old etcd's backup");
+    let accounts = accounts.map_err(CopyError::transient)?;
+    let is_same = stamp
+        .status
+        .is_none_or(|status| status == (accounts.enabled, accounts.revision));
+    if !is_same || (accounts.users.len(), accounts.roles.len()) != (stamp.users.len(), stamp.roles.len()) {
+        return Err(CopyError::Transient(
+            "the old etcd's users or roles keep changing".to_owned(),
+        ));
+    }
+    Ok((stamp, accounts))
+}

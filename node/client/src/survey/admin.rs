@@ -1,0 +1,487 @@
+//! Blocking requests to a node's admin port.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::{PathBufValueParser, TypedValueParser};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use http::{Request, header};
+use settings::keyspace::DEFAULT;
+use settings::token::{self, TokenError};
+use thiserror::Error;
+
+use crate::connection::http1::{self, HttpError, HttpResponse};
+use crate::connection::{ClientCertificate, Connector, Endpoint, EndpointError, TLS_REQUIRED_MESSAGE, TlsOptions};
+
+/// The maximum size of a response that is read into memory.
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
+
+/// Separates the address from the keyspace in an endpoint such as `127.0.0.1:7480/keyspaces/orders`.
+const KEYSPACE_PREFIX: &str = "/keyspaces/";
+
+const TOKEN_VARIABLE: &str = "SYNOD_ADMIN_TOKEN_FILE";
+const OLD_TOKEN_VARIABLE: &str = "SYNOD_OPERATORS_TOKEN_FILE";
+
+/// A request to a node's admin port failed.
+#[derive(Debug, Error)]
+pub enum RequestError {
+    /// The endpoint is invalid.
+    #[error(transparent)]
+    InvalidEndpoint(#[from] EndpointError),
+    /// The method or the path is not valid in HTTP.
+    #[error("invalid request: {0}")]
+    InvalidRequest(http::Error),
+    /// The admin token cannot be read.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// The operating system denied the resources for the request.
+    #[error("cannot start the HTTP client: {0}")]
+    Runtime(io::Error),
+    /// No complete response arrived. The node may have received the request.
+    #[error("{endpoint}: {cause}")]
+    Transport {
+        /// The node's admin port.
+        endpoint: String,
+        /// The reason for the failure.
+        cause: HttpError,
+    },
+    /// The status code is not 200. Only [`get`] and [`download`] treat that as an error.
+    #[error("{endpoint}: HTTP status {code}: {}", body.trim())]
+    Status {
+        /// The node's admin port.
+        endpoint: String,
+        /// The status code.
+        code: u16,
+        /// The response body.
+        body: String,
+    },
+    /// The node does not have the route.
+    #[error("{endpoint} runs an older build that does not support this request: upgrade it")]
+    Unsupported {
+        /// The node's admin port.
+        endpoint: String,
+    },
+}
+
+impl RequestError {
+    fn transport(endpoint: &Endpoint, cause: HttpError) -> RequestError {
+        let endpoint = endpoint.to_string();
+        RequestError::Transport { endpoint, cause }
+    }
+}
+
+/// `--keyspace` and an endpoint name different keyspaces.
+#[derive(Debug, Error)]
+#[error("--keyspace is {keyspace}, but the endpoint {endpoint} names another keyspace")]
+pub struct KeyspaceConflictError {
+    keyspace: String,
+    endpoint: String,
+}
+
+// TEMPORARY
+impl From<RequestError> for String {
+    fn from(error: RequestError) -> String {
+        error.to_string()
+    }
+}
+
+// TEMPORARY
+impl From<KeyspaceConflictError> for String {
+    fn from(error: KeyspaceConflictError) -> String {
+        error.to_string()
+    }
+}
+
+/// The credentials for the admin port.
+#[derive(Clone, Debug, Default, Args)]
+pub struct AdminCredentials {
+    /// File with the admin token, for nodes that set admin.token_file. Other nodes accept changes only from their own machine
+    #[arg(long, value_name = "FILE", env = token_variable(), value_parser = TokenFileParser)]
+    pub token_file: Option<PathBuf>,
+    /// The client certificate for a node on this machine whose admin port requires one.
+    #[arg(skip)]
+    pub shown: Option<ClientCertificate>,
+}
+
+/// Returns the environment variable for `--token-file`. clap reads only one, so the old name is chosen if only that one is set.
+fn token_variable() -> &'static str {
+    match [TOKEN_VARIABLE, OLD_TOKEN_VARIABLE].map(std::env::var_os) {
+        [None, Some(_)] => OLD_TOKEN_VARIABLE,
+        _ => TOKEN_VARIABLE,
+    }
+}
+
+/// Parses `--token-file`, and rejects a value from the environment if the variable's old name has a different one.
+#[derive(Clone)]
+struct TokenFileParser;
+
+impl TypedValueParser for TokenFileParser {
+    type Value = PathBuf;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<PathBuf, clap::Error> {
+        PathBufValueParser::new().parse_ref(command, arg, value)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<PathBuf, clap::Error> {
+        if source == ValueSource::EnvVariable && std::env::var_os(OLD_TOKEN_VARIABLE).is_some_and(|old| old != value) {
+            let message = format!(
+                "{TOKEN_VARIABLE} and its old name {OLD_TOKEN_VARIABLE} have different values: unset one of them\n"
+            );
+            return Err(clap::Error::raw(ErrorKind::ArgumentConflict, message));
+        }
+        self.parse_ref(command, arg, value)
+    }
+}
+
+/// Splits an endpoint into the node's address and the path of the keyspace, which is empty for `default`.
+pub fn split_keyspace(endpoint: &str) -> (&str, &str) {
+    let (node, keyspace) = endpoint.split_at(endpoint.find(KEYSPACE_PREFIX).unwrap_or(endpoint.len()));
+    (node, keyspace.trim_end_matches('/'))
+}
+
+/// Returns the keyspace that an endpoint names, or `None` for `default`.
+pub fn keyspace_of(endpoint: &str) -> Option<&str> {
+    split_keyspace(endpoint).1.strip_prefix(KEYSPACE_PREFIX)
+}
+
+/// Returns the endpoint of the keyspace `name` on the same node as `endpoint`.
+pub fn in_keyspace(endpoint: &str, name: &str) -> Result<String, KeyspaceConflictError> {
+    let (node, named) = split_keyspace(endpoint);
+    let path = if name == DEFAULT {
+        String::new()
+    } else {
+        format!("{KEYSPACE_PREFIX}{name}")
+    };
+    if named.is_empty() || named == path {
+        Ok(format!("{node}{path}"))
+    } else {
+        Err(KeyspaceConflictError {
+            keyspace: name.to_owned(),
+            endpoint: endpoint.to_owned(),
+        })
+    }
+}
+
+/// Sends a `GET` request without credentials, and returns the body of a response with status 200.
+pub fn get(endpoint: &str, path: &str, timeout: Duration) -> Result<String, RequestError> {
+    match fetch(endpoint, path, timeout)? {
+        (200, body) => Ok(body),
+        (code, body) => Err(RequestError::Status {
+            endpoint: endpoint.to_owned(),
+            code,
+            body,
+        }),
+    }
+}
+
+/// Sends a `GET` request without credentials, and returns the status code and the body of any response.
+pub fn fetch(endpoint: &str, path: &str, timeout: Duration) -> Result<(u16, String), RequestError> {
+    AdminRequest::new("GET", endpoint, path, None, None, timeout)?.run()
+}
+
+/// Sends JSON in a `POST` request, and returns the status code and the body of any response.
+pub fn post(
+    endpoint: &str,
+    path: &str,
+    json: &str,
+    operator: &AdminCredentials,
+    timeout: Duration,
+) -> Result<(u16, String), RequestError> {
+    request("POST", endpoint, path, json, operator, timeout)
+}
+
+/// Like [`post`], with any method.
+pub fn request(
+    method: &str,
+    endpoint: &str,
+    path: &str,
+    json: &str,
+    operator: &AdminCredentials,
+    timeout: Duration,
+) -> Result<(u16, String), RequestError> {
+    AdminRequest::new(method, endpoint, path, Some(json), Some(operator), timeout)?.run()
+}
+
+/// Streams a response body of any size to `write`. `timeout` applies to each read. The caller must verify that the content is
+/// complete, because a proxy may not mark its end.
+///
+/// # Panics
+/// If called from asynchronous code.
+pub fn download<E: From<RequestError>>(
+    endpoint: &str,
+    path: &str,
+    operator: &AdminCredentials,
+    timeout: Duration,
+    write: &mut dyn FnMut(&[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let request = AdminRequest::new("GET", endpoint, path, None, Some(operator), timeout)?;
+    let failed = |cause| RequestError::transport(&request.node, cause);
+    let endpoint = request.node.to_string();
+    block_on(async {
+        match request.send().await.map_err(failed)? {
+            Outcome::Success(mut response) => {
+                while let Some(chunk) = response.chunk().await.map_err(failed)? {
+                    write(&chunk)?;
+                }
+                Ok(())
+            }
+            Outcome::Failure(404, body) if body.is_empty() => Err(RequestError::Unsupported { endpoint }.into()),
+            Outcome::Failure(code, body) => Err(RequestError::Status { endpoint, code, body }.into()),
+        }
+    })?
+}
+
+/// A request that is ready to be sent.
+struct AdminRequest<'a> {
+    node: Endpoint,
+    request: Request<String>,
+    certificate: Option<&'a ClientCertificate>,
+    timeout: Duration,
+}
+
+enum Outcome {
+    /// A response with status 200, whose body may be too large for memory.
+    Success(Box<HttpResponse>),
+    /// The status code and the body of any other response.
+    Failure(u16, String),
+}
+
+impl<'a> AdminRequest<'a> {
+    fn new(
+        method: &str,
+        endpoint: &str,
+        path: &str,
+        json: Option<&str>,
+        credentials: Option<&'a AdminCredentials>,
+        timeout: Duration,
+    ) -> Result<AdminRequest<'a>, RequestError> {
+        let (node, keyspace) = split_keyspace(endpoint);
+        let node: Endpoint = node.parse()?;
+        let host = credentials.map_or_else(|| node.clone(), |_| node.resolve_loopback());
+        let mut request = Request::builder()
+            .method(method)
+            .uri(format!("{keyspace}{path}"))
+            .header(header::HOST, host.to_string());
+        if let Some(file) = credentials.and_then(|credentials| credentials.token_file.as_ref()) {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token::read(file)?));
+        }
+        if let Some(json) = json {
+            request = request
+                .header(header::CONTENT_TYPE, "application/json")
+                .header(header::CONTENT_LENGTH, json.len());
+        }
+        let request = request.body(json.unwrap_or_default().to_owned());
+        Ok(AdminRequest {
+            node,
+            request: request.map_err(RequestError::InvalidRequest)?,
+            certificate: credentials.and_then(|credentials| credentials.shown.as_ref()),
+            timeout,
+        })
+    }
+
+    /// Sends the request, and waits for the status code and the whole body.
+    fn run(&self) -> Result<(u16, String), RequestError> {
+        let exchange = async {
+            match self.send().await? {
+                Outcome::Success(response) => Ok((200, response.text(MAX_RESPONSE_BYTES).await?)),
+                Outcome::Failure(code, body) => Ok((code, body)),
+            }
+        };
+        let result = if tokio::runtime::Handle::try_current().is_ok() {
+            // tokio forbids starting a runtime on a thread that already drives one.
+            std::thread::scope(|scope| {
+                let thread = std::thread::Builder::new().spawn_scoped(scope, || block_on(exchange));
+                let joined = thread.map_err(RequestError::Runtime)?.join();
+                joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            })
+        } else {
+            block_on(exchange)
+        };
+        result?.map_err(|cause| RequestError::transport(&self.node, cause))
+    }
+
+    /// Sends the request, and retries with TLS if a node on this machine requires it.
+    async fn send(&self) -> Result<Outcome, HttpError> {
+        let connector = Connector::for_node(&self.node, self.timeout);
+        match self.send_with(&connector).await? {
+            // The node has not processed the request, so the retry is safe.
+            Outcome::Failure(400, body) if self.node.is_local() && body.contains(TLS_REQUIRED_MESSAGE) => {
+                self.send_with(&connector.with_tls(TlsOptions::for_loopback(self.certificate)))
+                    .await
+            }
+            outcome => Ok(outcome),
+        }
+    }
+
+    async fn send_with(&self, connector: &Connector) -> Result<Outcome, HttpError> {
+        let response = http1::send(connector.dial(&[]).await?, self.request.clone(), self.timeout).await?;
+        Ok(match response.status() {
+            200 => Outcome::Success(Box::new(response)),
+            code => Outcome::Failure(code, response.text(MAX_RESPONSE_BYTES).await?),
+        })
+    }
+}
+
+/// Runs `future` to completion on a temporary runtime.
+fn block_on<T>(future: impl Future<Output = T>) -> Result<T, RequestError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(RequestError::Runtime)?;
+    let output = runtime.block_on(future);
+    // Dropping the runtime would wait for a DNS lookup that has timed out.
+    runtime.shutdown_background();
+    Ok(output)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::net::TcpListener;
+    use std::thread::JoinHandle;
+
+    use super::*;
+    use crate::connection::ConnectError;
+
+    const TIMEOUT: Duration = Duration::from_secs(30);
+    const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
+
+    /// Starts a loopback server that responds to one request with `response`. Its thread returns the request.
+    fn serve(response: impl Into<Vec<u8>>) -> (String, JoinHandle<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
+        let response = response.into();
+        let server = std::thread::spawn(move || {
+            let mut stream = BufReader::new(listener.accept().expect("a connection").0);
+            let mut request = String::new();
+            while !request.ends_with("\r\n\r\n") && stream.read_line(&mut request).expect("a line") > 0 {}
+            let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
+            let length = length.map_or(0, |length| length.parse().expect("a number"));
+            (&mut stream).take(length).read_to_string(&mut request).expect("a body");
+            // The client may close the connection before it has read everything.
+            let _ = stream.get_mut().write_all(&response);
+            request
+        });
+        (endpoint, server)
+    }
+
+    fn transport_error(response: impl Into<Vec<u8>>) -> HttpError {
+        match get(&serve(response).0, "/", TIMEOUT) {
+            Err(RequestError::Transport { cause, .. }) => cause,
+            other => panic!("{:?}", other.map(|body| body.len())),
+        }
+    }
+
+    #[test]
+    fn reads_chunked_sized_and_close_delimited_bodies() {
+        for response in [
+            format!("{CHUNKED}3\r\n{{\"a\r\n4;x=y\r\n\":1}}\r\n0\r\nTrailer: t\r\n\r\n"),
+            "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\n{\"a\":1}".to_owned(),
+            "HTTP/1.0 200 OK\r\n\r\n{\"a\":1}".to_owned(),
+        ] {
+            let (endpoint, server) = serve(response);
+            let body = get(&format!("{endpoint}/keyspaces/orders"), "/v1/status", TIMEOUT);
+            assert_eq!(body.expect("a body"), "{\"a\":1}");
+            let request = server.join().expect("a request");
+            assert!(
+                request.starts_with("GET /keyspaces/orders/v1/status HTTP/1.1\r\n"),
+                "{request}"
+            );
+        }
+    }
+
+    #[tokio::test]
+    async fn post_sends_the_token_and_works_inside_a_runtime() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("token");
+        std::fs::write(&file, "0123456789abcdef\n").expect("written");
+        let credentials = AdminCredentials {
+            token_file: Some(file),
+            shown: None,
+        };
+        let (endpoint, server) = serve("HTTP/1.1 409 Conflict\r\nContent-Length: 2\r\n\r\nno");
+        let response = post(&endpoint, "/v1/drain", "{}", &credentials, TIMEOUT);
+        assert_eq!(response.expect("a response"), (409, "no".to_owned()));
+        let request = server.join().expect("a request");
+        assert!(
+            request.contains("authorization: Bearer 0123456789abcdef\r\n"),
+            "{request}"
+        );
+        assert!(request.ends_with("\r\n\r\n{}"), "{request}");
+    }
+
+    #[test]
+    fn invalid_responses_have_distinct_errors() {
+        assert!(matches!(
+            transport_error(""),
+            HttpError::Connection(ConnectError::Closed)
+        ));
+        assert!(matches!(transport_error("SSH-2.0-OpenSSH\r\n"), HttpError::NotHttp));
+        assert!(matches!(
+            transport_error(format!("{CHUNKED}5\r\nab")),
+            HttpError::Truncated
+        ));
+        let short = "HTTP/1.1 200 OK\r\nContent-Length: 7\r\n\r\nab";
+        assert!(matches!(transport_error(short), HttpError::Truncated));
+        assert!(matches!(
+            transport_error(b"HTTP/1.0 200 OK\r\n\r\n\xff"),
+            HttpError::NotUtf8
+        ));
+        let huge = format!("HTTP/1.0 200 OK\r\n\r\n{}", "x".repeat(MAX_RESPONSE_BYTES + 1));
+        assert!(matches!(transport_error(huge), HttpError::TooLarge(_)));
+    }
+
+    #[test]
+    fn an_unresponsive_server_times_out() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
+        let error = get(&endpoint, "/", Duration::from_millis(50)).expect_err("no response");
+        assert!(error.to_string().ends_with("no response within 50ms"), "{error}");
+    }
+
+    #[test]
+    fn download_streams_more_than_the_memory_limit_and_reports_errors() {
+        let size = |response: String| {
+            let mut size = 0;
+            download::<RequestError>(
+                &serve(response).0,
+                "/v1/backup",
+                &AdminCredentials::default(),
+                TIMEOUT,
+                &mut |chunk| {
+                    size += chunk.len();
+                    Ok(())
+                },
+            )
+            .map(|()| size)
+        };
+        let chunks = format!("100000\r\n{}\r\n", "x".repeat(1 << 20)).repeat(17);
+        assert_eq!(size(format!("{CHUNKED}{chunks}0\r\n\r\n")).expect("a body"), 17 << 20);
+        assert!(matches!(
+            size(format!("{CHUNKED}1\r\nx\r\n")),
+            Err(RequestError::Transport { .. })
+        ));
+        let failure = |status: &str| size(format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n"));
+        assert!(matches!(
+            failure("404 Not Found"),
+            Err(RequestError::Unsupported { .. })
+        ));
+        assert!(matches!(
+            failure("401 Unauthorized"),
+            Err(RequestError::Status { code: 401, .. })
+        ));
+    }
+}

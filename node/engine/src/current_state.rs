@@ -1,0 +1,208 @@
+//! Access to the current state of a log.
+//!
+//! A node that installs a snapshot closes its state before it opens the new one (C3), while readers and background
+//! threads keep running. So they borrow the state here for each read, and release it afterwards.
+
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::time::Duration;
+
+use paxos::Slot;
+use storage::machine::auth::AuthState;
+use storage::machine::{
+    Alarms, CopyProgress, Keyspaces, MaintenancePermits, Reader, Revision, ScrubResult, StillWanted,
+};
+use storage::tables::{RocksTables, TablesError};
+
+/// How often a waiting reader checks whether the next state is open.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The handle to the state of one log.
+#[derive(Default)]
+pub struct CurrentState {
+    now: RwLock<StateCell>,
+}
+
+#[derive(Default)]
+struct StateCell {
+    /// `None` while the state is being replaced.
+    reader: Option<Reader<RocksTables>>,
+    /// The number of states opened so far, including the current one.
+    generation: u64,
+    /// Whether the node is stopping, so that no further state will be opened.
+    ended: bool,
+    /// This field and the next three hold the last values of the previous state.
+    revision: i64,
+    applied: Slot,
+    auth: Arc<AuthState>,
+    alarms: Arc<Alarms>,
+    /// The highest slot that clients may have seen applied before the current state was opened.
+    visible_slot: Slot,
+}
+
+/// The reason why no state can be read.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub enum NoStateError {
+    /// The next state is not open yet, and the caller no longer waits for it.
+    Cancelled,
+    /// The node is stopping, so there will be no next state.
+    Stopped,
+}
+
+impl CurrentState {
+    /// Sets a newly opened state. `chosen` is the chosen prefix of its journal.
+    pub fn set(&self, reader: Reader<RocksTables>, chosen: Slot) {
+        let mut now = self.write();
+        now.visible_slot = match now.generation {
+            0 => chosen,
+            // Reads on this node have seen only applied slots, so the chosen prefix does not matter.
+            _ => now.visible_slot.max(now.applied),
+        };
+        now.reader = Some(reader);
+        now.generation += 1;
+    }
+
+    /// Withdraws the state so that it can be closed. Long reads are interrupted, and continue on the next state.
+    pub fn withdraw(&self) {
+        let mut now = self.write();
+        let Some(reader) = now.reader.take() else { return };
+        let progress = reader.progress();
+        (now.revision, now.applied) = (progress.revision.0, progress.applied);
+        now.auth = reader.auth();
+        now.alarms = reader.alarms();
+        drop(now);
+        reader.interrupt();
+    }
+
+    /// Withdraws the state permanently.
+    pub fn close(&self) {
+        self.write().ended = true;
+        self.withdraw();
+    }
+
+    /// Returns a reader of the state, which must be held for one read only. While the state is being replaced, this
+    /// blocks for as long as `wanted` returns true.
+    ///
+    /// # Errors
+    /// Returns [`NoStateError::Cancelled`] if `wanted` returns false, and [`NoStateError::Stopped`] if the node is
+    /// stopping.
+    pub fn reader(&self, wanted: StillWanted<'_>) -> Result<Reader<RocksTables>, NoStateError> {
+        loop {
+            let now = self.read();
+            if let Some(reader) = &now.reader {
+                return Ok(reader.clone());
+            }
+            if now.ended {
+                return Err(NoStateError::Stopped);
+            }
+            drop(now);
+            if !wanted() {
+                return Err(NoStateError::Cancelled);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Returns whether no state is open, because it is being replaced or the node is stopping.
+    #[must_use]
+    pub fn is_unavailable(&self) -> bool {
+        self.read().reader.is_none()
+    }
+
+    /// Returns the number of states opened so far, including the current one.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.read().generation
+    }
+
+    /// Returns the store's revision, which never decreases.
+    #[must_use]
+    pub fn revision(&self) -> Revision {
+        let now = self.read();
+        let revision = now.reader.as_ref().map_or(now.revision, |reader| reader.revision().0);
+        Revision(revision)
+    }
+
+    /// Returns the last applied slot.
+    #[must_use]
+    pub fn applied(&self) -> Slot {
+        self.read().applied()
+    }
+
+    /// Returns the users and roles.
+    #[must_use]
+    pub fn auth(&self) -> Arc<AuthState> {
+        let now = self.read();
+        match &now.reader {
+            Some(reader) => reader.auth(),
+            None => Arc::clone(&now.auth),
+        }
+    }
+
+    /// The alarms that are raised.
+    #[must_use]
+    pub fn alarms(&self) -> Arc<Alarms> {
+        let now = self.read();
+        match &now.reader {
+            Some(reader) => reader.alarms(),
+            None => Arc::clone(&now.alarms),
+        }
+    }
+
+    /// Returns the progress of a restore or migration into this state; `None` if there never was one, or no state is
+    /// open.
+    #[must_use]
+    pub fn import_progress(&self) -> Option<Arc<CopyProgress>> {
+        self.read().reader.as_ref().and_then(Reader::copy_progress)
+    }
+
+    /// Returns the keyspace catalogue, or `None` while no state is open.
+    #[must_use]
+    pub fn keyspaces(&self) -> Option<Arc<Keyspaces>> {
+        self.read().reader.as_ref().map(Reader::keyspaces)
+    }
+
+    /// Returns the maintenance permits, or `None` while no state is open.
+    #[must_use]
+    pub fn permits(&self) -> Option<Arc<MaintenancePermits>> {
+        self.read().reader.as_ref().map(Reader::maintenance_permits)
+    }
+
+    /// Returns whether the state includes everything that clients have read here before, and every slot up to
+    /// `required`.
+    #[must_use]
+    pub fn is_caught_up(&self, required: Slot) -> bool {
+        let now = self.read();
+        now.applied() >= now.visible_slot.max(required)
+    }
+
+    /// Calls [`Reader::scrub`]. Returns `None` while no state is open.
+    pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<Option<ScrubResult>, TablesError> {
+        let Ok(reader) = self.reader(&|| false) else {
+            return Ok(None);
+        };
+        match reader.scrub(from, max_bytes) {
+            Err(TablesError::Closing) => Ok(None),
+            examined => examined.map(Some),
+        }
+    }
+
+    /// Calls [`Reader::check_health`]. Succeeds while no state is open.
+    pub fn check_health(&self) -> Result<(), TablesError> {
+        self.reader(&|| false).map_or(Ok(()), |reader| reader.check_health())
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, StateCell> {
+        // No code under this lock can leave the data inconsistent.
+        self.now.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, StateCell> {
+        self.now.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl StateCell {
+    fn applied(&self) -> Slot {
+        self.reader.as_ref().map_or(self.applied, Reader::applied)
+    }
+}

@@ -1,0 +1,250 @@
+//! Vote status reports: each node tells its peers which logs it takes part in, and whether it votes in each.
+//!
+//! The core does not need these reports, because it just waits for the votes that arrive. Health checks do: a node with
+//! a full disk still answers every heartbeat, and a node that has lost a keyspace keeps its connections. A report is
+//! sent when it changes, and repeated every second. Safety does not depend on it.
+//!
+//! ```text
+//! report = cluster u64 | "ROLLCALL" | entry …
+//! entry  = log u64 | incarnation u64 | abstention u8
+//! ```
+//!
+//! A leader whose log is stalled sets the highest bit of the last byte. A build treats an unknown abstention number as
+//! a generic abstention. Log 0 does not exist: its entry carries the node's disk headroom in MiB in the incarnation
+//! field, and older builds ignore it.
+//!
+//! A report starts like a message for the log of `default`, so that log's driver receives it. The marker is at the
+//! position where a message has its sender's number.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use paxos::ClusterId;
+use quorum::{Incarnation, NodeId};
+use status::Abstention;
+use tokio::sync::Notify;
+use transport::{Class, Transport};
+
+/// The first wire version with vote status reports.
+pub const VOTE_REPORTS_SINCE: u16 = 10;
+
+const MARKER: &[u8; 8] = b"ROLLCALL";
+const ENTRY_BYTES: usize = 17;
+
+/// The log ID of the entry that carries the node's disk headroom.
+const HEADROOM_ENTRY: ClusterId = ClusterId(0);
+
+/// How often an unchanged report is resent, because frames may be lost and peers may restart.
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The abstentions that a node reports about itself, indexed by their number on the wire.
+const REASONS: [Option<Abstention>; 6] = [
+    None,
+    Some(Abstention::DiskFull),
+    Some(Abstention::DiskHangs),
+    Some(Abstention::Untrusted),
+    Some(Abstention::CatchingUp),
+    Some(Abstention::NoState),
+];
+
+/// The bit for [`VoteStatus::stalled`].
+const STALLED_BIT: u8 = 0x80;
+
+/// A node's vote status in one log.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub(super) struct VoteStatus {
+    pub(super) incarnation: Incarnation,
+    pub(super) abstention: Option<Abstention>,
+    /// Whether the node leads the log but cannot commit.
+    pub(super) stalled: bool,
+}
+
+/// A node's vote status in every log that it takes part in.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct VoteReport(BTreeMap<ClusterId, VoteStatus>);
+
+impl VoteReport {
+    fn encode(&self, cluster: ClusterId) -> Bytes {
+        let mut frame = BytesMut::new();
+        frame.put_u64_le(cluster.0);
+        frame.put_slice(MARKER);
+        for (log, attendance) in &self.0 {
+            frame.put_u64_le(log.0);
+            frame.put_u64_le(attendance.incarnation.0);
+            let mut reasons = (0..).zip(REASONS);
+            let reason = reasons.find(|(_, reason)| *reason == attendance.abstention);
+            let stalled = if attendance.stalled { STALLED_BIT } else { 0 };
+            frame.put_u8(reason.map_or(!STALLED_BIT, |(number, _)| number) | stalled);
+        }
+        frame.freeze()
+    }
+
+    /// Decodes a report. Returns `None` if the frame is something else.
+    pub(super) fn decode(frame: &[u8]) -> Option<VoteReport> {
+        let entries = frame.get(size_of::<ClusterId>()..)?.strip_prefix(MARKER)?;
+        let (entries, []) = entries.as_chunks::<ENTRY_BYTES>() else {
+            return None;
+        };
+        let entries = entries.iter().map(|entry| {
+            let mut entry = &entry[..];
+            let (log, incarnation) = (ClusterId(entry.get_u64_le()), Incarnation(entry.get_u64_le()));
+            let flags = entry.get_u8();
+            let known = REASONS.get(usize::from(flags & !STALLED_BIT));
+            let abstention = known.copied().unwrap_or(Some(Abstention::Other));
+            (
+                log,
+                VoteStatus {
+                    incarnation,
+                    abstention,
+                    stalled: flags & STALLED_BIT != 0,
+                },
+            )
+        });
+        Some(VoteReport(entries.collect()))
+    }
+}
+
+/// This node's vote report and the latest report of each peer. Clones share the same data.
+#[derive(Clone, Default)]
+pub(super) struct VoteReports(Arc<Mutex<VoteReportsState>>);
+
+#[derive(Default)]
+struct VoteReportsState {
+    /// The ID of the log that started first, which is always `default`.
+    cluster: Option<ClusterId>,
+    own: VoteReport,
+    /// The peers, and when the current report was last sent to each.
+    sent: BTreeMap<NodeId, Option<Instant>>,
+    received: BTreeMap<NodeId, VoteReport>,
+    /// Wakes the driver of a log when a peer's vote status in that log changes.
+    wakers: BTreeMap<ClusterId, Arc<Notify>>,
+}
+
+impl VoteReports {
+    fn lock(&self) -> MutexGuard<'_, VoteReportsState> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers a log. The returned handle is notified when a peer's vote status in that log changes.
+    pub(super) fn add_log(&self, log: ClusterId) -> Arc<Notify> {
+        let mut lock = self.lock();
+        lock.cluster.get_or_insert(log);
+        lock.wakers.entry(log).or_default().clone()
+    }
+
+    /// Removes a log that has stopped.
+    pub(super) fn remove_log(&self, log: ClusterId, transport: &Transport) {
+        self.lock().wakers.remove(&log);
+        self.set_own_status(log, None, transport);
+    }
+
+    /// Sets the peers that receive this node's report.
+    pub(super) fn set_peers(&self, peers: impl Iterator<Item = NodeId>) {
+        self.lock().sent = peers.map(|peer| (peer, None)).collect();
+    }
+
+    /// Records this node's vote status in a log, and sends the report to each peer for which it is due.
+    pub(super) fn set_own_status(&self, log: ClusterId, attendance: Option<VoteStatus>, transport: &Transport) {
+        // The lock is held while sending, so that reports are sent in order.
+        let mut lock = self.lock();
+        let VoteReportsState { cluster, own, sent, .. } = &mut *lock;
+        let before = match attendance {
+            Some(attendance) => own.0.insert(log, attendance),
+            None => own.0.remove(&log),
+        };
+        if before != attendance {
+            sent.values_mut().for_each(|at| *at = None);
+        }
+        let cluster = cluster.unwrap_or(log);
+        for (peer, at) in sent {
+            let is_due = at.is_none_or(|at| at.elapsed() >= RESEND_INTERVAL);
+            if is_due
+                && supports_vote_reports(transport, *peer)
+                && transport.send(*peer, Class::Control, own.encode(cluster))
+            {
+                *at = Some(Instant::now());
+            }
+        }
+    }
+
+    /// Reports to the peers how many bytes bulk writes may still use on this node's disk.
+    pub(super) fn announce_headroom(&self, bytes: u64, transport: &Transport) {
+        let entry = VoteStatus {
+            incarnation: Incarnation(bytes >> 20),
+            abstention: None,
+            stalled: false,
+        };
+        self.set_own_status(HEADROOM_ENTRY, Some(entry), transport);
+    }
+
+    /// Returns the disk headroom from a peer's latest report, in bytes.
+    pub(super) fn headroom(&self, peer: NodeId) -> Option<u64> {
+        Some(
+            self.peer_status(peer, HEADROOM_ENTRY)??
+                .incarnation
+                .0
+                .saturating_mul(1 << 20),
+        )
+    }
+
+    /// Stores a peer's report, and wakes the drivers of the logs whose entries changed.
+    pub(super) fn receive(&self, from: NodeId, roll: VoteReport) {
+        let mut lock = self.lock();
+        let before = lock.received.get(&from);
+        for (log, news) in &lock.wakers {
+            if before.is_none_or(|before| before.0.get(log) != roll.0.get(log)) {
+                news.notify_one();
+            }
+        }
+        lock.received.insert(from, roll);
+    }
+
+    /// Returns a peer's vote status in a log. The result is `Some(None)` if the peer does not take part in the log, and
+    /// `None` if it has sent no report.
+    pub(super) fn peer_status(&self, peer: NodeId, log: ClusterId) -> Option<Option<VoteStatus>> {
+        Some(self.lock().received.get(&peer)?.0.get(&log).copied())
+    }
+}
+
+/// Returns whether the peer is connected and its build supports vote status reports.
+pub(super) fn supports_vote_reports(transport: &Transport, peer: NodeId) -> bool {
+    let version = transport.wire_version(peer);
+    version.is_some_and(|version| version >= VOTE_REPORTS_SINCE)
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::Envelope;
+
+    use super::*;
+
+    fn roll(reasons: &[Option<Abstention>]) -> VoteReport {
+        let entries = (1..).zip(reasons).map(|(log, abstention)| {
+            let attendance = VoteStatus {
+                incarnation: Incarnation(log + 4),
+                abstention: *abstention,
+                stalled: log % 2 == 0,
+            };
+            (ClusterId(log), attendance)
+        });
+        VoteReport(entries.collect())
+    }
+
+    #[test]
+    fn a_report_is_routed_to_default_and_round_trips() {
+        let frame = roll(&REASONS).encode(ClusterId(7));
+        assert_eq!(VoteReport::decode(&frame), Some(roll(&REASONS)));
+        assert_eq!(Envelope::cluster_of(&frame), Some(ClusterId(7)));
+        assert_eq!(VoteReport::decode(&frame[..frame.len() - 1]), None);
+        assert_eq!(VoteReport::decode(&[0; 16 + ENTRY_BYTES]), None);
+    }
+
+    #[test]
+    fn a_reason_of_a_newer_build_is_an_abstention() {
+        let mut frame = roll(&[None]).encode(ClusterId(7)).to_vec();
+        frame[16 + ENTRY_BYTES - 1] = 100;
+        assert_eq!(VoteReport::decode(&frame), Some(roll(&[Some(Abstention::Other)])));
+    }
+}

@@ -1,0 +1,44 @@
+//! Metrics for maintenance permits.
+
+use std::time::Duration;
+
+use prometheus::{IntGauge, IntGaugeVec, Registry};
+use storage::machine::{MaintenancePermits, PermitKind};
+
+use super::{gauge, gauges};
+
+/// The cluster's maintenance permits, and how long nodes have waited for one at this node.
+pub struct MaintenanceMetrics {
+    leaves: IntGaugeVec,
+    wait: IntGauge,
+}
+
+impl MaintenanceMetrics {
+    /// Registers the metrics.
+    #[must_use]
+    pub fn new(registry: &Registry) -> MaintenanceMetrics {
+        MaintenanceMetrics {
+            leaves: gauges(
+                registry,
+                "synod_leaves",
+                "Maintenance permits by kind: granted, taken (the node is stopping), or forced (without a quorum check).",
+                &["kind"],
+            ),
+            wait: gauge(
+                registry,
+                "synod_leave_wait_seconds",
+                "How long this node has been rejecting a node's requests for a maintenance permit; 0 if none is waiting.",
+            ),
+        }
+    }
+
+    /// Updates the gauges from the current permits and the longest wait.
+    pub fn update(&self, leaves: &MaintenancePermits, wait: Duration) {
+        for kind in PermitKind::ALL {
+            let count = leaves.nodes.values().filter(|leave| leave.kind == kind).count();
+            let gauge = self.leaves.with_label_values(&[kind.name()]);
+            gauge.set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+        self.wait.set(i64::try_from(wait.as_secs()).unwrap_or(i64::MAX));
+    }
+}

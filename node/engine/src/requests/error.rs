@@ -1,0 +1,55 @@
+//! Errors of requests.
+
+use std::fmt;
+
+use paxos::{RejectionReason, UnknownOutcome};
+use quorum::NodeId;
+
+/// The error of a request. It tells whether the request may have been executed.
+#[derive(Copy, Clone, Debug, PartialEq, Eq)]
+pub enum RequestError {
+    /// The request was rejected, and certainly not executed.
+    Refused(RejectionReason),
+    /// The change was not executed, because it depends on this member, which is behind, down or not voting.
+    MemberNotReady(NodeId),
+    /// The change was not executed, because the keyspace takes this node's membership from the cluster and would undo
+    /// it.
+    FollowsCluster(NodeId),
+    /// The request may or may not have been executed.
+    Unknown(UnknownOutcome),
+    /// The node is stopping or was installing a snapshot. The request may or may not have been executed.
+    Stopping,
+}
+
+impl fmt::Display for RequestError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            RequestError::Refused(RejectionReason::NoLeader) => "not done: no leader was found in time",
+            RequestError::Refused(RejectionReason::NoQuorum) => "not done: the leader has no phase 2 quorum",
+            RequestError::Refused(RejectionReason::NotLeader) => "not done: the leader changed before the request reached it",
+            RequestError::Refused(RejectionReason::Overloaded) => "not done: a queue is full",
+            RequestError::Refused(RejectionReason::TooLarge) => "not done: the command is larger than a slot of the log may be",
+            RequestError::Refused(RejectionReason::NoSpace) => {
+                "not done: the disk of the node that received the request is full"
+            }
+            RequestError::Refused(RejectionReason::Change(objection)) => return write!(f, "not done: {objection}"),
+            RequestError::MemberNotReady(node) => {
+                return write!(
+                    f,
+                    "not done: the cluster would need node {node}, which has not caught up with the leader, or does not vote"
+                );
+            }
+            RequestError::FollowsCluster(node) => {
+                return write!(
+                    f,
+                    "not done: every keyspace has the members of the cluster, so this change of node {node} would be undone at once"
+                );
+            }
+            RequestError::Unknown(UnknownOutcome::LeaderChanged) => "outcome unknown: the leader changed while it had the request",
+            RequestError::Unknown(UnknownOutcome::TimedOut) => "outcome unknown: the request timed out",
+            RequestError::Stopping => "outcome unknown: the node is stopping, or has just installed a snapshot",
+        })
+    }
+}
+
+impl std::error::Error for RequestError {}

@@ -1,0 +1,127 @@
+//! Routes frames from peers to their logs.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use paxos::{ClusterId, Envelope};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+use tracing::debug;
+use transport::{FrameSink, InboundFrames};
+
+/// The maximum number of frame batches queued for one core.
+const QUEUE_CAPACITY: usize = 4096;
+
+/// How long the frames of all logs wait for a log whose queue is full. After that, this log's frames are dropped. Peers
+/// retransmit values and promises (N2, N3), but the outcome of a forwarded command becomes unknown.
+const QUEUE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Routes incoming frames to the logs of this node. Clones share the same routes.
+#[derive(Clone, Default)]
+pub struct FrameRouter(Arc<RwLock<BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>>>);
+
+impl FrameRouter {
+    /// Registers a log, and returns the receiver of its frames.
+    #[must_use]
+    pub fn connect(&self, log: ClusterId) -> mpsc::Receiver<InboundFrames> {
+        let (sender, frames) = mpsc::channel(QUEUE_CAPACITY);
+        self.logs_mut().insert(log, sender);
+        frames
+    }
+
+    /// Unregisters a log, whose frames are dropped from now on.
+    pub fn disconnect(&self, log: ClusterId) {
+        self.logs_mut().remove(&log);
+    }
+
+    fn logs_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ClusterId, mpsc::Sender<InboundFrames>>> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the only log, if there is just one. Its core checks whether a frame belongs to it.
+    fn only(&self) -> Option<mpsc::Sender<InboundFrames>> {
+        let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        logs.values().next().filter(|_| logs.len() == 1).cloned()
+    }
+
+    fn log(&self, log: ClusterId) -> Option<mpsc::Sender<InboundFrames>> {
+        let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        logs.get(&log).cloned()
+    }
+}
+
+impl FrameSink for FrameRouter {
+    async fn deliver(&self, inbound: InboundFrames) -> bool {
+        if let Some(only) = self.only() {
+            // Apply backpressure to the peers while the queue is full, because no other log can be delayed by it.
+            return only.send(inbound).await.is_ok();
+        }
+        let InboundFrames { from, class, frames } = inbound;
+        let mut sorted: BTreeMap<ClusterId, Vec<Bytes>> = BTreeMap::new();
+        for frame in frames {
+            if let Some(log) = Envelope::cluster_of(&frame) {
+                sorted.entry(log).or_default().push(frame);
+            }
+        }
+        for (log, frames) in sorted {
+            let Some(sender) = self.log(log) else { continue };
+            let inbound = InboundFrames { from, class, frames };
+            if timeout(QUEUE_TIMEOUT, sender.send(inbound)).await.is_err() {
+                debug!(peer = %from, log = log.0, "inbound queue of log is full, dropping frames from peer");
+            }
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorum::NodeId;
+    use transport::Class;
+
+    use super::*;
+
+    fn inbound(logs: &[u64]) -> InboundFrames {
+        InboundFrames {
+            from: NodeId(2),
+            class: Class::Control,
+            frames: logs
+                .iter()
+                .map(|log| Bytes::copy_from_slice(&log.to_le_bytes()))
+                .collect(),
+        }
+    }
+
+    fn taken(frames: &mut mpsc::Receiver<InboundFrames>) -> usize {
+        std::iter::from_fn(|| frames.try_recv().ok())
+            .map(|inbound| inbound.frames.len())
+            .sum()
+    }
+
+    #[tokio::test]
+    async fn each_log_gets_its_own_frames() {
+        let switch = FrameRouter::default();
+        let mut one = switch.connect(ClusterId(1));
+        assert!(switch.deliver(inbound(&[1, 9])).await);
+        assert_eq!(taken(&mut one), 2, "a single log gets all frames");
+        let mut two = switch.connect(ClusterId(2));
+        assert!(switch.deliver(inbound(&[1, 2, 9, 2])).await);
+        assert_eq!((taken(&mut one), taken(&mut two)), (1, 2));
+        switch.disconnect(ClusterId(2));
+        assert!(switch.deliver(inbound(&[2])).await);
+        assert_eq!((taken(&mut one), taken(&mut two)), (1, 0));
+    }
+
+    #[tokio::test]
+    async fn a_full_queue_does_not_block_other_logs() {
+        let switch = FrameRouter::default();
+        let (mut one, _busy) = (switch.connect(ClusterId(1)), switch.connect(ClusterId(2)));
+        for _ in 0..=QUEUE_CAPACITY {
+            assert!(switch.deliver(inbound(&[2])).await);
+        }
+        assert!(switch.deliver(inbound(&[1, 2])).await);
+        assert_eq!(taken(&mut one), 1);
+    }
+}

@@ -1,0 +1,118 @@
+//! The error responses of the keyspace routes, each with the next step.
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use engine::requests::RequestError;
+use paxos::{RejectionReason, UnknownOutcome};
+use serde_json::json;
+use settings::keyspace::DEFAULT;
+use storage::machine::KvError;
+use tracing::info;
+
+use crate::http::LookupError;
+
+/// The rejection of a keyspace request.
+pub(super) struct KeyspaceError {
+    /// Whether the same request may succeed later or on another node.
+    pub(super) retryable: bool,
+    pub(super) reason: String,
+}
+
+/// Returns the next steps for a keyspace whose log has no quorum.
+#[must_use]
+pub fn no_quorum_advice(name: &str) -> String {
+    format!(
+        "`synod status --keyspace {name}` shows the members that are missing: bring them back. If its quorum is permanently lost, \
+         `synod keyspace delete {name} --accept-risk lost-writes` gives it up, and `synod recover --keyspace {name}` then saves what is left"
+    )
+}
+
+/// Returns whether a request has failed for lack of a quorum.
+pub(super) fn lacks_quorum(failure: RequestError) -> bool {
+    matches!(
+        failure,
+        RequestError::Refused(RejectionReason::NoLeader | RejectionReason::NoQuorum)
+            | RequestError::Unknown(UnknownOutcome::TimedOut)
+    )
+}
+
+impl KeyspaceError {
+    pub(super) fn permanent(reason: impl ToString) -> KeyspaceError {
+        KeyspaceError {
+            retryable: false,
+            reason: reason.to_string(),
+        }
+    }
+
+    pub(super) fn temporary(reason: impl ToString) -> KeyspaceError {
+        KeyspaceError {
+            retryable: true,
+            reason: reason.to_string(),
+        }
+    }
+
+    pub(super) fn unknown(name: &str) -> KeyspaceError {
+        KeyspaceError::permanent(format!(
+            "there is no keyspace \"{name}\" in this cluster: `synod keyspace list` shows all, `synod keyspace create` creates one"
+        ))
+    }
+
+    pub(super) fn default_is_permanent() -> KeyspaceError {
+        KeyspaceError::permanent(
+            "the keyspace default cannot be deleted, because it stores the list of all others. `etcdctl del --prefix ''` removes its keys",
+        )
+    }
+
+    pub(super) fn deleted(name: &str) -> KeyspaceError {
+        KeyspaceError::permanent(format!(
+            "{name} is deleted, and keeps its name and its data for a day. `synod keyspace undelete {name}` restores it; \
+             `synod keyspace purge {name}` erases it now, and frees the name"
+        ))
+    }
+
+    /// Returns the error for a keyspace that this node does not serve.
+    pub(super) fn unserved(name: &str, reason: &LookupError) -> KeyspaceError {
+        KeyspaceError::temporary(format!(
+            "{reason}. Try another node (--endpoints). If all fail: {}",
+            no_quorum_advice(name)
+        ))
+    }
+
+    /// Returns the error for a request that failed in the log of the keyspace `name`.
+    pub(super) fn request_failed(name: &str, failure: RequestError) -> KeyspaceError {
+        KeyspaceError::temporary(if !lacks_quorum(failure) {
+            format!("{failure}. Repeat the command, or try another node (--endpoints)")
+        } else if name == DEFAULT {
+            format!(
+                "the keyspace default, which stores the list of keyspaces, has no quorum ({failure}). \
+                 `synod status` shows the members that are missing: bring them back, and repeat the command"
+            )
+        } else {
+            format!("{name} has no quorum ({failure}). {}", no_quorum_advice(name))
+        })
+    }
+}
+
+/// Each request is validated before it is proposed, so the state machine rejects it only after a concurrent change.
+impl From<KvError> for KeyspaceError {
+    fn from(objection: KvError) -> KeyspaceError {
+        KeyspaceError::permanent(format!(
+            "another administrator has changed this keyspace meanwhile ({objection}): see `synod keyspace list`"
+        ))
+    }
+}
+
+impl IntoResponse for KeyspaceError {
+    fn into_response(self) -> Response {
+        let KeyspaceError { retryable, reason } = self;
+        info!(%reason, "keyspace change rejected");
+        let code = if retryable {
+            StatusCode::SERVICE_UNAVAILABLE
+        } else {
+            StatusCode::CONFLICT
+        };
+        let answer = json!({ "outcome": "refused", "reason": reason, "again": retryable });
+        (code, Json(answer)).into_response()
+    }
+}

@@ -1,0 +1,121 @@
+//! The keyspaces other than `default`, for the routes that cover the whole node.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use api::KeyspaceResolver;
+use engine::current_state::CurrentState;
+use engine::metrics::keyspaces::{MAX_KEYSPACES, add};
+use prometheus::proto::MetricFamily;
+use quorum::{Member, NodeId};
+use storage::machine::Keyspace;
+
+use super::{AdminState, KeyspaceDirectory, KeyspaceEntry, UnservedReason, gather_metrics, has_host_name};
+
+/// The time budget of one scrape for computing fault tolerance, which is slow for large quorum systems. Results are
+/// cached, so the next scrape continues with the remaining keyspaces.
+const ANALYSIS_BUDGET: Duration = Duration::from_millis(500);
+
+/// Access to the keyspaces of a node other than `default`.
+#[derive(Clone)]
+pub struct OtherKeyspaces {
+    /// The keyspaces that run on this node.
+    pub directory: KeyspaceDirectory,
+    /// The state of `default`, which holds the keyspace catalogue.
+    pub present: Arc<CurrentState>,
+    /// This node.
+    pub node: NodeId,
+    /// Resolves host names to keyspaces and nodes.
+    pub names: Arc<dyn KeyspaceResolver>,
+}
+
+/// The state of one keyspace on this node.
+pub(super) struct LocalKeyspace {
+    /// The keyspace's number; `u64::MAX` if the catalogue does not have it, so that it sorts last.
+    number: u64,
+    pub(super) name: String,
+    pub(super) entry: KeyspaceEntry,
+    /// Whether this node is a member, as far as it knows.
+    pub(super) is_member: bool,
+}
+
+/// The host name of a new keyspace belongs to a node.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} is the host name of a node, and selects the keyspace default: choose another name")]
+pub(super) struct HostNameError(String);
+
+impl OtherKeyspaces {
+    /// Checks that the host name of a new keyspace does not belong to a node, because clients of `default` would end up
+    /// in that keyspace.
+    pub(super) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
+        match self.names.domain().map(|domain| format!("{name}.{domain}")) {
+            Some(host) if self.names.is_node(&host) => Err(HostNameError(host)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The reverse check: returns an error message if one of `members` would get the host name of a keyspace.
+    pub(crate) fn host_name_conflict(&self, members: &[Member]) -> Option<String> {
+        let domain = self.names.domain()?;
+        self.directory.all().keys().find_map(|name| {
+            let host = format!("{name}.{domain}");
+            let member = members.iter().find(|member| has_host_name(member, &host, Some(domain)))?;
+            (!self.names.is_node(&host)).then(|| {
+                format!(
+                    "{host} is the host name of the keyspace {name}, so clients of node {} would be routed there: give the node another name, address or URL",
+                    member.node
+                )
+            })
+        })
+    }
+
+    /// Returns all keyspaces that are not deleted, ordered by number.
+    pub(super) fn list(&self) -> Vec<LocalKeyspace> {
+        let known = self.present.keyspaces().unwrap_or_default();
+        let mut entries = self.directory.all();
+        for name in known.catalogue.keys() {
+            let entry = entries.entry(name.clone());
+            entry.or_insert(Err(UnservedReason::Opening));
+        }
+        let others = entries.into_iter().filter_map(|(name, entry)| {
+            let row = known.catalogue.get(&name);
+            if row.is_some_and(|row| row.deleted.is_some()) {
+                return None;
+            }
+            let has_this_node = |row: &Keyspace| row.newest().is_some_and(|newest| newest.member(self.node).is_some());
+            Some(LocalKeyspace {
+                number: row.map_or(u64::MAX, |row| row.number),
+                is_member: entry.is_ok() || row.is_some_and(has_this_node),
+                name,
+                entry,
+            })
+        });
+        let mut others: Vec<LocalKeyspace> = others.collect();
+        others.sort_by_key(|other| other.number);
+        others
+    }
+
+    /// Adds the metrics of these keyspaces to `page`, the metrics of `default`.
+    pub(super) fn gather(&self, page: &mut Vec<MetricFamily>) {
+        let begun = Instant::now();
+        let mut others = self.list();
+        others.retain(|other| other.is_member);
+        let left_out = others.len().saturating_sub(MAX_KEYSPACES);
+        let told = others.into_iter().take(MAX_KEYSPACES).map(|other| {
+            let own = other.entry.ok();
+            let own = own.map(|open| gather_metrics(&open.admin_state, begun.elapsed() < ANALYSIS_BUDGET));
+            (other.name, own)
+        });
+        add(page, told, left_out);
+    }
+}
+
+impl AdminState {
+    /// Returns the log's own metrics, plus those of the other keyspaces if the log is `default`.
+    pub(super) fn with_others(&self, mut own: Vec<MetricFamily>) -> Vec<MetricFamily> {
+        if let Some(others) = &self.others {
+            others.gather(&mut own);
+        }
+        own
+    }
+}

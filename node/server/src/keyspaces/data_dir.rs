@@ -1,0 +1,241 @@
+//! The data directory of a keyspace on this node. It is created exactly once each time the node becomes a member (S1 to
+//! S3, [`Keyspace::participation`]).
+
+use std::path::Path;
+
+use base::failure::{FatalError, during};
+use base::space::DiskReserve;
+use engine::capacity::KEYSPACE_BYTES;
+use paxos::MemberId;
+use quorum::NodeId;
+use settings::Settings;
+use settings::keyspace::KeyspaceRecord;
+use storage::machine::{Keyspace, KeyspaceDiskState, Participation};
+use storage::{DirectoryStatus, Store};
+use tracing::{info, warn};
+
+use super::KeyspaceRoster;
+use crate::group::options::identity;
+use crate::http::UnservedReason;
+
+/// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
+/// `default`, and `trusted` is whether its disk has passed the watermark check there (A10). The error is the reason why
+/// this node does not serve the keyspace.
+pub(super) fn find(
+    settings: &Settings,
+    roster: &mut KeyspaceRoster,
+    keyspace: &Keyspace,
+    disk: MemberId,
+    trusted: bool,
+) -> Result<KeyspaceRecord, UnservedReason> {
+    let (data_dir, name, node) = (&settings.data_dir, &keyspace.name, disk.node);
+    let dir = KeyspaceRecord::dir(data_dir, keyspace.number);
+    let enrolled = roster.member(keyspace.number);
+    // Ignore a record that is damaged or belongs to an earlier incarnation: it says nothing about the directory.
+    let record = KeyspaceRecord::find(data_dir, keyspace.number).filter(|record| record.member(node) >= enrolled);
+    let recorded = record.as_ref().and_then(|record| record.member(node));
+    let owner = match (Store::directory_status(&dir), recorded) {
+        (DirectoryStatus::Something, Some(member)) => Some(member),
+        (DirectoryStatus::Something, None) => match Store::owner(&dir) {
+            Ok(owner) => Some(MemberId {
+                node: owner.node,
+                incarnation: owner.incarnation,
+            }),
+            Err(_) if enrolled.is_some() => None,
+            Err(error) => {
+                return Err(UnservedReason::Failed(format!(
+                    "the folder {} has no readable owner ({error}). Run {}, and only then remove that folder",
+                    dir.display(),
+                    rejoin_command(node, name)
+                )));
+            }
+        },
+        _ => None,
+    };
+    let begun = enrolled.max(recorded).max(owner);
+    let directory = owner.is_some() && owner == begun;
+    match keyspace.participation(
+        disk,
+        trusted,
+        KeyspaceDiskState {
+            begun,
+            folder: directory,
+        },
+    ) {
+        Participation::Continues => match record {
+            Some(record) => Ok(record),
+            None => {
+                warn!(keyspace = %name, "keyspace record missing or damaged, rewriting it");
+                Ok(record_membership(settings, roster, record_of(keyspace, node, begun)?)?)
+            }
+        },
+        Participation::Begins(member) => {
+            let record = record_of(keyspace, node, Some(member))?;
+            create(settings, &record, &dir, member)?;
+            let record = record_membership(settings, roster, record)?;
+            info!(keyspace = %name, number = keyspace.number, "joined keyspace");
+            Ok(record)
+        }
+        Participation::Outside => Err(UnservedReason::NotMember),
+        Participation::FolderLost => Err(UnservedReason::Failed(missing_directory_message(&dir, node, name))),
+        Participation::DiskReplaced => Err(UnservedReason::Failed(format!(
+            "this node's disk was replaced since it became a member, so it must rejoin under a new incarnation: {}",
+            rejoin_command(node, name)
+        ))),
+        Participation::Unproven => Err(UnservedReason::Opening),
+    }
+}
+
+/// S2: returns the error message for a missing directory, which the node must not recreate empty.
+pub(super) fn missing_directory_message(dir: &Path, node: NodeId, name: &str) -> String {
+    format!(
+        "its folder {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the folder is \
+         lost, rejoin the node under a new incarnation: {}",
+        dir.display(),
+        rejoin_command(node, name)
+    )
+}
+
+fn rejoin_command(node: NodeId, name: &str) -> String {
+    format!("synod member replace {node} --keyspace {name}")
+}
+
+/// Returns the record of this node as `member` of the keyspace.
+fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<KeyspaceRecord, FatalError> {
+    let record = KeyspaceRecord::new(keyspace, node).filter(|record| record.member(node) == member);
+    record.ok_or_else(|| FatalError("the log of default does not know its newest members yet".to_owned()))
+}
+
+/// S2: durably records that this disk has joined the keyspace.
+fn record_membership(
+    settings: &Settings,
+    roster: &mut KeyspaceRoster,
+    record: KeyspaceRecord,
+) -> Result<KeyspaceRecord, FatalError> {
+    let member = record.member(settings.node);
+    let enrolled = member.map_or(Ok(()), |member| roster.add(record.number(), member));
+    enrolled
+        .and_then(|()| record.save(&settings.data_dir))
+        .map_err(during(format!(
+            "cannot record that this node has joined keyspace {}",
+            record.name()
+        )))?;
+    Ok(record)
+}
+
+/// Creates an empty directory, replacing anything that an earlier incarnation of this node left there.
+fn create(settings: &Settings, record: &KeyspaceRecord, dir: &Path, member: MemberId) -> Result<(), FatalError> {
+    let own = settings
+        .for_keyspace(record)
+        .map_err(|error| FatalError(error.to_string()))?;
+    if Store::directory_status(dir) == DirectoryStatus::Something {
+        warn!(keyspace = record.name(), dir = %dir.display(), "rejoining keyspace under a new incarnation, removing the old data");
+        std::fs::remove_dir_all(dir).map_err(during(format!("cannot remove {}", dir.display())))?;
+    }
+    let space = DiskReserve::new(dir, settings.reserve_bytes).check(KEYSPACE_BYTES);
+    space.map_err(|error| FatalError(format!("{error}. This node joins as soon as it has the space")))?;
+    Store::create(dir, &identity(&own, member)).map_err(during("cannot create the directory of a keyspace"))
+}
+
+#[cfg(test)]
+mod tests {
+    use paxos::{Batch, Command as Logged, CommandId, Entry, Slot, Value};
+    use quorum::Configuration;
+    use settings::SettingsLayers;
+    use storage::machine::{Command, KeyspaceChange, StateMachine};
+    use storage::tables::MemoryTables;
+
+    use super::*;
+
+    const MINIMAL: &str = include_str!("../../../settings/src/minimal.toml");
+
+    /// Returns the catalogue entry of a new keyspace.
+    fn created(genesis: &Configuration) -> Keyspace {
+        let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
+        machine.set_genesis(genesis.clone());
+        let keyspace = Keyspace::new("orders".to_owned(), 7, "r".to_owned(), genesis.clone());
+        let id = CommandId {
+            origin: NodeId(1),
+            boot: 1,
+            sequence: 1,
+        };
+        let payload = Command::Keyspace(KeyspaceChange::Create(keyspace)).encode();
+        let value = Value::Commands(Batch::pack(&[Logged { id, payload }]));
+        let entry = Entry { slot: Slot(1), value };
+        let applied = machine.apply(&[entry], |_| false, |_, _| {});
+        applied.expect("memory does not fail");
+        machine.reader().keyspaces().catalogue["orders"].clone()
+    }
+
+    /// A node that has joined a keyspace.
+    struct TestNode {
+        _dir: tempfile::TempDir,
+        settings: Settings,
+        roster: KeyspaceRoster,
+        keyspace: Keyspace,
+    }
+
+    impl TestNode {
+        fn new() -> TestNode {
+            let dir = tempfile::tempdir().expect("a folder");
+            let layers = SettingsLayers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
+            let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
+            let mut node = TestNode {
+                _dir: dir,
+                roster: KeyspaceRoster::empty(&settings.data_dir, settings.node),
+                keyspace: created(&settings.genesis),
+                settings,
+            };
+            node.find().expect("it takes part");
+            node
+        }
+
+        fn find(&mut self) -> Result<KeyspaceRecord, UnservedReason> {
+            let me = self.settings.member().map(MemberId::of).expect("it is a member");
+            find(&self.settings, &mut self.roster, &self.keyspace, me, true)
+        }
+
+        fn path(&self, name: &str) -> std::path::PathBuf {
+            self.settings.data_dir.join(name)
+        }
+
+        fn misses_its_directory(&mut self) -> bool {
+            matches!(self.find(), Err(UnservedReason::Failed(reason)) if reason.contains("is missing"))
+        }
+    }
+
+    /// S2: the directory still has the node's promises.
+    #[test]
+    fn a_node_that_has_lost_only_the_record_goes_on_with_its_directory() {
+        let mut node = TestNode::new();
+        let (record, mark) = (node.find(), node.path("keyspaces/1/mark"));
+        std::fs::write(&mark, "").expect("it is writable");
+        std::fs::remove_file(node.path("keyspaces/1.toml")).expect("it was written");
+        assert_eq!(node.find(), record);
+        assert!(mark.exists(), "the directory was recreated");
+        assert_eq!(KeyspaceRecord::find(&node.settings.data_dir, 1), record.ok());
+    }
+
+    #[test]
+    fn a_node_without_its_keyspaces_waits_until_they_are_back() {
+        let mut node = TestNode::new();
+        let (there, away) = (node.path("keyspaces"), node.path("away"));
+        std::fs::rename(&there, &away).expect("it was made");
+        assert!(node.misses_its_directory());
+        assert!(!there.exists(), "the directory was recreated");
+        std::fs::rename(&away, &there).expect("it is put back");
+        assert!(node.find().is_ok());
+    }
+
+    /// A volume that was thought lost is mounted again, over the directory of the later incarnation.
+    #[test]
+    fn the_directory_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
+        let mut node = TestNode::new();
+        let later = MemberId {
+            node: node.settings.node,
+            incarnation: quorum::Incarnation(7),
+        };
+        node.roster.add(1, later).expect("it is writable");
+        assert!(node.misses_its_directory());
+    }
+}

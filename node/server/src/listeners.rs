@@ -1,0 +1,269 @@
+//! The client port and the admin port, and the services behind them.
+
+use std::sync::Arc;
+
+use api::listen::{self, Port, PortTls, RejectionMetrics, TrafficMetrics};
+use api::{Api, KeyspaceResolver, KeyspaceServices};
+use base::failure::{FatalError, during};
+use engine::drain::{DrainHandle, DrainSignals};
+use engine::metrics::{ApiMetrics, NodeGauges, QuorumAnalyzer, QuorumGauges, RecentStats, RenewalMetrics};
+use prometheus::Registry;
+use settings::Settings;
+use storage::machine::RequestLimits;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tracing::error;
+use transport::Transport;
+
+use crate::group::GroupHandles;
+use crate::http::{self, AdminState, ConsoleState, KeyspaceSources, OpenKeyspace, OtherKeyspaces};
+use crate::keyspaces::KeyspaceResolver;
+use crate::maintenance::{self, ClusterLogs, MaintenanceManager};
+use crate::{call_server, self_join};
+
+/// The listening sockets of a node. They are bound before the node sends any message.
+pub(super) struct BoundPorts {
+    clients: TcpListener,
+    http: TcpListener,
+    /// The dedicated ports of other keyspaces, by keyspace name.
+    keyspaces: Vec<(String, TcpListener)>,
+    client_tls: Option<PortTls>,
+    http_tls: Option<PortTls>,
+}
+
+pub(super) fn bind(settings: &Settings) -> Result<BoundPorts, FatalError> {
+    let clients = settings.listen.clients;
+    let http = settings.listen.http;
+    let mut keyspaces = Vec::new();
+    for (name, at) in &settings.keyspace_ports {
+        let listener = listen::bind(*at);
+        let listener = listener.map_err(during(format!("cannot listen for clients of keyspace {name} on {at}")))?;
+        keyspaces.push((name.clone(), listener));
+    }
+    let tls = |files: &Option<_>, protocols| PortTls::load_optional(files.as_ref(), protocols, &settings.data_dir);
+    Ok(BoundPorts {
+        keyspaces,
+        clients: listen::bind(clients).map_err(during(format!("cannot listen for clients on {clients}")))?,
+        http: listen::bind(http).map_err(during(format!("cannot listen for HTTP on {http}")))?,
+        client_tls: tls(&settings.client_tls, &["h2", "http/1.1"]).map_err(during("client_tls"))?,
+        http_tls: tls(&settings.http_tls, &["http/1.1"]).map_err(during("http_tls"))?,
+    })
+}
+
+/// The node-wide parts from which the client API and the admin routes of each log are built.
+#[derive(Clone)]
+pub(super) struct ServiceBuilder {
+    pub(super) drain: DrainHandle,
+    pub(super) transport: Transport,
+    pub(super) renewals: RenewalMetrics,
+    pub(super) logs: ClusterLogs,
+    pub(super) maintenance: Arc<MaintenanceManager>,
+}
+
+impl ServiceBuilder {
+    /// Starts serving the client port and the admin port. The returned future resolves when both have stopped.
+    pub(super) fn serve(
+        self,
+        settings: &Settings,
+        handles: GroupHandles,
+        registry: Registry,
+        ports: BoundPorts,
+        signs: DrainSignals,
+        stopping: &watch::Receiver<bool>,
+    ) -> impl Future<Output = ()> + use<> {
+        let (doors, bytes) = (RejectionMetrics::new(&registry), TrafficMetrics::new(&registry));
+        let (present, requests) = (handles.current_state.clone(), handles.requests.clone());
+        let names: Arc<dyn KeyspaceResolver> = Arc::new(KeyspaceResolver::new(
+            settings,
+            self.logs.directory.clone(),
+            present,
+            requests,
+        ));
+        self.watch_certificates(settings, &ports, &names, stopping);
+        let catalogue = KeyspaceSources {
+            directory: self.logs.directory.clone(),
+            present: handles.current_state.clone(),
+        };
+        let others = OtherKeyspaces {
+            directory: self.logs.directory.clone(),
+            present: handles.current_state.clone(),
+            node: settings.node,
+            names: names.clone(),
+        };
+        let sponsor = self_join::start(settings, &self.logs, &others);
+        tokio::spawn(call_server::run(
+            self.transport.accept_calls(),
+            self.logs.clone(),
+            sponsor,
+        ));
+        let (api, pages) = self.build_services(settings, handles, registry, Some(others));
+        let clients = Port {
+            listener: ports.clients,
+            tls: ports
+                .client_tls
+                .clone()
+                .map(|tls| tls.with_domain(settings.domain.as_deref())),
+            rejections: doors.for_port("clients"),
+            traffic: bytes.for_port("clients"),
+            pages: http::client_port_routes(pages.clone()),
+            resolver: names.clone(),
+        };
+        let operators = Port {
+            tls: ports.http_tls,
+            rejections: doors.for_port("http"),
+            traffic: bytes.for_port("http"),
+            resolver: names.clone(),
+            ..ports.http.into()
+        };
+        let DrainSignals { shut, empty, .. } = signs;
+        let mut keyspaces = Vec::new();
+        for (name, listener) in ports.keyspaces {
+            let port = Port {
+                tls: ports.client_tls.as_ref().map(|tls| tls.for_keyspace(&name)),
+                rejections: doors.for_port("clients"),
+                traffic: bytes.for_port("clients"),
+                resolver: names.clone(),
+                ..listener.into()
+            };
+            keyspaces.push(tokio::spawn(api::serve_keyspace(name, port, shut.clone())));
+        }
+        let clients = tokio::spawn(async move {
+            api::serve(api, clients, shut).await;
+            for port in keyspaces {
+                // A panic has already been reported.
+                let _ = port.await;
+            }
+            empty.send_replace(true);
+        });
+        let leaves = maintenance::routes::router(self.maintenance, &pages);
+        let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
+        async move {
+            if let Err(panic) = clients.await {
+                error!(%panic, "client API task panicked");
+            }
+            if let Err(panic) = pages.await {
+                error!(%panic, "admin HTTP task panicked");
+            }
+        }
+    }
+
+    /// Reloads the TLS certificates of the ports when their files change, until `stopping` becomes true.
+    fn watch_certificates(
+        &self,
+        settings: &Settings,
+        ports: &BoundPorts,
+        names: &Arc<dyn KeyspaceResolver>,
+        stopping: &watch::Receiver<bool>,
+    ) {
+        if settings
+            .client_tls
+            .as_ref()
+            .is_none_or(|files| files.keyspace_ca_dir.is_none())
+        {
+            listen::forget_keyspace_cas(&settings.data_dir);
+        }
+        for (port, table, tls) in [
+            ("clients", "client_tls", &ports.client_tls),
+            ("http", "http_tls", &ports.http_tls),
+        ] {
+            if let Some(tls) = tls.clone() {
+                let (transport, renewals) = (self.transport.clone(), self.renewals.clone());
+                let told = move |ends: Option<i64>, usable: bool| {
+                    renewals.usable(table, usable);
+                    if let Some(at) = ends {
+                        transport.record_certificate_expiry(table, at);
+                    }
+                };
+                tokio::spawn(tls.reload_on_change(port, names.clone(), told, stopping.clone()));
+            }
+        }
+    }
+
+    /// Builds the services of a keyspace other than `default`. Its background task runs until `stop` becomes true.
+    pub(super) fn open_keyspace(
+        &self,
+        settings: &Settings,
+        handles: GroupHandles,
+        registry: Registry,
+        stop: &watch::Receiver<bool>,
+    ) -> OpenKeyspace {
+        let (requests, shut) = (handles.requests.clone(), handles.leases.stopping.clone());
+        let (api, pages) = self.build_services(settings, handles, registry, None);
+        let api = api.with_keyspace_urls(api::KeyspaceUrls {
+            domain: settings.domain.clone(),
+            url: settings.keyspace_url(),
+        });
+        tokio::spawn(http::run_stats_sampler(pages.clone(), stop.clone()));
+        OpenKeyspace {
+            requests,
+            clients: Arc::new(KeyspaceServices::new(
+                api,
+                http::client_port_routes(pages.clone()),
+                &shut,
+            )),
+            admin_routes: http::log_routes(pages.clone()),
+            admin_state: pages,
+        }
+    }
+
+    /// Builds the client API and the admin state of a log. `others` is given for `default`, whose routes also cover the
+    /// other keyspaces.
+    fn build_services(
+        &self,
+        settings: &Settings,
+        handles: GroupHandles,
+        registry: Registry,
+        others: Option<OtherKeyspaces>,
+    ) -> (Api, Arc<AdminState>) {
+        let metrics = ApiMetrics::new(&registry);
+        let identity = api::MemberIdentity {
+            cluster: settings.cluster_id().0,
+            member: settings.node.0,
+        };
+        let limits = RequestLimits {
+            max_txn_ops: settings.limits.max_txn_ops,
+            max_request_bytes: settings.limits.largest_request(),
+        };
+        let api = Api::new(
+            handles.requests.clone(),
+            handles.state.clone(),
+            identity,
+            limits,
+            settings.timing.request_timeout,
+            metrics.clone(),
+            handles.leases.clone(),
+        )
+        .with_watches(handles.watches.clone())
+        .with_share(handles.throttle.clone())
+        .with_slow_requests(handles.slow_requests.clone())
+        .with_token_life(settings.timing.auth_token_ttl)
+        .with_ready_lag(settings.limits.ready_lag)
+        .with_awaited(others.as_ref().map(|others| others.directory.awaited().clone()))
+        .with_origins(settings.cors.clone());
+        let transport = self.transport.clone();
+        let quorums = Arc::new(QuorumAnalyzer::new(Box::new(move |node| transport.round_trip(node))));
+        let pages = AdminState {
+            recent: RecentStats::new(metrics, handles.requests.clone()),
+            requests: handles.requests,
+            gauges: NodeGauges::new(&registry),
+            quorum_gauges: QuorumGauges::new(&registry, quorums.clone()),
+            quorums,
+            drain: self.drain.clone(),
+            registry,
+            ready_lag: settings.limits.ready_lag,
+            checks: api::health_check_routes(api.clone()),
+            request_timeout: settings.timing.request_timeout,
+            listen: settings.listen,
+            admin_token_file: settings.admin_token_file.clone(),
+            commits: handles.consensus.commits(),
+            backup: api::backup_page(api.clone(), settings.admin_token_file.is_some()),
+            state: handles.current_state,
+            callers: api.recent_clients(),
+            largest_request: limits.max_request_bytes,
+            throttle: handles.throttle,
+            console: ConsoleState::new(api::json_gateway(api.clone()), settings.http_tls.is_some()),
+            others,
+        };
+        (api, Arc::new(pages))
+    }
+}

@@ -1,0 +1,215 @@
+//! The joining side of self-join: a node with an empty disk.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use base::failure::{FatalError, during};
+use engine::guard::rejoin_instructions;
+use prometheus::Registry;
+use quorum::{Configuration, Member, NodeId};
+use rustix::fs::{Access, access};
+use settings::Settings;
+use storage::{DirectoryStatus, Store};
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+use transport::Transport;
+
+use super::{bootstrap, promotion};
+use crate::calls::{CallClient, CallRequest, CallResponse, JoinGrant};
+use crate::group::FrameRouter;
+use crate::group::options::identity;
+use crate::{options, peer_port};
+
+/// How long the node tries to join before it exits. Its supervisor then shows the error, and restarts it with the
+/// current settings.
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Pause between two rounds of calls.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long to wait for callers to be told that the port is closing.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// The reason why the cluster does not admit this node.
+#[derive(Debug, thiserror::Error)]
+enum AdmissionError {
+    #[error("{0}")]
+    Refused(String),
+    #[error(
+        "{}If this is an initial member of a new cluster, start it with --bootstrap. Otherwise start it again, or admit it by hand. {}",
+        String::from_iter(.reasons.iter().map(|(node, reason)| format!("node {node}: {reason}. "))),
+        rejoin_instructions(*.me)
+    )]
+    Timeout {
+        me: NodeId,
+        /// The last response or error of each peer.
+        reasons: BTreeMap<NodeId, String>,
+    },
+}
+
+/// The reason why the data directory cannot be created. It is checked first, so that no identity is wasted.
+#[derive(Debug, thiserror::Error)]
+enum DirectoryError {
+    #[error("{0} is a symbolic link to nothing. If its volume is not mounted, mount it")]
+    DanglingLink(PathBuf),
+    #[error("{0} is not a directory")]
+    NotDirectory(PathBuf),
+    #[error("cannot write to {0}: {1}")]
+    Unwritable(PathBuf, io::Error),
+}
+
+/// Gets an identity and creates the data directory, if the disk is empty and self-join is enabled. `may_bootstrap` is
+/// whether the node may start as an initial member; the result is whether it still may.
+pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
+    let is_empty = matches!(
+        Store::directory_status(&settings.data_dir),
+        DirectoryStatus::Nothing | DirectoryStatus::HalfMade
+    );
+    let Some(self_join) = settings.self_join.clone().filter(|_| is_empty) else {
+        return Ok(may_bootstrap);
+    };
+    if settings.introduced.is_some() {
+        if settings.join_document.is_none() {
+            // An earlier process was admitted, and died before its data directory was complete. It never ran.
+            create_data_directory(settings, false)?;
+        }
+        return Ok(may_bootstrap);
+    }
+    check_writable(&settings.data_dir).map_err(during("cannot create the data directory"))?;
+    // Use a separate runtime: shutting it down releases the peer port at once, even while calls to unresponsive peers
+    // are still closing.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(during("cannot start the runtime"))?;
+    let admission = runtime.block_on(async {
+        let transport = peer_port::bind(settings, FrameRouter::default(), &Registry::new(), |options| {
+            options.calls_only = true
+        })
+        .await?;
+        let admission = join_or_bootstrap(settings, &transport, self_join.newcomer, may_bootstrap).await;
+        let _ = timeout(CLOSE_TIMEOUT, transport.shutdown()).await;
+        admission
+    });
+    runtime.shutdown_background();
+    let Some(admission) = admission? else { return Ok(true) };
+    let checked = |proposal| Configuration::new(proposal).map_err(during("invalid response from a peer"));
+    settings.genesis = checked(admission.genesis)?;
+    settings.introduced = Some(checked(admission.introduced)?);
+    info!(incarnation = %options::me(settings)?.incarnation, "self-join succeeded, this node has got a new identity");
+    create_data_directory(settings, promotion::is_due(settings, admission.is_new))?;
+    Ok(false)
+}
+
+/// Requests admission from the peers. Returns `None` if this node should bootstrap instead. `newcomer` describes the
+/// node if it is not an initial member.
+async fn join_or_bootstrap(
+    settings: &Settings,
+    transport: &Transport,
+    newcomer: Option<Member>,
+    may_bootstrap: bool,
+) -> Result<Option<JoinGrant>, FatalError> {
+    let (caller, initial) = (CallClient::new(settings, transport.clone()), settings.member().cloned());
+    if initial.is_some() && may_bootstrap {
+        let calls = transport.accept_calls();
+        // A transport accepts connections once it knows its peers.
+        transport.set_peers(&[]);
+        if !bootstrap::has_run_before(settings, &caller, calls).await {
+            return Ok(None);
+        }
+    }
+    let me = initial.or(newcomer).expect("a node is an initial member or a new one");
+    info!(node = %me.node, "data directory is empty, requesting a new identity from peers");
+    let admission = request_admission(&caller, &settings.genesis, me).await;
+    admission.map(Some).map_err(during(format!(
+        "there is no data in {}, and the cluster does not admit this node",
+        settings.data_dir.display()
+    )))
+}
+
+/// The join document and the promotion marker are written while the directory is still unfinished. So after a crash at any step the directory is
+/// either empty, or complete enough for the next process to go on under the same identity.
+fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result<(), FatalError> {
+    let dir = &settings.data_dir;
+    let write_files = |_: &Path| {
+        if is_to_be_promoted {
+            promotion::write_marker(dir).map_err(|error| error.to_string())?;
+        }
+        settings.save_initial_configuration().map_err(|error| error.to_string())
+    };
+    let created = Store::create_with(dir, &identity(settings, options::me(settings)?), write_files);
+    if created.is_err() && !dir.join("journal").exists() {
+        // Without a journal these files would make the directory look like one that has lost it.
+        for name in [settings::join::FILE_NAME, promotion::MARKER] {
+            let _ = fs::remove_file(dir.join(name));
+            let _ = fs::remove_file(dir.join(format!("{name}.new")));
+        }
+    }
+    created.map_err(during("cannot create the data directory"))
+}
+
+fn check_writable(dir: &Path) -> Result<(), DirectoryError> {
+    let nearest = dir.ancestors().find(|place| place.symlink_metadata().is_ok());
+    let nearest = nearest.unwrap_or(Path::new(".")).to_owned();
+    if !nearest.exists() {
+        return Err(DirectoryError::DanglingLink(nearest));
+    }
+    if !nearest.is_dir() {
+        return Err(DirectoryError::NotDirectory(nearest));
+    }
+    access(&nearest, Access::WRITE_OK).map_err(|error| DirectoryError::Unwritable(nearest, error.into()))
+}
+
+async fn request_admission(
+    caller: &CallClient,
+    genesis: &Configuration,
+    me: Member,
+) -> Result<JoinGrant, AdmissionError> {
+    let (begun, node, peers) = (Instant::now(), me.node, caller.peers(genesis.members()));
+    let question = CallRequest::Admit(me);
+    let mut reasons: BTreeMap<NodeId, String> = BTreeMap::new();
+    while begun.elapsed() < ADMISSION_TIMEOUT && !peers.is_empty() {
+        // The first request finds the peers that respond, nearest first. The admission request goes to one at a time,
+        // because two peers must never work on it at once.
+        let mut found = caller.call_all(&peers, &CallRequest::HasRun);
+        while let Some(Ok((peer, first))) = found.join_next().await {
+            let answer = match first {
+                Ok(_) => caller.call(&peer, &question).await,
+                silent => silent,
+            };
+            let reason = match answer {
+                Ok(CallResponse::Admitted(admission)) => return Ok(*admission),
+                Ok(CallResponse::Never(reason)) => return Err(AdmissionError::Refused(reason)),
+                Ok(CallResponse::Later(reason)) => reason,
+                Ok(_) => "unexpected response".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            if reasons.insert(peer.node, reason.clone()).as_ref() != Some(&reason) {
+                warn!(peer = %peer.node, %reason, "self-join not admitted yet, retrying");
+            }
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Err(AdmissionError::Timeout { me: node, reasons })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_identity_is_requested_for_a_directory_that_cannot_be_created() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (link, file) = (dir.path().join("link"), dir.path().join("file"));
+        std::os::unix::fs::symlink("unmounted/node", &link).expect("a link");
+        fs::write(&file, "").expect("a file");
+        assert!(check_writable(&dir.path().join("new/node")).is_ok());
+        for below in [link.clone(), link.join("node")] {
+            assert!(matches!(check_writable(&below), Err(DirectoryError::DanglingLink(_))));
+        }
+        assert!(matches!(
+            check_writable(&file.join("node")),
+            Err(DirectoryError::NotDirectory(_))
+        ));
+    }
+}

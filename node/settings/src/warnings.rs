@@ -1,0 +1,87 @@
+//! Warnings about valid settings with unexpected effects, logged at every start.
+
+use std::net::{IpAddr, SocketAddr};
+
+use quorum::Configuration;
+
+use super::Settings;
+use super::bootstrap::has_same_quorums;
+use super::normalize::host_and_port;
+
+impl Settings {
+    /// Returns warnings about settings that are valid but cannot have their intended effect.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if !self.ignored_variables.is_empty() {
+            warnings.push(format!(
+                "ignoring unknown environment variables: {}",
+                self.ignored_variables.join(", ")
+            ));
+        }
+        if let Some(member) = self.member() {
+            warnings.extend(check_advertised_address(
+                "clients",
+                "client_url",
+                &member.client_url,
+                self.listen.clients,
+            ));
+            warnings.extend(check_advertised_address(
+                "peers",
+                "address",
+                &member.address,
+                self.listen.peers,
+            ));
+        }
+        let (configured, largest) = (self.limits.max_request_bytes, self.limits.largest_request());
+        if configured > largest {
+            warnings.push(format!(
+                "limits.max_request_bytes is {configured} bytes, but nodes can exchange requests of only up to {largest}: larger requests are rejected"
+            ));
+        }
+        warnings
+    }
+
+    /// Returns a warning if the members or the quorum system in the settings match neither the current nor the initial
+    /// configuration.
+    #[must_use]
+    pub fn ignored_configuration_warning(&self, in_force: Option<&Configuration>) -> Option<String> {
+        let written = self.overridden.as_ref()?;
+        let in_force = in_force.unwrap_or(&self.genesis);
+        if has_same_quorums(written, in_force) {
+            return None;
+        }
+        let what = if written.spec() == in_force.spec() {
+            "the members in the settings differ from those of the cluster".to_owned()
+        } else {
+            format!(
+                "the settings have system = \"{}\", but the cluster uses \"{}\"",
+                written.spec(),
+                in_force.spec()
+            )
+        };
+        Some(format!(
+            "{what}: `system` and [[member]] are read only at the first start and have no effect now. To change a running cluster, use \
+             synod quorum apply or synod member"
+        ))
+    }
+}
+
+/// Returns a warning if the advertised address cannot reach the listening socket.
+fn check_advertised_address(who: &str, key: &str, advertised: &str, listen: SocketAddr) -> Option<String> {
+    let (host, port) = host_and_port(advertised).rsplit_once(':')?;
+    let address: Option<IpAddr> = host.trim_matches(['[', ']']).parse().ok();
+    let is_local = host == "localhost" || address.is_some_and(|address| address.is_loopback());
+    if address.is_some_and(|address| address.is_unspecified()) {
+        return Some(format!(
+            "the member's {key} is {advertised}, which is a wildcard address. Set it to the address at which {who} reach this machine"
+        ));
+    }
+    if listen.ip().is_loopback() && !is_local {
+        return Some(format!(
+            "this node advertises {advertised} to {who} (the member's {key}), but listen.{who} is {listen}, which is reachable only from this \
+             machine. Set listen.{who} to \"0.0.0.0:{port}\", unless a local proxy forwards the connections"
+        ));
+    }
+    None
+}

@@ -1,0 +1,168 @@
+//! Maintenance permits on five real nodes. The `default` keyspace tolerates the loss of two of them, and `orders` of
+//! one.
+
+use std::process::{Command, Output};
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinSet;
+
+use crate::support::admin::{move_leader, run_failing, run_ok, run_until, synod};
+use crate::support::writer::Writers;
+use crate::support::{Cluster, Member, TIMEOUT};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
+    let mut cluster = Cluster::prepare(5, "majority");
+    for member in &mut cluster.members[1..] {
+        member.arguments = ["--set=reluctance=1", "--set=hand_back=0"].map(str::to_owned).into();
+    }
+    cluster.members[4].arguments.push("--wire-versions=5-9".to_owned());
+    cluster.members.iter_mut().for_each(|member| member.start(true));
+    cluster.leader().await;
+    let create = ["keyspace", "create", "orders", "--home=region-2", "--system=counts 4/2"];
+    run_until(&cluster, &create, "is led from").await;
+
+    check_cli_decides_in_mixed_version_cluster(&mut cluster).await;
+    check_request_and_release(&cluster).await;
+    check_concurrent_drains(&mut cluster).await;
+    check_failed_node_counts_as_unavailable(&mut cluster).await;
+}
+
+/// Returns a closure that runs `synod drain --leave`, as a service manager does before it stops a node.
+fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
+    command.args(["drain", "--linger=0s", "--leave", longest, "--settings"]);
+    command.arg(member.settings());
+    move || command.output().expect("the binary runs")
+}
+
+fn stderr_text(output: &Output) -> String {
+    String::from_utf8_lossy(&output.stderr).into_owned()
+}
+
+async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
+    run_until(cluster, &["absence", "ask", "n1"], "n5 speaks wire version 9").await;
+    let said = stderr_text(&drain(&cluster.members[4], "1m")());
+    assert!(!said.contains("without leave"), "{said}");
+    cluster.members[4].stop();
+    let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[3].http);
+    run_until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
+    let said = stderr_text(&drain(&cluster.members[3], "3s")());
+    assert!(
+        said.contains("without leave: orders has no quorum of phase 1 without it while n5"),
+        "{said}"
+    );
+    cluster.members[4].arguments.pop();
+    cluster.members[4].start(false);
+    cluster.members[3].stop();
+    cluster.members[3].start(false);
+}
+
+/// Repeats a request until it is rejected for `reason`. Shortly after a leader or its peers have started, it may report
+/// more nodes as unavailable.
+async fn await_rejection(ask: impl AsyncFn() -> String, reason: &str) {
+    let begun = Instant::now();
+    loop {
+        let said = ask().await;
+        if said.contains(reason) {
+            return;
+        }
+        assert!(!said.contains("seconds_left") && begun.elapsed() < TIMEOUT, "{said}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn check_request_and_release(cluster: &Cluster) {
+    run_until(cluster, &["absence", "ask", "n1"], "n1 may be away for 10 min").await;
+    let ask = async || run_failing(cluster, &["absence", "ask", "2"]).await;
+    await_rejection(
+        ask,
+        "default has no node to spare for phase 2 without it while n1 is away",
+    )
+    .await;
+    run_until(cluster, &["status"], "on leave: n1").await;
+
+    // V6: a leadership transfer skips the node in maintenance, which would otherwise be the first choice.
+    let leader = cluster.members[cluster.leader().await].node;
+    move_leader(cluster, if leader == 2 { 3 } else { 2 }).await;
+    let endpoint = format!("127.0.0.1:{}", cluster.members[1].clients);
+    let said = run_ok(cluster, &["move-leader", "--endpoints", &endpoint]).await;
+    assert!(!said.contains("node 1 leads"), "{said}");
+
+    run_ok(cluster, &["absence", "ask", "n2", "--anyway"]).await;
+    let listed: serde_json::Value = serde_json::from_str(&run_ok(cluster, &["absence", "--json"]).await).expect("JSON");
+    let kinds = [0, 1].map(|at| listed["leaves"][at]["kind"].as_str());
+    assert_eq!(
+        kinds,
+        [Some("granted"), Some("forced")],
+        "n1 is caught up and has not stopped"
+    );
+    // V5: a rejected request revokes the node's existing permit.
+    let request = r#"{"node":"n1","seconds":600}"#;
+    let ask = async || {
+        cluster.members[0]
+            .post("/v1/absence", request)
+            .await
+            .unwrap_or_default()
+    };
+    await_rejection(ask, "while n2 is away").await;
+    run_ok(cluster, &["absence", "end", "n2"]).await;
+    assert_eq!(run_ok(cluster, &["absence"]).await, "no node is on leave\n");
+
+    for (wrong, words) in [
+        (["n9", "--for=1m"], "n9 is no member"),
+        (["n1", "--for=2d"], "a leave lasts"),
+    ] {
+        let said = run_failing(cluster, &[&["absence", "ask"], &wrong[..]].concat()).await;
+        assert!(said.contains(words), "{said}");
+    }
+    run_until(cluster, &["absence", "ask", "n3", "--for=1s"], "may be away").await;
+    run_until(cluster, &["absence"], "no node is on leave").await;
+}
+
+async fn check_concurrent_drains(cluster: &mut Cluster) {
+    let writers = Writers::start(cluster, 2, 0);
+    let mut drains = JoinSet::new();
+    for (index, member) in cluster.members.iter().enumerate() {
+        let drain = drain(member, "5m");
+        drains.spawn_blocking(move || (index, drain()));
+    }
+    while let Some(drained) = drains.join_next().await {
+        let (index, output) = drained.expect("no panic");
+        assert!(!stderr_text(&output).contains("without leave"), "{output:?}");
+        cluster.members[index].stop();
+        writers.wait_for(cluster, 20).await;
+        let listed = run_ok(cluster, &["absence"]).await;
+        let rows: Vec<&str> = listed.lines().filter(|line| line.contains(" min")).collect();
+        let own = format!("n{}", index + 1);
+        assert!(
+            matches!(rows[..], [row] if row.contains(&own) && row.contains("taken")),
+            "{listed}"
+        );
+        cluster.members[index].start(false);
+    }
+    run_until(cluster, &["absence"], "no node is on leave").await;
+    writers.stop_and_compare(cluster).await;
+}
+
+async fn check_failed_node_counts_as_unavailable(cluster: &mut Cluster) {
+    cluster.members[4].stop();
+    // V3: `default` would tolerate the loss of n1, but `orders` would not.
+    let needed = "orders has no quorum of phase 1 without it while n5 is away";
+    run_until(cluster, &["absence", "ask", "n1"], needed).await;
+    let said = stderr_text(&drain(&cluster.members[0], "1s")());
+    assert!(said.contains("WARNING") && said.contains(needed), "{said}");
+    let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
+    assert!(metrics.contains("synod_leaves{kind=\"forced\"} 1"), "{metrics}");
+    run_ok(cluster, &["absence", "end", "n1"]).await;
+    run_ok(cluster, &["absence", "ask", "n5"]).await;
+
+    cluster.members[1..4].iter_mut().for_each(Member::kill);
+    let output = synod(cluster, &["absence", "ask", "n1", "--anyway"]).await;
+    assert!(
+        stderr_text(&output).contains("the list of leaves, does not answer"),
+        "{output:?}"
+    );
+    let output = drain(&cluster.members[1], "5m")();
+    assert!(stderr_text(&output).contains("continues without leave"), "{output:?}");
+}

@@ -1,0 +1,218 @@
+//! Access to a cluster that was restored from a backup.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use archive::Decoder;
+use proto::etcdserverpb::auth_client::AuthClient;
+use proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use proto::etcdserverpb::{AuthenticateRequest, SnapshotRequest};
+use ring::hmac;
+use tonic::transport::Channel;
+use tonic::{Code, Request};
+
+use crate::backup::{json_output, keys, output_text, synod};
+use crate::etcd_semantics::switched_on::enable_auth;
+use crate::support::{Cluster, Member, put};
+use crate::watches::script::Watcher;
+
+/// Puts a key and returns the revision of the write.
+async fn write(member: &Member, value: &str) -> i64 {
+    let mut client = member.client().await.expect("it listens");
+    let answer = client.put(put("a", value)).await.expect("a leader").into_inner();
+    answer.header.expect("there is a header").revision
+}
+
+fn save(member: &Member, file: &Path) {
+    let endpoint = format!("127.0.0.1:{}", member.clients);
+    let saved = synod(&["snapshot", "save", text(file), "--endpoints", &endpoint]);
+    assert!(saved.status.success(), "{}", output_text(&saved));
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("a plain path")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn revision_bump_cancels_watches_from_lost_revisions() {
+    let mut old = Cluster::start(1, "majority").await;
+    let saved = write(&old.members[0], "1").await;
+    let file = old.directory.path().join("backup.snap");
+    save(&old.members[0], &file);
+    let mut seen = saved;
+    for value in 2..20 {
+        seen = write(&old.members[0], &value.to_string()).await;
+    }
+    old.members[0].kill();
+
+    let mut new = Cluster::prepare_as("other", 1, "majority");
+    let settings = text(new.members[0].settings()).to_owned();
+    let restore = [
+        "snapshot",
+        "restore",
+        text(&file),
+        "--settings",
+        &settings,
+        "-o",
+        "json",
+    ];
+    for flags in [
+        &["--mark-compacted"][..],
+        &["--bump-revision", "1000"],
+        &["--bump-revision", "9223372036854775807", "--mark-compacted"],
+    ] {
+        let refused = synod(&[&restore[..], flags].concat());
+        assert!(!refused.status.success(), "{flags:?}");
+        assert!(
+            !new.members[0].data().exists(),
+            "a rejected restore creates no directory"
+        );
+    }
+    let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
+    let restored = json_output(&restored);
+    let bumped = saved + 1000;
+    assert_eq!(
+        (&restored["revision"], &restored["compacted"]),
+        (&bumped.into(), &bumped.into())
+    );
+    new.members[0].start(false);
+    new.leader().await;
+    let mut watcher = Watcher::open(&new.members[0].endpoint(), false).await;
+    watcher.watch_from("a", "", seen + 1).await;
+    assert!(watcher.next().await.expect("it begins").created);
+    let ended = watcher.next().await.expect("the stream goes on");
+    assert!(ended.canceled && ended.compact_revision > seen, "{ended:?}");
+    assert_eq!(keys(&new.members[0], 0).await[&b"a"[..]].0, b"1");
+    watcher.watch_from("a", "", bumped + 1).await;
+    assert!(watcher.next().await.expect("it begins").created);
+    assert_eq!(write(&new.members[0], "new").await, bumped + 1);
+    let event = watcher.next().await.expect("the change");
+    assert_eq!(event.events.len(), 1, "{event:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_that_were_restored_differently_never_serve_together() {
+    let old = Cluster::start(1, "majority").await;
+    write(&old.members[0], "1").await;
+    let file = old.directory.path().join("backup.snap");
+    save(&old.members[0], &file);
+    let mut new = Cluster::prepare_as("other", 3, "majority");
+    for member in &mut new.members {
+        let restore = [
+            "snapshot",
+            "restore",
+            text(&file),
+            "--settings",
+            text(member.settings()),
+        ];
+        let flags = ["--bump-revision", "1000", "--mark-compacted"];
+        let flags = if member.node < 3 { &flags[..] } else { &[] };
+        let restored = synod(&[&restore[..], flags].concat());
+        assert!(restored.status.success(), "{}", output_text(&restored));
+        member.start(false);
+    }
+    new.leader_among(&[0, 1]).await;
+    write(&new.members[0], "2").await;
+    new.await_message(2, "restored from the same file").await;
+    let status = new
+        .await_status(2, "the refused node answers", |status| status.recovered)
+        .await;
+    assert_eq!((status.leader, status.healthy), (None, false));
+    // A node that was restored like the others is accepted.
+    new.members[2].kill();
+    std::fs::remove_dir_all(new.members[2].data()).expect("it was made");
+    let settings = text(new.members[2].settings()).to_owned();
+    let restore = ["snapshot", "restore", text(&file), "--settings", &settings];
+    let restored = synod(&[&restore[..], &["--bump-revision", "1000", "--mark-compacted"]].concat());
+    assert!(restored.status.success(), "{}", output_text(&restored));
+    new.members[2].start(false);
+    assert_eq!(new.await_agreement().await[0].1, b"2");
+}
+
+async fn channel(member: &Member) -> Channel {
+    let endpoint = Channel::from_shared(member.endpoint()).expect("a URL");
+    endpoint.connect().await.expect("it listens")
+}
+
+async fn log_in(member: &Member) -> String {
+    let login = AuthenticateRequest {
+        name: "root".to_owned(),
+        password: "secret".to_owned(),
+    };
+    let mut auth = AuthClient::new(channel(member).await);
+    auth.authenticate(login).await.expect("logged in").into_inner().token
+}
+
+/// Sends a put with the given token.
+async fn put_as(member: &Member, token: &str) -> Result<(), Code> {
+    let mut request = Request::new(put("a", "2"));
+    request
+        .metadata_mut()
+        .insert("token", token.parse().expect("a token is ASCII"));
+    let mut client = member.client().await.expect("it listens");
+    client.put(request).await.map(|_| ()).map_err(|status| status.code())
+}
+
+/// Returns the backup's row of authentication settings, whose suffix could be a signing secret.
+fn auth_row(file: &Path) -> Vec<u8> {
+    let mut found = Vec::new();
+    let bytes = std::fs::read(file).expect("it was saved");
+    let mut row = |key: &[u8], value: &[u8]| {
+        if key == b"a" {
+            found = value.to_vec();
+        }
+        Ok(())
+    };
+    let taken = Decoder::default().feed(&bytes, &mut |_| Ok(()), &mut row);
+    taken.expect("a whole backup");
+    found
+}
+
+/// Returns the token `EXPIRES.LEASES_SINCE.NAME.REFERENCE_TAG`, signed again with `secret`.
+fn forged(token: &str, secret: &[u8]) -> String {
+    let (claim, _) = token.rsplit_once('.').expect("a tag");
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), claim.as_bytes());
+    let tag: String = tag.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{claim}.{tag}")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_token_can_be_signed_with_what_a_backup_holds() {
+    let old = Cluster::start(1, "majority").await;
+    let token = enable_auth(channel(&old.members[0]).await).await;
+    assert_eq!(put_as(&old.members[0], &token).await, Ok(()));
+    let file = old.directory.path().join("backup.snap");
+    // While authentication is enabled, only root may save a backup.
+    let mut client = MaintenanceClient::new(channel(&old.members[0]).await);
+    let mut request = Request::new(SnapshotRequest {});
+    request
+        .metadata_mut()
+        .insert("token", token.parse().expect("a token is ASCII"));
+    let mut stream = client.snapshot(request).await.expect("root may").into_inner();
+    let mut bytes = Vec::new();
+    while let Some(part) = stream.message().await.expect("all of it") {
+        bytes.extend_from_slice(&part.blob);
+    }
+    std::fs::write(&file, bytes).expect("written");
+    let row = auth_row(&file);
+    assert!(row.len() > 32, "users are in it");
+    let forgeries: Vec<String> = (0..row.len()).map(|from| forged(&token, &row[from..])).collect();
+    assert!(!forgeries.contains(&token));
+
+    let mut new = Cluster::prepare_as("other", 1, "majority");
+    let settings = text(new.members[0].settings()).to_owned();
+    let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
+    assert!(restored.status.success(), "{}", output_text(&restored));
+    let mode = std::fs::metadata(new.members[0].data()).expect("it was made").mode();
+    assert_eq!(mode & 0o777, 0o700, "a data folder is accessible only to its owner");
+    new.members[0].start(false);
+    new.leader().await;
+    for token in forgeries.iter().chain([&token]) {
+        assert_eq!(put_as(&new.members[0], token).await, Err(Code::Unauthenticated));
+    }
+    let again = log_in(&new.members[0]).await;
+    assert_eq!(put_as(&new.members[0], &again).await, Ok(()));
+    assert_eq!(log_in(&new.members[0]).await.matches('.').count(), 3);
+    assert_eq!(put_as(&new.members[0], &again).await, Ok(()), "the secret stays");
+    assert_eq!(put_as(&old.members[0], &again).await, Err(Code::Unauthenticated));
+}

@@ -1,0 +1,247 @@
+//! Disk watermarks, with which peers detect a disk that has lost acknowledged records (rule A10).
+//!
+//! A disk that was restored from an older copy is consistent, but has lost the promises and votes made since. So has a
+//! disk that acknowledged a sync without performing it. Nothing on the disk reveals the loss, but the other nodes know
+//! its watermark: each node reports its own in heartbeat responses, the leader distributes it, and every node persists
+//! it. A node that requests a vote includes the watermark that it remembers for the receiver. A process does not vote
+//! until it has received such a watermark, and exits if its disk is behind it.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
+use core::hash::{Hash, Hasher};
+use core::time::Duration;
+
+use quorum::Phase;
+
+use crate::ballot::{Ballot, Slot};
+use crate::context::Context;
+use crate::effect::{Output, Record, WriteId};
+use crate::message::MemberId;
+use crate::mutant::{Mutant, mutated};
+use crate::time::Time;
+
+/// The minimum time between two writes of the peers' watermarks. A restored copy of a disk is assumed to be older than
+/// this.
+const PERSIST_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How far a disk's journal has advanced. Neither field decreases within one incarnation.
+#[derive(Copy, Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct DiskWatermark {
+    /// The highest promised ballot.
+    pub promised: Ballot,
+    /// Every slot up to here is recorded as chosen.
+    pub chosen: Slot,
+}
+
+impl DiskWatermark {
+    /// Returns whether this watermark is at least `other` in both fields.
+    #[must_use]
+    pub fn covers(self, other: DiskWatermark) -> bool {
+        self.promised >= other.promised && self.chosen >= other.chosen
+    }
+
+    /// Returns the watermark after `record` is written.
+    fn with(self, record: &Record) -> DiskWatermark {
+        let more = match record {
+            Record::Promised(promised) => DiskWatermark {
+                promised: *promised,
+                ..self
+            },
+            Record::Chosen(chosen) => DiskWatermark {
+                chosen: *chosen,
+                ..self
+            },
+            _ => self,
+        };
+        self.merged(more)
+    }
+
+    fn merged(self, other: DiskWatermark) -> DiskWatermark {
+        DiskWatermark {
+            promised: self.promised.max(other.promised),
+            chosen: self.chosen.max(other.chosen),
+        }
+    }
+}
+
+/// Whether this node's disk is known not to have lost records.
+#[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
+enum DiskTrust {
+    /// No peer has reported this disk's watermark yet. Holds the watermark at process start, because values learned
+    /// since then must not mask a lost vote.
+    Unconfirmed(DiskWatermark),
+    /// A peer has reported a watermark, and the disk covers it.
+    Confirmed,
+    /// The disk has lost records.
+    Stale,
+}
+
+/// The watermarks of this node's disk and of its peers' disks.
+#[derive(Clone, Debug)]
+pub(crate) struct Watermarks {
+    own: DiskWatermark,
+    /// The writes that are not durable yet, each with the resulting watermark.
+    pending: VecDeque<(WriteId, DiskWatermark)>,
+    peers: BTreeMap<MemberId, DiskWatermark>,
+    /// Whether a peer's watermark has advanced since the last journal record.
+    dirty: bool,
+    persisted_at: Option<Time>,
+    trust: DiskTrust,
+}
+
+impl Watermarks {
+    /// Creates the state from this disk's watermark and the recovered watermarks of the peers.
+    pub(crate) fn new(own: DiskWatermark, peers: Vec<(MemberId, DiskWatermark)>) -> Watermarks {
+        Watermarks {
+            own,
+            pending: VecDeque::new(),
+            peers: peers.into_iter().collect(),
+            dirty: false,
+            persisted_at: None,
+            trust: DiskTrust::Unconfirmed(own),
+        }
+    }
+
+    /// Hashes the state for [`Replica::fingerprint`](crate::Replica::fingerprint). Write IDs are hashed relative to
+    /// `persisted`.
+    pub(crate) fn fingerprint(&self, persisted: WriteId, into: &mut impl Hasher) {
+        let Watermarks {
+            own,
+            pending,
+            peers,
+            dirty,
+            persisted_at,
+            trust,
+        } = self;
+        (own, peers, dirty, persisted_at.is_some(), trust).hash(into);
+        for (write, extent) in pending {
+            (write.0.saturating_sub(persisted.0), extent).hash(into);
+        }
+    }
+
+    /// Returns this node's durable watermark.
+    pub(crate) fn own(&self) -> DiskWatermark {
+        self.own
+    }
+
+    /// Tracks a newly submitted write.
+    pub(crate) fn on_write(&mut self, write: WriteId, records: &[Record]) {
+        let before = self.pending.back().map_or(self.own, |(_, extent)| *extent);
+        let extent = records.iter().fold(before, DiskWatermark::with);
+        if extent != before {
+            self.pending.push_back((write, extent));
+        }
+    }
+
+    /// Advances the durable watermark over the writes up to `persisted`.
+    pub(crate) fn on_persisted(&mut self, persisted: WriteId) {
+        while let Some((write, extent)) = self.pending.front().copied() {
+            if write > persisted {
+                return;
+            }
+            self.own = extent;
+            self.pending.pop_front();
+        }
+    }
+
+    /// A10: checks this node's disk against the watermark that the peer `by` remembers for it.
+    pub(crate) fn on_remembered(&mut self, cx: &mut Context, by: MemberId, remembered: DiskWatermark) {
+        if by == cx.me() {
+            return;
+        }
+        let held = match self.trust {
+            DiskTrust::Unconfirmed(found) if !mutated(Mutant::JudgedLate) => found,
+            DiskTrust::Unconfirmed(_) | DiskTrust::Confirmed => self.own,
+            DiskTrust::Stale => return,
+        };
+        if held.covers(remembered) || mutated(Mutant::MemoryIgnored) {
+            self.trust = DiskTrust::Confirmed;
+        } else {
+            self.trust = DiskTrust::Stale;
+            cx.output(Output::Condemn { by, remembered, held });
+        }
+    }
+
+    /// A10: returns whether this node may promise and vote. A node that is a quorum of both phases by itself has no
+    /// peer to ask.
+    pub(crate) fn is_trusted(&self, cx: &Context) -> bool {
+        let alone = [cx.me()];
+        match self.trust {
+            DiskTrust::Confirmed => true,
+            DiskTrust::Stale => false,
+            DiskTrust::Unconfirmed(_) => {
+                let is_quorum = |phase| cx.have_quorum(phase, &alone);
+                is_quorum(Phase::One) && is_quorum(Phase::Two) || mutated(Mutant::UntoldVotes)
+            }
+        }
+    }
+
+    /// Trusts the disk when this node campaigns, which it may do unconfirmed if it is a quorum by itself. The journal
+    /// then grows beyond the watermark at process start, and a peer may report the newer watermark, which must not be
+    /// mistaken for lost records.
+    pub(crate) fn confirm_self(&mut self) {
+        if matches!(self.trust, DiskTrust::Unconfirmed(_)) {
+            self.trust = DiskTrust::Confirmed;
+        }
+    }
+
+    /// Returns the last known watermark of another member.
+    pub(crate) fn remembered(&self, of: MemberId) -> DiskWatermark {
+        self.peers.get(&of).copied().unwrap_or_default()
+    }
+
+    /// Returns whether a watermark is known for the member.
+    pub(crate) fn remembers(&self, of: MemberId) -> bool {
+        self.peers.contains_key(&of)
+    }
+
+    /// Returns all known watermarks, including this node's own.
+    pub(crate) fn all_remembered(&self, cx: &Context) -> Vec<(MemberId, DiskWatermark)> {
+        let others = self.peers.iter().map(|(member, extent)| (*member, *extent));
+        others.chain([(cx.me(), self.own)]).collect()
+    }
+
+    /// Merges the watermarks that another node has forwarded.
+    pub(crate) fn merge_all(&mut self, cx: &Context, extents: Vec<(MemberId, DiskWatermark)>) {
+        for (of, extent) in extents {
+            self.merge(cx, of, extent);
+        }
+    }
+
+    /// Merges a member's watermark, reported by that member or forwarded by a peer.
+    pub(crate) fn merge(&mut self, cx: &Context, of: MemberId, extent: DiskWatermark) {
+        if of == cx.me() || !cx.keeps_watermark(of) {
+            return;
+        }
+        let peers = self.peers.entry(of).or_default();
+        let merged = peers.merged(extent);
+        self.dirty |= merged != *peers;
+        *peers = merged;
+    }
+
+    /// Returns a record of the peers' watermarks, if one is due. It is only written along with other records, because
+    /// without those there is no progress to protect.
+    pub(crate) fn take_record(&mut self, cx: &Context) -> Option<Record> {
+        let due = self
+            .persisted_at
+            .is_none_or(|persisted_at| cx.now.since(persisted_at) >= PERSIST_INTERVAL);
+        if !due || !self.dirty {
+            return None;
+        }
+        let mut peers = core::mem::take(&mut self.peers);
+        peers.retain(|member, _| cx.keeps_watermark(*member));
+        self.peers = peers;
+        self.dirty = false;
+        self.persisted_at = Some(cx.now);
+        let peers = self.peers.iter().map(|(member, extent)| (*member, *extent));
+        Some(Record::Heard(peers.collect()))
+    }
+}
+
+impl Context {
+    /// Returns whether the watermark of `of` is kept: it is a member, or a former member that must be recognized if a
+    /// change names it again (R9).
+    fn keeps_watermark(&self, of: MemberId) -> bool {
+        self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
+    }
+}

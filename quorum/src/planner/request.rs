@@ -1,0 +1,209 @@
+//! The planner's input: nodes, round trips, clients, and the failures to tolerate.
+
+use crate::local_reads::LocalReadModel;
+use crate::resilience::FailureDomain;
+use crate::{Configuration, Member};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use core::str::FromStr;
+use serde::{Deserialize, Serialize};
+
+/// The nodes, round trips and requirements to plan for. Times are in microseconds.
+#[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanRequest {
+    /// The members, with their regions, zones and roles.
+    pub members: Vec<Member>,
+    /// Every region that has members or clients.
+    pub regions: Vec<String>,
+    /// The round trip between two regions, in the order of `regions`; within one, between two of its nodes.
+    pub round_trips: Vec<Vec<u64>>,
+    /// The clients' regions. Empty: equal shares in all regions with voters.
+    #[serde(default)]
+    pub clients: Vec<ClientShare>,
+    /// Percentage of reads among the requests.
+    #[serde(default)]
+    pub reads: u32,
+    /// Whether the leader answers reads under a lease, without asking a quorum.
+    #[serde(default)]
+    pub leases: bool,
+    /// The write load and the settings for local reads, if every node serves reads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub everywhere: Option<LocalReadModel>,
+    /// The failures after which it must still be possible to elect a leader.
+    pub electing: FailureCounts,
+    /// The failures after which commits must still be possible.
+    pub committing: FailureCounts,
+    /// Maximum duration of a commit.
+    #[serde(default)]
+    pub commit_within: Option<u64>,
+}
+
+/// The clients of one region, and their share of the load.
+#[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ClientShare {
+    /// The region.
+    pub region: String,
+    /// Their share of all requests, in any unit.
+    pub share: u32,
+}
+
+/// Numbers of arbitrary nodes, zones or regions that fail.
+#[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct FailureCounts {
+    /// Nodes.
+    pub nodes: u32,
+    /// Zones.
+    pub zones: u32,
+    /// Regions.
+    pub regions: u32,
+}
+
+impl FailureCounts {
+    /// Returns the failures to tolerate by default: one node given three voters, and one region given three regions.
+    #[must_use]
+    pub fn default_for(members: &[Member]) -> FailureCounts {
+        let voters: Vec<&Member> = members.iter().filter(|member| member.role.votes()).collect();
+        let mut regions: Vec<&str> = voters.iter().map(|member| member.region.as_str()).collect();
+        regions.sort_unstable();
+        regions.dedup();
+        FailureCounts {
+            nodes: u32::from(voters.len() >= 3),
+            zones: 0,
+            regions: u32::from(regions.len() >= 3),
+        }
+    }
+
+    /// Returns the number of failed units in a failure domain.
+    #[must_use]
+    pub fn of(self, domain: FailureDomain) -> u32 {
+        match domain {
+            FailureDomain::Node => self.nodes,
+            FailureDomain::Zone => self.zones,
+            FailureDomain::Region => self.regions,
+        }
+    }
+
+    /// Returns whether a system that survives `self` also survives `other`.
+    #[must_use]
+    pub fn covers(self, other: FailureCounts) -> bool {
+        FailureDomain::ALL
+            .iter()
+            .all(|domain| self.of(*domain) >= other.of(*domain))
+    }
+}
+
+pub(super) fn counted(count: u32, domain: FailureDomain) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{count} {domain}{plural}")
+}
+
+impl fmt::Display for FailureCounts {
+    /// `1 region and 2 nodes`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let there = FailureDomain::ALL
+            .into_iter()
+            .rev()
+            .filter(|domain| self.of(*domain) > 0);
+        let parts: Vec<String> = there.map(|domain| counted(self.of(domain), domain)).collect();
+        f.write_str(if parts.is_empty() { "nothing" } else { "" })?;
+        f.write_str(&parts.join(" and "))
+    }
+}
+
+impl FromStr for FailureCounts {
+    type Err = String;
+
+    /// Reads `region`, `2 nodes`, `1 region, 2 nodes` and `nothing`.
+    fn from_str(text: &str) -> Result<FailureCounts, String> {
+        let mut losses = FailureCounts::default();
+        if text.trim() == "nothing" {
+            return Ok(losses);
+        }
+        for part in text.split(',').flat_map(|part| part.split(" and ")).map(str::trim) {
+            let digits = part.find(|c: char| !c.is_ascii_digit()).unwrap_or(part.len());
+            let (count, unit) = part.split_at(digits);
+            let count = if count.is_empty() { Some(1) } else { count.parse().ok() };
+            let slot = match unit.trim() {
+                "node" | "nodes" => &mut losses.nodes,
+                "zone" | "zones" => &mut losses.zones,
+                "region" | "regions" => &mut losses.regions,
+                _ => {
+                    return Err(format!(
+                        "\"{part}\" is not a valid failure count: write for example \"region\", \"2 nodes\" or \"1 region, 2 nodes\""
+                    ));
+                }
+            };
+            *slot = count
+                .filter(|count| *count <= 64)
+                .ok_or_else(|| format!("\"{part}\": the maximum is 64"))?;
+        }
+        Ok(losses)
+    }
+}
+
+impl PlanRequest {
+    /// Creates a request with the [default failures](FailureCounts::default_for) and write-only clients, spread evenly
+    /// over the regions with voters.
+    #[must_use]
+    pub fn with_defaults(members: Vec<Member>, regions: Vec<String>, round_trips: Vec<Vec<u64>>) -> PlanRequest {
+        let survive = FailureCounts::default_for(&members);
+        PlanRequest {
+            members,
+            regions,
+            round_trips,
+            clients: Vec::new(),
+            reads: 0,
+            leases: false,
+            everywhere: None,
+            electing: survive,
+            committing: survive,
+            commit_within: None,
+        }
+    }
+
+    /// Returns why the request itself is invalid, if it is.
+    pub(super) fn validation_error(&self) -> Option<String> {
+        let regions = self.regions.len();
+        if self.round_trips.len() != regions || self.round_trips.iter().any(|row| row.len() != regions) {
+            return Some(format!(
+                "there must be a round trip for each pair of the {regions} regions"
+            ));
+        }
+        let named = self.members.iter().map(|member| &member.region);
+        for region in named.chain(self.clients.iter().map(|clients| &clients.region)) {
+            if !self.regions.contains(region) {
+                return Some(format!("there are no round trips for region {region}"));
+            }
+        }
+        if self.reads > 100 {
+            return Some(format!("the share of reads is {} %, the maximum is 100", self.reads));
+        }
+        if !self.clients.is_empty() && self.clients.iter().all(|clients| clients.share == 0) {
+            return Some(String::from("there are no clients: every share is 0"));
+        }
+        None
+    }
+
+    /// Returns the index of a region in the table of round trips.
+    pub(super) fn region_index(&self, region: &str) -> usize {
+        let found = self.regions.iter().position(|known| known == region);
+        found.expect("the request's regions were validated")
+    }
+
+    /// Returns the index of each region with clients, and its share of the load.
+    pub(super) fn demand(&self, configuration: &Configuration) -> Vec<(usize, u64)> {
+        if self.clients.is_empty() {
+            let units = configuration.units(FailureDomain::Region);
+            return units.iter().map(|unit| (self.region_index(&unit.name), 1)).collect();
+        }
+        let there = self.clients.iter().filter(|clients| clients.share > 0);
+        there
+            .map(|clients| (self.region_index(&clients.region), u64::from(clients.share)))
+            .collect()
+    }
+}

@@ -1,0 +1,249 @@
+//! The members' response times to each possible leader, with all nodes up and after the loss of a node or a region.
+
+use super::request::PlanRequest;
+use crate::resilience::FailureDomain;
+use crate::{Configuration, NodeSet, Phase, QuorumSystem};
+use alloc::vec::Vec;
+
+/// The voters grouped by region. If the nodes of each region are interchangeable, a set of nodes is described by its
+/// count in each region, called its *cell*.
+#[derive(Clone, Debug)]
+pub(super) struct RegionShape {
+    /// The voters of each region.
+    pub(super) regions: Vec<NodeSet>,
+}
+
+impl RegionShape {
+    /// The maximum number of cells, so that a set of cells fits in a `u64`.
+    const MAX_CELLS: usize = 64;
+
+    /// Returns `None` if there are more than [`Self::MAX_CELLS`] cells.
+    pub(super) fn new(regions: Vec<NodeSet>) -> Option<RegionShape> {
+        let cells = regions
+            .iter()
+            .try_fold(1, |cells: usize, region| cells.checked_mul(region.len() + 1));
+        cells.filter(|cells| *cells <= RegionShape::MAX_CELLS)?;
+        Some(RegionShape { regions })
+    }
+
+    pub(super) fn cells(&self) -> usize {
+        self.regions.iter().map(|region| region.len() + 1).product()
+    }
+
+    /// Returns the cell of a set: its members counted by region.
+    pub(super) fn cell(&self, set: NodeSet) -> usize {
+        let count = |cell, region: &NodeSet| cell * (region.len() + 1) + (*region & set).len();
+        self.regions.iter().fold(0, count)
+    }
+
+    /// Returns the number of members of each region in a cell.
+    pub(super) fn counts(&self, mut cell: usize) -> Vec<usize> {
+        let mut counts: Vec<usize> = Vec::new();
+        for region in self.regions.iter().rev() {
+            counts.push(cell % (region.len() + 1));
+            cell /= region.len() + 1;
+        }
+        counts.reverse();
+        counts
+    }
+}
+
+/// The members that have responded by a given time.
+#[derive(Copy, Clone, Debug)]
+pub(super) struct ResponseStep {
+    pub(super) time: u64,
+    pub(super) set: NodeSet,
+    pub(super) cell: usize,
+}
+
+/// A quorum system in a form that the search can query.
+pub(super) enum QuorumCheck<'a> {
+    /// For each phase, a bit mask of the cells that hold a quorum.
+    Cells([u64; 2]),
+    Rules(&'a Configuration),
+}
+
+impl QuorumCheck<'_> {
+    fn holds(&self, phase: Phase, step: &ResponseStep) -> bool {
+        match self {
+            QuorumCheck::Cells(cells) => cells[phase.position()] >> step.cell & 1 == 1,
+            QuorumCheck::Rules(configuration) => configuration.is_quorum(phase, step.set),
+        }
+    }
+
+    fn time(&self, phase: Phase, steps: &[ResponseStep]) -> Option<u64> {
+        steps.iter().find(|step| self.holds(phase, step)).map(|step| step.time)
+    }
+}
+
+/// A possible leader, and the answer time of each other member.
+#[derive(Clone, Debug)]
+pub(super) struct LeaderCandidate {
+    pub(super) leader: u8,
+    /// The index of the leader's region in the request.
+    pub(super) region: usize,
+    /// Whether this candidate represents its region when the nodes of a region are interchangeable.
+    pub(super) is_representative: bool,
+    steps: Vec<ResponseStep>,
+}
+
+/// The cluster without some members.
+#[derive(Clone, Debug)]
+struct FailureScenario {
+    lost: NodeSet,
+    /// Whether this scenario represents equivalent ones when the nodes of a region are interchangeable.
+    is_representative: bool,
+    survivors: ResponseStep,
+    candidates: Vec<LeaderCandidate>,
+}
+
+/// The properties of the nodes that do not depend on the quorum system.
+#[derive(Clone, Debug)]
+pub(super) struct Topology {
+    pub(super) shape: Option<RegionShape>,
+    healthy: FailureScenario,
+    without_node: Vec<FailureScenario>,
+    without_region: Vec<FailureScenario>,
+}
+
+/// The latencies of a quorum system under a given leader, in microseconds. `u64::MAX` means that the operation is
+/// impossible.
+#[derive(Copy, Clone, Eq, PartialEq, Debug)]
+pub(super) struct SystemCosts {
+    pub(super) commit: u64,
+    pub(super) election: u64,
+    /// The commit latency after the worst-case loss of one node, under the best other leader if that node was the
+    /// leader.
+    pub(super) node_down: u64,
+    /// The commit latency after the worst-case loss of one region.
+    pub(super) region_down: u64,
+}
+
+impl Topology {
+    pub(super) fn new(wish: &PlanRequest, members: &Configuration) -> Topology {
+        let units = members.units(FailureDomain::Region);
+        let regions: Vec<NodeSet> = units.iter().map(|unit| unit.members).collect();
+        // If some members may not lead, the nodes of a region are not equivalent.
+        let alike = members.leaders() == members.universe();
+        let shape = if alike { RegionShape::new(regions.clone()) } else { None };
+        let scene = |lost: NodeSet, first: bool| FailureScenario::new(wish, members, shape.as_ref(), lost, first);
+        let rank = |node: u8| {
+            let region = regions.iter().find(|region| region.contains(node));
+            region.map_or(0, |region| region.iter().take_while(|other| *other != node).count())
+        };
+        let voters = members.universe();
+        let without_node = voters.iter().map(|node| scene(NodeSet::single(node), rank(node) < 2));
+        Topology {
+            healthy: scene(NodeSet::EMPTY, true),
+            without_node: without_node.collect(),
+            without_region: regions.iter().map(|region| scene(*region, true)).collect(),
+            shape: shape.clone(),
+        }
+    }
+
+    /// Returns the members that may lead.
+    pub(super) fn candidates(&self) -> &[LeaderCandidate] {
+        &self.healthy.candidates
+    }
+
+    pub(super) fn costs(&self, judge: &QuorumCheck<'_>, seat: &LeaderCandidate) -> SystemCosts {
+        let never = u64::MAX;
+        let phase1 = judge.time(Phase::One, &seat.steps).unwrap_or(never);
+        let commit = judge.time(Phase::Two, &seat.steps).unwrap_or(never);
+        let worst = |scenes: &[FailureScenario]| {
+            let costs = scenes.iter().filter(|scene| scene.is_relevant(judge));
+            costs
+                .map(|scene| scene.commit(judge, seat.leader))
+                .max()
+                .unwrap_or(commit)
+        };
+        SystemCosts {
+            commit,
+            // A pre-vote, which needs quorums of both phases, and then phase 1.
+            election: phase1.max(commit).saturating_add(phase1),
+            node_down: worst(&self.without_node),
+            region_down: worst(&self.without_region),
+        }
+    }
+
+    /// Returns the minimum commit latency under this leader if no phase 2 quorum may lie within any set of `fatal`.
+    pub(super) fn min_commit_latency(seat: &LeaderCandidate, fatal: &[NodeSet]) -> Option<u64> {
+        let outside = |step: &&ResponseStep| !fatal.iter().any(|lost| step.set.is_subset(*lost));
+        seat.steps.iter().find(outside).map(|step| step.time)
+    }
+}
+
+impl FailureScenario {
+    fn new(
+        wish: &PlanRequest,
+        members: &Configuration,
+        shape: Option<&RegionShape>,
+        lost: NodeSet,
+        is_representative: bool,
+    ) -> FailureScenario {
+        let alive = members.universe().minus(lost);
+        let place: Vec<usize> = members
+            .members()
+            .iter()
+            .map(|member| wish.region_index(&member.region))
+            .collect();
+        let step = |time, set| ResponseStep {
+            time,
+            set,
+            cell: shape.map_or(0, |shape| shape.cell(set)),
+        };
+        let mut candidates: Vec<LeaderCandidate> = Vec::new();
+        for leader in members.leaders() & alive {
+            let region = place[usize::from(leader)];
+            let mut answers: Vec<(u64, u8)> = Vec::new();
+            for member in alive {
+                let away = wish.round_trips[region][place[usize::from(member)]];
+                answers.push((if member == leader { 0 } else { away }, member));
+            }
+            answers.sort_unstable();
+            let mut set = NodeSet::EMPTY;
+            let mut steps = Vec::new();
+            for together in answers.chunk_by(|a, b| a.0 == b.0) {
+                set.extend(together.iter().map(|(_, member)| *member));
+                steps.push(step(together[0].0, set));
+            }
+            candidates.push(LeaderCandidate {
+                leader,
+                region,
+                is_representative: candidates.iter().all(|seat| seat.region != region),
+                steps,
+            });
+        }
+        FailureScenario {
+            lost,
+            is_representative,
+            survivors: step(0, alive),
+            candidates,
+        }
+    }
+
+    fn is_relevant(&self, judge: &QuorumCheck<'_>) -> bool {
+        self.is_representative || matches!(judge, QuorumCheck::Rules(_))
+    }
+
+    /// Returns the commit latency in this scenario, if `leader` was the leader before the failure.
+    fn commit(&self, judge: &QuorumCheck<'_>, leader: u8) -> u64 {
+        let never = u64::MAX;
+        let commit = |seat: &LeaderCandidate| judge.time(Phase::Two, &seat.steps).unwrap_or(never);
+        if !self.lost.contains(leader) {
+            return self
+                .candidates
+                .iter()
+                .find(|seat| seat.leader == leader)
+                .map_or(never, commit);
+        }
+        if !judge.holds(Phase::One, &self.survivors) {
+            return never;
+        }
+        let others = self
+            .candidates
+            .iter()
+            .filter(|seat| seat.is_representative || matches!(judge, QuorumCheck::Rules(_)));
+        others.map(commit).min().unwrap_or(never)
+    }
+}

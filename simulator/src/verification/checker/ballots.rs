@@ -1,0 +1,56 @@
+//! L1, ballots: a candidate uses only its own ballots, its promise is durable before it sends any `Prepare`, and no
+//! later process reuses the ballot. Also, rounds stay bounded: endless campaigns indicate a bug in leader election
+//! (E2).
+
+use paxos::{Ballot, LeaseRelease, Message, message};
+
+use crate::node_index::NodeIndex;
+use crate::plan::swarm::Plan;
+use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::ledger::Ledger;
+
+/// Checks a message sent by process `boot` of `host`, whose highest durable promise is `durable`.
+pub(crate) fn check(
+    ledger: &mut Ledger,
+    host: NodeIndex,
+    boot: u64,
+    durable: Ballot,
+    message: &Message,
+) -> CheckResult {
+    let (Message::Prepare(message::Prepare { ballot, .. })
+    | Message::HandOver(message::HandOver {
+        release: LeaseRelease { ballot, .. },
+        ..
+    })
+    | Message::Accept(message::Accept { ballot, .. })
+    | Message::Heartbeat(message::Heartbeat { ballot, .. })
+    | Message::Commit(message::Commit { ballot, .. })) = message
+    else {
+        return Ok(());
+    };
+    ensure!(
+        ballot.leader == host.node(),
+        Ballots,
+        "{host} uses ballot {ballot}, which is not its own"
+    );
+    ensure!(
+        ballot.round < Plan::HIGHEST_ROUND,
+        Ballots,
+        "{host} has reached ballot {ballot}: rounds grow without bound"
+    );
+    let facts = ledger.ballot(*ballot);
+    let by = *facts.used_by.get_or_insert(boot);
+    ensure!(
+        by == boot,
+        Ballots,
+        "process {boot} of {host} uses ballot {ballot}, which process {by} began"
+    );
+    ensure!(
+        durable >= *ballot,
+        Ballots,
+        "{host} uses ballot {ballot}, but durably promised only {durable}"
+    );
+    // The candidate's own promise counts from now on, because it is durable and the candidate can read its own votes.
+    facts.promised.insert(host.0);
+    Ok(())
+}

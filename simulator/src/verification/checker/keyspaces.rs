@@ -1,0 +1,43 @@
+//! S4: the members of a keyspace follow those of `default`, and never go back to an older configuration of `default`.
+
+use quorum::{Configuration, Epoch};
+
+use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::ledger::Ledger;
+
+/// Tracks the membership changes of one keyspace.
+#[derive(Default)]
+pub(crate) struct MembershipFollowChecker {
+    /// The configurations that leaders requested, each with the epoch of `default` that it follows.
+    requested: Vec<(Configuration, Epoch)>,
+    /// The last epoch that was checked. `newest` is the newest epoch of `default` that was followed up to then.
+    checked_epoch: u64,
+    newest: u64,
+}
+
+impl MembershipFollowChecker {
+    /// Records that a leader requests the configuration `next`, to follow epoch `cluster` of `default`.
+    pub(crate) fn on_requested(&mut self, next: &Configuration, cluster: Epoch) {
+        self.requested.push((next.clone(), cluster));
+    }
+
+    /// Checks the changes that have taken effect since the last call.
+    pub(crate) fn check(&mut self, ledger: &Ledger) -> CheckResult {
+        for made in ledger.since(Epoch(self.checked_epoch)) {
+            self.checked_epoch = made.epoch().0;
+            let by = self.requested.iter().filter(|(next, _)| next == made);
+            let Some(cluster) = by.map(|(_, cluster)| cluster.0).max() else {
+                continue;
+            };
+            ensure!(
+                cluster >= self.newest,
+                Followed,
+                "the members of epoch {} follow epoch {cluster} of `default`, and epoch {} was followed before",
+                made.epoch(),
+                self.newest
+            );
+            self.newest = cluster;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,461 @@
+//! The global facts of a run, which no single node can know: all proposals and durable votes, and from them the chosen
+//! values.
+
+use std::collections::BTreeMap;
+
+use paxos::{Ballot, Configurations, MemberId, Slot, Value};
+use quorum::{Configuration, Epoch, Incarnation, NodeSet, Phase, QuorumSystem};
+
+use crate::node_index::NodeIndex;
+use crate::verification::slots::SlotMap;
+
+/// Lookup tables of which node sets are quorums. A simulated cluster is small enough to enumerate all sets.
+pub(crate) struct QuorumTable {
+    one: Vec<bool>,
+    two: Vec<bool>,
+    /// The nodes that may lead.
+    leaders: NodeSet,
+}
+
+impl QuorumTable {
+    /// Tabulates the quorums of a configuration over `nodes` node indexes. An index stands for the incarnation that the
+    /// configuration names.
+    fn new(configuration: &Configuration, nodes: usize) -> QuorumTable {
+        let members = |hosts: NodeSet| -> NodeSet {
+            let member = |host: u8| configuration.member(NodeIndex(host).node());
+            let index = |host: u8| member(host).and_then(|one| configuration.index_of(one.node, one.incarnation));
+            hosts.iter().filter_map(index).collect()
+        };
+        let leads = |host: &NodeIndex| members(host.set()).iter().any(|index| configuration.may_lead(index));
+        QuorumTable {
+            leaders: NodeIndex::all(nodes).filter(leads).map(|host| host.0).collect(),
+            ..QuorumTable::tabulate(
+                nodes,
+                |set| configuration.is_quorum(Phase::One, members(set)),
+                |set| configuration.is_quorum(Phase::Two, members(set)),
+            )
+        }
+    }
+
+    pub(crate) fn tabulate(nodes: usize, one: impl Fn(NodeSet) -> bool, two: impl Fn(NodeSet) -> bool) -> QuorumTable {
+        let sets = || (0..1u64 << nodes).map(NodeSet::from_bits);
+        QuorumTable {
+            one: sets().map(one).collect(),
+            two: sets().map(two).collect(),
+            leaders: NodeSet::first(nodes as u8),
+        }
+    }
+
+    /// Returns whether these nodes can elect one of themselves and choose values.
+    fn can_make_progress(&self, nodes: NodeSet) -> bool {
+        self.is_phase1(nodes) && self.is_phase2(nodes) && !(self.leaders & nodes).is_empty()
+    }
+
+    pub(crate) fn is_phase1(&self, nodes: NodeSet) -> bool {
+        self.one[nodes.bits() as usize]
+    }
+
+    pub(crate) fn is_phase2(&self, nodes: NodeSet) -> bool {
+        self.two[nodes.bits() as usize]
+    }
+}
+
+/// One ballot's value in one slot, and the members that have ever voted for it durably.
+pub(crate) struct Proposal {
+    pub(crate) ballot: Ballot,
+    pub(crate) value: Value,
+    pub(crate) voters: NodeSet,
+    /// The voters whose incarnation is the one that the slot's configuration names.
+    counted: NodeSet,
+}
+
+/// Everything that is known about one slot.
+#[derive(Default)]
+pub(crate) struct SlotFacts {
+    pub(crate) proposals: Vec<Proposal>,
+    /// The index of the proposal that was chosen first.
+    chosen: Option<usize>,
+}
+
+impl SlotFacts {
+    /// Returns the first ballot in which a value was chosen, and that value.
+    pub(crate) fn chosen(&self) -> Option<(Ballot, &Value)> {
+        self.chosen
+            .map(|at| (self.proposals[at].ballot, &self.proposals[at].value))
+    }
+
+    pub(crate) fn find(&self, ballot: Ballot, value: &Value) -> Option<&Proposal> {
+        self.proposals
+            .iter()
+            .rev()
+            .find(|known| known.ballot == ballot && same_value(&known.value, value))
+    }
+}
+
+/// Everything that is known about one ballot.
+#[derive(Default)]
+pub(crate) struct BallotFacts {
+    /// The nodes that have sent their complete promise, and the candidate if its own is durable.
+    pub(crate) promised: NodeSet,
+    /// For each node, the highest slot covered by the pages of its promise, even if the promise is incomplete (L9).
+    pub(crate) pages: BTreeMap<u8, Slot>,
+    /// The process that first used the ballot.
+    pub(crate) used_by: Option<u64>,
+}
+
+/// The effect of a durable vote.
+pub(crate) enum VoteEffect {
+    /// The vote did not choose a new value.
+    Counted,
+    /// The vote completed a phase-2 quorum for the first value chosen in the slot.
+    Chosen,
+    /// The vote completed a phase-2 quorum for a value that differs from the one already chosen.
+    Contradicted,
+}
+
+/// A configuration that took effect.
+struct ConfigurationEntry {
+    /// The slot in which the configuration was chosen.
+    chosen: Slot,
+    /// The first slot that the configuration governs.
+    from: Slot,
+    configuration: Configuration,
+    quorums: QuorumTable,
+}
+
+/// The proposals, votes and configurations of a run.
+pub(crate) struct Ledger {
+    /// Every configuration that took effect, oldest first, derived from the chosen values alone (R1, R2).
+    governing: Vec<ConfigurationEntry>,
+    /// The configurations that were requested, and may still be chosen.
+    requested: Vec<(Configuration, QuorumTable)>,
+    nodes: usize,
+    /// Each node's latest incarnation that some configuration names.
+    incarnations: Vec<Incarnation>,
+    /// R6: all configurations before this epoch are retired.
+    retired: Epoch,
+    slots: SlotMap<SlotFacts>,
+    ballots: BTreeMap<Ballot, BallotFacts>,
+    chosen: Slot,
+}
+
+impl Ledger {
+    pub(crate) fn new(configuration: &Configuration) -> Ledger {
+        Ledger {
+            governing: vec![ConfigurationEntry {
+                chosen: Slot::ZERO,
+                from: Slot(1),
+                configuration: configuration.clone(),
+                quorums: QuorumTable::new(configuration, configuration.members().len()),
+            }],
+            requested: Vec::new(),
+            nodes: configuration.members().len(),
+            incarnations: vec![Incarnation(1); configuration.members().len()],
+            retired: configuration.epoch(),
+            slots: SlotMap::default(),
+            ballots: BTreeMap::new(),
+            chosen: Slot::ZERO,
+        }
+    }
+
+    /// Returns the quorums of the configuration that governs `slot`.
+    pub(crate) fn quorums(&self, slot: Slot) -> &QuorumTable {
+        let governing = self.governing.iter().rev().find(|each| each.from <= slot);
+        &governing.unwrap_or(&self.governing[0]).quorums
+    }
+
+    /// Returns the quorums of the initial configuration.
+    pub(crate) fn genesis(&self) -> &QuorumTable {
+        &self.governing[0].quorums
+    }
+
+    /// Returns the newest chosen configuration.
+    pub(crate) fn newest(&self) -> &Configuration {
+        &self.governing[self.governing.len() - 1].configuration
+    }
+
+    /// Returns the configurations after `epoch`, oldest first.
+    pub(crate) fn since(&self, epoch: Epoch) -> impl Iterator<Item = &Configuration> {
+        let all = self.governing.iter().map(|each| &each.configuration);
+        all.filter(move |configuration| configuration.epoch() > epoch)
+    }
+
+    /// Returns the configurations as of `slot`.
+    pub(crate) fn as_of(&self, slot: Slot) -> Configurations {
+        let by_then = self.governing.iter().take_while(|each| each.chosen <= slot);
+        let mut entries: Vec<_> = by_then.map(|each| (each.from, each.configuration.clone())).collect();
+        entries.drain(..entries.len().saturating_sub(2));
+        Configurations::from_entries(entries).expect("the epochs are consecutive")
+    }
+
+    /// Records that a node has a new disk, whose incarnation a configuration names.
+    pub(crate) fn begin_incarnation(&mut self, host: NodeIndex, incarnation: Incarnation) {
+        self.incarnations[host.index()] = incarnation;
+    }
+
+    /// Returns a node's latest incarnation that a configuration has named.
+    pub(crate) fn incarnation(&self, host: NodeIndex) -> Incarnation {
+        self.incarnations[host.index()]
+    }
+
+    /// Returns the nodes whose current incarnation is a member of the configuration.
+    fn current_members(&self, configuration: &Configuration) -> NodeSet {
+        let incarnations = |host: &NodeIndex| configuration.index_of(host.node(), self.incarnation(*host)).is_some();
+        NodeIndex::all(self.nodes)
+            .filter(incarnations)
+            .map(|host| host.0)
+            .collect()
+    }
+
+    /// Returns whether this incarnation of a node was ever a member.
+    pub(crate) fn was_ever_member(&self, who: MemberId) -> bool {
+        let is_member = |each: &ConfigurationEntry| each.configuration.index_of(who.node, who.incarnation).is_some();
+        self.governing.iter().any(is_member)
+    }
+
+    /// Returns whether this incarnation of a node is a member of a configuration that is not retired.
+    pub(crate) fn is_member(&self, who: MemberId) -> bool {
+        let mut last = self
+            .governing
+            .iter()
+            .filter(|each| each.configuration.epoch() >= self.retired);
+        last.any(|each| each.configuration.index_of(who.node, who.incarnation).is_some())
+    }
+
+    /// Returns a member of the configuration that was in an earlier configuration and had been removed since.
+    pub(crate) fn readded_member(&self, configuration: &Configuration) -> Option<MemberId> {
+        let all = self.governing.iter().rev().map(|each| &each.configuration);
+        let earlier = all.filter(|each| each.epoch() < configuration.epoch());
+        configuration.members().iter().map(MemberId::of).find(|who| {
+            let has = |each: &Configuration| each.index_of(who.node, who.incarnation).is_some();
+            earlier.clone().skip_while(|each| has(each)).any(has)
+        })
+    }
+
+    /// Returns the nodes that are members of every configuration so far.
+    pub(crate) fn permanent_members(&self) -> NodeSet {
+        let is_member = |host: &NodeIndex| {
+            self.governing
+                .iter()
+                .all(|each| each.configuration.member(host.node()).is_some())
+        };
+        NodeIndex::all(self.nodes)
+            .filter(is_member)
+            .map(|host| host.0)
+            .collect()
+    }
+
+    /// R6: records that all configurations before `epoch` are retired.
+    pub(crate) fn retire(&mut self, epoch: Epoch) {
+        self.retired = self.retired.max(epoch);
+    }
+
+    /// Returns whether the configuration governs the slots starting at `from`.
+    pub(crate) fn governs(&self, from: Slot, configuration: &Configuration) -> bool {
+        let mut all = self.governing.iter();
+        all.any(|each| each.from == from && each.configuration == *configuration)
+    }
+
+    /// R6: returns whether a phase-2 quorum of the configuration `epoch` holds all slots before that configuration's
+    /// first one.
+    pub(crate) fn could_retire(&self, epoch: Epoch, keepers: impl Fn(Slot) -> NodeSet) -> Option<bool> {
+        let each = self.governing.iter().find(|each| each.configuration.epoch() == epoch)?;
+        Some(each.quorums.is_phase2(keepers(each.from)))
+    }
+
+    /// Returns whether a node is a member of the newest configuration.
+    pub(crate) fn is_in_newest(&self, host: NodeIndex) -> bool {
+        self.newest().member(host.node()).is_some()
+    }
+
+    /// Records that a client requested a configuration.
+    pub(crate) fn on_requested(&mut self, configuration: &Configuration) {
+        let quorums = QuorumTable::new(configuration, self.nodes);
+        self.requested.push((configuration.clone(), quorums));
+    }
+
+    /// Returns whether a client requested this configuration.
+    pub(crate) fn was_requested(&self, configuration: &Configuration) -> bool {
+        let made = self.governing.iter().any(|each| each.configuration == *configuration);
+        made || self.requested.iter().any(|(requested, _)| requested == configuration)
+    }
+
+    /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
+    pub(crate) fn can_make_progress(&self, hosts: NodeSet) -> bool {
+        let newest = self.newest().epoch();
+        let last = self
+            .governing
+            .iter()
+            .filter(|each| each.configuration.epoch() >= self.retired);
+        let pending = self
+            .requested
+            .iter()
+            .filter(|(requested, _)| requested.epoch() > newest);
+        let mut all = last
+            .map(|each| (&each.configuration, &each.quorums))
+            .chain(pending.map(|(requested, quorums)| (requested, quorums)));
+        all.all(|(configuration, quorums)| quorums.can_make_progress(hosts & self.current_members(configuration)))
+    }
+
+    /// Returns whether these nodes would contain quorums of the given configuration.
+    pub(crate) fn could_make_progress(&self, configuration: &Configuration, hosts: NodeSet) -> bool {
+        QuorumTable::new(configuration, self.nodes).can_make_progress(hosts & self.current_members(configuration))
+    }
+
+    /// R2, implemented independently of the core: activates the configuration chosen in `slot` if it is a valid change.
+    /// `slot` is the new end of the chosen prefix.
+    fn apply_change(&mut self, slot: Slot) {
+        let Some(Value::Reconfigure(change)) = self.chosen(slot) else {
+            return;
+        };
+        let next = change.configuration.clone();
+        let newest = &self.governing[self.governing.len() - 1];
+        let (before, from) = (&newest.configuration, newest.from);
+        let goes_back = |member: &quorum::Member| {
+            before
+                .member(member.node)
+                .is_some_and(|then| then.incarnation > member.incarnation)
+        };
+        if from > slot
+            || next.epoch().0 != before.epoch().0 + 1
+            || next.alpha() != before.alpha()
+            || next.members().iter().any(goes_back)
+        {
+            return;
+        }
+        self.governing.push(ConfigurationEntry {
+            chosen: slot,
+            from: slot.plus(before.alpha()),
+            quorums: QuorumTable::new(&next, self.nodes),
+            configuration: next,
+        });
+    }
+
+    /// Returns the slot up to which all slots are chosen.
+    pub(crate) fn chosen_prefix(&self) -> Slot {
+        self.chosen
+    }
+
+    pub(crate) fn slot(&self, slot: Slot) -> Option<&SlotFacts> {
+        self.slots.at(slot)
+    }
+
+    /// Returns the value chosen in `slot`.
+    pub(crate) fn chosen(&self, slot: Slot) -> Option<&Value> {
+        Some(self.slots.at(slot)?.chosen()?.1)
+    }
+
+    pub(crate) fn ballot(&mut self, ballot: Ballot) -> &mut BallotFacts {
+        self.ballots.entry(ballot).or_default()
+    }
+
+    pub(crate) fn promised(&self, ballot: Ballot) -> NodeSet {
+        self.ballots.get(&ballot).map_or(NodeSet::EMPTY, |facts| facts.promised)
+    }
+
+    /// Returns the nodes whose promise for `ballot` covers `slot`. They may never have sent the rest of the promise.
+    pub(crate) fn promised_for(&self, ballot: Ballot, slot: Slot) -> NodeSet {
+        let Some(facts) = self.ballots.get(&ballot) else {
+            return NodeSet::EMPTY;
+        };
+        let paged = facts.pages.iter().filter(|(_, to)| **to >= slot).map(|(host, _)| *host);
+        facts.promised | paged.collect()
+    }
+
+    /// Records a proposal. Returns true if it is new.
+    pub(crate) fn propose(&mut self, slot: Slot, ballot: Ballot, value: &Value) -> bool {
+        let Some(place) = self.slots.entry_mut(slot) else {
+            return false;
+        };
+        let facts = place.get_or_insert_default();
+        if facts.find(ballot, value).is_some() {
+            return false;
+        }
+        facts.proposals.push(Proposal {
+            ballot,
+            value: value.clone(),
+            voters: NodeSet::EMPTY,
+            counted: NodeSet::EMPTY,
+        });
+        true
+    }
+
+    /// Records that a vote is durable. The proposal is already in the ledger, because the voter issued a write for it.
+    pub(crate) fn vote(&mut self, host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value) -> VoteEffect {
+        let governing = self.governing.iter().rev().find(|each| each.from <= slot);
+        let governing = governing.unwrap_or(&self.governing[0]);
+        let quorums = &governing.quorums;
+        let incarnation = self.incarnations[host.index()];
+        let counts = governing.configuration.index_of(host.node(), incarnation).is_some();
+        let Some(facts) = self.slots.entry_mut(slot).and_then(Option::as_mut) else {
+            return VoteEffect::Counted;
+        };
+        let Some(at) = facts
+            .proposals
+            .iter()
+            .position(|known| known.ballot == ballot && same_value(&known.value, value))
+        else {
+            return VoteEffect::Counted;
+        };
+        let proposal = &mut facts.proposals[at];
+        proposal.voters.insert(host.0);
+        let before = proposal.counted;
+        if counts {
+            proposal.counted.insert(host.0);
+        }
+        if quorums.is_phase2(before) || !quorums.is_phase2(proposal.counted) {
+            return VoteEffect::Counted;
+        }
+        match facts.chosen {
+            None => {
+                facts.chosen = Some(at);
+                while self.chosen(self.chosen.next()).is_some() {
+                    self.chosen = self.chosen.next();
+                    self.apply_change(self.chosen);
+                }
+                VoteEffect::Chosen
+            }
+            Some(first) if same_value(&facts.proposals[first].value, value) => VoteEffect::Counted,
+            Some(_) => VoteEffect::Contradicted,
+        }
+    }
+
+    /// Returns whether a node has ever durably voted for this value in this slot and ballot.
+    pub(crate) fn has_voted(&self, host: NodeIndex, slot: Slot, ballot: Ballot, value: &Value) -> bool {
+        self.slots
+            .at(slot)
+            .and_then(|facts| facts.find(ballot, value))
+            .is_some_and(|known| known.voters.contains(host.0))
+    }
+
+    /// Returns whether a node has ever durably voted for this value in this slot, in any ballot.
+    pub(crate) fn ever_voted(&self, host: NodeIndex, slot: Slot, value: &Value) -> bool {
+        self.slots.at(slot).is_some_and(|facts| {
+            facts
+                .proposals
+                .iter()
+                .any(|known| known.voters.contains(host.0) && same_value(&known.value, value))
+        })
+    }
+
+    /// Returns whether a node has ever durably voted in this slot and ballot, for any value.
+    pub(crate) fn has_voted_in(&self, host: NodeIndex, slot: Slot, ballot: Ballot) -> bool {
+        self.slots.at(slot).is_some_and(|facts| {
+            facts
+                .proposals
+                .iter()
+                .any(|known| known.ballot == ballot && known.voters.contains(host.0))
+        })
+    }
+}
+
+/// Returns whether two values are equal, with a fast path for values that share memory.
+pub(crate) fn same_value(one: &Value, other: &Value) -> bool {
+    match (one, other) {
+        (Value::Commands(one), Value::Commands(other)) => {
+            let (one, other) = (one.as_bytes(), other.as_bytes());
+            (one.as_ptr() == other.as_ptr() && one.len() == other.len()) || one == other
+        }
+        _ => one == other,
+    }
+}

@@ -1,0 +1,169 @@
+//! Finds the smallest part of a history that has no valid order, for the report of a failed run.
+//!
+//! The window begins at the last quiescent point, when no operation was in progress, with the states that were possible
+//! then. It ends with the first reply that cannot be explained, and omits irrelevant reads. Each of these steps
+//! preserves the result, because a valid order of the whole history would imply one of the window.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use crate::verification::linearizable::history::Operation;
+use crate::verification::linearizable::model::Model;
+use crate::verification::linearizable::search::{EndState, Search, SearchOutcome};
+
+/// A group of operations on one key that has no valid order, formatted as text.
+#[derive(Clone, Eq, PartialEq, Debug)]
+pub struct ViolationWindow {
+    /// The possible contents of the key at the start of the window.
+    pub before: Vec<String>,
+    /// The operations in the order of their calls; the last answer among them is the one that cannot be explained.
+    pub lines: Vec<String>,
+}
+
+impl fmt::Display for ViolationWindow {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "before: {}", self.before.join(", or "))?;
+        self.lines.iter().try_for_each(|line| write!(f, "\n  {line}"))
+    }
+}
+
+/// Returns the window of `operations` on one key, which must have no valid order. Each search may take `limit` steps.
+/// If that is not enough, the window is larger than necessary.
+pub(super) fn narrow<M: Model>(operations: &[&Operation<M>], limit: u64) -> ViolationWindow {
+    let (starts, piece) = first_invalid_segment(operations, limit);
+    let cannot = |piece: &[Operation<M>]| {
+        starts.iter().all(|start| {
+            let all: Vec<_> = start.left.iter().copied().chain(piece).collect();
+            Search::new(start.state.clone(), &all).find(&mut limit.clone()) == SearchOutcome::Impossible
+        })
+    };
+    let mut answers: Vec<u64> = piece
+        .iter()
+        .filter(|op| op.answered.is_some())
+        .map(|op| op.returned())
+        .collect();
+    answers.sort_unstable();
+    let first = answers.partition_point(|end| !cannot(&until(&piece, *end)));
+    let mut rest = until(&piece, answers.get(first).copied().unwrap_or(u64::MAX));
+    let reads: Vec<_> = rest.extract_if(.., |op| M::is_read(&op.op)).collect();
+    let mut kept = Vec::new();
+    minimize_reads(&reads, &mut kept, &|reads| {
+        let all: Vec<_> = rest.iter().chain(reads).cloned().collect();
+        cannot(&all)
+    });
+    rest.extend(kept);
+    // Include earlier operations that may still take effect.
+    let left = starts.iter().flat_map(|start| &start.left).map(|op| (*op).clone());
+    rest.extend(left);
+    rest.sort_by_key(|op| (op.called, op.client));
+    let mut lines: Vec<_> = rest.iter().map(line).collect();
+    lines.dedup();
+    let before: BTreeSet<_> = starts.iter().map(|start| start.state.to_string()).collect();
+    ViolationWindow {
+        before: before.into_iter().collect(),
+        lines,
+    }
+}
+
+fn initial_state<'a, M: Model>() -> EndState<'a, M> {
+    EndState {
+        state: M::State::default(),
+        left: Vec::new(),
+    }
+}
+
+/// Returns the first segment between two quiescent points that has no valid order, and the possible states before it.
+/// Returns the whole history if the search exceeds the limit.
+fn first_invalid_segment<'a, M: Model>(
+    operations: &[&'a Operation<M>],
+    limit: u64,
+) -> (Vec<EndState<'a, M>>, Vec<Operation<M>>) {
+    let mut starts = vec![initial_state()];
+    for piece in split_at_quiescence(operations) {
+        let mut ends: Vec<EndState<M>> = Vec::new();
+        let mut steps = limit;
+        for start in &starts {
+            let all: Vec<_> = start.left.iter().chain(&piece).copied().collect();
+            let Some(found) = Search::new(start.state.clone(), &all).end_states(&mut steps) else {
+                return (
+                    vec![initial_state()],
+                    operations.iter().map(|op| (*op).clone()).collect(),
+                );
+            };
+            for EndState { state, left } in found {
+                let known = |end: &EndState<M>| {
+                    let same = |(a, b): (&&Operation<M>, &&Operation<M>)| std::ptr::eq(*a, *b);
+                    end.state == state && end.left.len() == left.len() && end.left.iter().zip(&left).all(same)
+                };
+                if !ends.iter().any(known) {
+                    ends.push(EndState { state, left });
+                }
+            }
+        }
+        if ends.is_empty() {
+            return (starts, piece.into_iter().cloned().collect());
+        }
+        starts = ends;
+    }
+    unreachable!("a history without a valid order has a segment without one")
+}
+
+/// Splits the operations at the points where no operation is in progress. Unanswered operations are ignored for this.
+fn split_at_quiescence<'a, M: Model>(operations: &[&'a Operation<M>]) -> Vec<Vec<&'a Operation<M>>> {
+    let mut sorted = operations.to_vec();
+    sorted.sort_by_key(|op| op.called);
+    let mut pieces: Vec<Vec<&Operation<M>>> = Vec::new();
+    let mut busy_until = None;
+    for op in sorted {
+        if busy_until.is_none_or(|until| until < op.called) {
+            pieces.push(Vec::new());
+        }
+        if op.answered.is_some() {
+            busy_until = busy_until.max(Some(op.returned()));
+        }
+        pieces.last_mut().expect("the first operation opens a piece").push(op);
+    }
+    pieces
+}
+
+/// Returns the history as of time `end`: later calls are omitted, and later replies become unknown outcomes.
+fn until<M: Model>(piece: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
+    let called = piece.iter().filter(|op| op.called <= end).cloned();
+    let seen = called.map(|mut op| {
+        op.answered = op.answered.filter(|(at, _)| *at <= end);
+        op
+    });
+    seen.filter(|op| op.answered.is_some() || !M::is_read(&op.op)).collect()
+}
+
+/// Adds to `kept` those of `reads` that the violation needs. Tries to omit all of them, then each half, recursively.
+fn minimize_reads<M: Model>(
+    reads: &[Operation<M>],
+    kept: &mut Vec<Operation<M>>,
+    cannot: &impl Fn(&[Operation<M>]) -> bool,
+) {
+    // `kept` holds the needed reads of earlier parts. While a first half is minimized, it also holds the whole second
+    // half.
+    if reads.is_empty() || cannot(kept) {
+        return;
+    }
+    if reads.len() == 1 {
+        kept.extend_from_slice(reads);
+        return;
+    }
+    let (first, second) = reads.split_at(reads.len() / 2);
+    let before = kept.len();
+    kept.extend_from_slice(second);
+    minimize_reads(first, kept, cannot);
+    kept.drain(before..before + second.len());
+    minimize_reads(second, kept, cannot);
+}
+
+/// Formats an operation as one line, with its times, client, request and reply.
+fn line<M: Model>(operation: &Operation<M>) -> String {
+    let Operation { client, op, called, .. } = operation;
+    match &operation.answered {
+        Some((at, reply)) => format!("{called:>8} .. {at:<8} client {client}: {op} -> {reply}"),
+        None => format!("{called:>8} ..          client {client}: {op} -> (unknown)"),
+    }
+}

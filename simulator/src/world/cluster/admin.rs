@@ -1,0 +1,222 @@
+//! A simulated administrator who changes members and quorum systems during all other faults (R1 to R9), and trusts the
+//! replies: a retired member may be shut down immediately, and a node that is added again gets an empty disk.
+//!
+//! The administrator can see damaged disks, and so requests no change that they would make impossible.
+
+use std::time::Duration;
+
+use paxos::{Event as ReplicaEvent, Input, Outcome, RequestId, RiskWaivers, Slot};
+use quorum::{Configuration, Epoch, Incarnation, Member, NodeSet, Proposal, Role};
+
+use crate::node_index::NodeIndex;
+use crate::plan::membership;
+use crate::random::Random;
+use crate::verification::checker::{CheckResult, configurations};
+use crate::verification::coverage::{CoveragePoint, CrashPoint, Fault};
+
+use super::event::Event;
+use super::{Cluster, RunPhase};
+
+impl Cluster {
+    /// Asks a node to change from the newest configuration that it knows to a random one.
+    pub(super) fn request_change(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
+        let (now, timeout) = (self.now, self.plan.load.timeout);
+        let Some(process) = self.process(host) else {
+            return Ok(());
+        };
+        let (boot, newest) = (process.boot, process.replica.configuration().clone());
+        let deadline = process.clock.read(now) + timeout;
+        let Some(configuration) = self.random_configuration(&newest, random) else {
+            return Ok(());
+        };
+        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
+        if !self.oracle.ledger().could_make_progress(&configuration, whole) {
+            return Ok(());
+        }
+        self.tally.faults.hit(Fault::Change);
+        let id = self.oracle.on_request(boot, None);
+        self.oracle.on_change_requested(&configuration);
+        self.trace
+            .line(|| format!("{now:?} {host} is asked for {:?}", configuration.proposal()));
+        if let Some(process) = self.process(host) {
+            process.changes.insert(id.0);
+        }
+        let accepts = random.chance(700);
+        let waivers = RiskWaivers {
+            behind: random.chance(300),
+            one_disk: accepts,
+            one_zone: accepts,
+        };
+        self.maybe_crash_leader(random);
+        self.step(
+            host,
+            Input::Reconfigure {
+                id,
+                configuration,
+                waivers,
+                deadline,
+            },
+        );
+        self.drain(host)
+    }
+
+    /// Sometimes makes the leader crash during a change. Its successor must then complete the change, and has
+    /// incomplete knowledge until it does (D2).
+    fn maybe_crash_leader(&mut self, random: &mut Random) {
+        let doom = (
+            *random.pick(&[CrashPoint::Queued, CrashPoint::Sent, CrashPoint::Synced]),
+            random.magnitude(1, 32) as u32,
+        );
+        let leader = NodeIndex::all(self.nodes.len()).find(|host| self.nodes[host.index()].leads());
+        if random.chance(300)
+            && let Some(process) = leader.and_then(|host| self.process(host))
+        {
+            process.crash_point = Some(doom);
+        }
+    }
+
+    /// Returns a random configuration that may follow `newest`.
+    fn random_configuration(&self, newest: &Configuration, random: &mut Random) -> Option<Configuration> {
+        let mut members: Vec<Member> = newest.members().to_vec();
+        let at = random.index(members.len());
+        match random.below(7) {
+            0 | 1 => {
+                let all = self.plan.configuration.members();
+                let absent = all.iter().find(|member| newest.member(member.node).is_none())?;
+                let role = *random.pick(&[Role::Learner, Role::Voter, Role::Acceptor]);
+                let mut member = Member { role, ..absent.clone() };
+                // One run in four requests the old identity, which must be rejected (R9).
+                if !self.plan.seed.is_multiple_of(4) {
+                    member.incarnation = newest.least_incarnation(member.node);
+                }
+                members.push(member);
+            }
+            2 => members[at].role = Role::Voter,
+            3 => members[at].role = Role::Learner,
+            4 => members[at].role = Role::Acceptor,
+            5 if members.len() > 2 => drop(members.remove(at)),
+            _ => {}
+        }
+        let voters = members.iter().filter(|member| member.role.votes()).count();
+        if !members.iter().any(|member| member.role.leads()) {
+            return None;
+        }
+        let system = if random.chance(300) {
+            newest.spec().clone()
+        } else {
+            membership::system(random, voters as u32)
+        };
+        let proposal = Proposal {
+            epoch: Epoch(newest.epoch().0 + 1),
+            alpha: newest.alpha() as u32,
+            system,
+            members,
+        };
+        Configuration::new(proposal).ok()
+    }
+
+    /// Handles an outcome if it belongs to a configuration change. Returns whether it does.
+    pub(super) fn deliver_change_outcome(&mut self, host: NodeIndex, id: RequestId, outcome: &Outcome) -> bool {
+        let asked = self.process(host).is_some_and(|process| process.changes.remove(&id.0));
+        if asked {
+            self.tally.coverage.hit(match outcome {
+                Outcome::Reconfigured { .. } => CoveragePoint::ChangeDone,
+                Outcome::Unknown(_) => CoveragePoint::ChangeUnknown,
+                _ => CoveragePoint::ChangeRefused,
+            });
+        }
+        asked
+    }
+
+    /// R6: checks a leader's retirement of the old configuration against what is, or was, on the disks.
+    pub(super) fn check_retirement(&self, host: NodeIndex, note: &ReplicaEvent) -> CheckResult {
+        match note {
+            ReplicaEvent::ConfigurationRetired { epoch, .. } if self.nodes[host.index()].leads() => {
+                let keepers = |from: Slot| self.nodes_where(|node| node.max_durable_chosen().next() >= from);
+                configurations::on_retired(self.oracle.ledger(), host, *epoch, keepers)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// R6: shuts down the members that the leader has reported as no longer needed.
+    pub(super) fn shut_down_removed(&mut self, left: &[paxos::MemberId]) {
+        if self.plan.keyspaces > 0 {
+            // Other logs may still need the node.
+            return;
+        }
+        for member in left {
+            let host = NodeIndex::of(member.node);
+            // Keep a node running if it was added again, or if a requested change may need it.
+            let wanted = self.oracle.ledger().is_in_newest(host) || !self.can_spare(host);
+            if !self.nodes[host.index()].shut_down && !wanted {
+                self.nodes[host.index()].shut_down = true;
+                self.tally.coverage.hit(CoveragePoint::ShutDown);
+                // Shut it down immediately, or some time later.
+                let at_once = self.random.faults.chance(500);
+                let span = self.random.faults.exponential(self.plan.faults.mean_duration);
+                let span = if at_once { Duration::ZERO } else { span };
+                self.schedule_in(span, Event::ShutDown { host });
+            }
+        }
+    }
+
+    /// Schedules the start of the nodes that were added again.
+    pub(super) fn start_added(&mut self) {
+        if self.plan.keyspaces > 0 {
+            // With keyspaces, a new disk is installed for all logs together.
+            return;
+        }
+        for host in NodeIndex::all(self.nodes.len()) {
+            if self.pending_incarnation(host).is_some() {
+                let span = self.random.process.exponential(self.plan.faults.mean_duration);
+                self.schedule_in(span, Event::Rejoin { host });
+            }
+        }
+    }
+
+    /// Returns the node's incarnation in the newest configuration, if the node has not yet started as that incarnation.
+    fn pending_incarnation(&self, host: NodeIndex) -> Option<Incarnation> {
+        let ledger = self.oracle.ledger();
+        let life = ledger.newest().member(host.node())?.incarnation;
+        (life != ledger.incarnation(host)).then_some(life)
+    }
+
+    /// Starts a node that was added again on an empty disk, unless it is outside the live set after the fault phase.
+    pub(super) fn rejoin(&mut self, host: NodeIndex) -> CheckResult {
+        let left_out = self.phase != RunPhase::Faults && !self.live_set.contains(host.0);
+        let Some(life) = self.pending_incarnation(host).filter(|_| !left_out) else {
+            return Ok(());
+        };
+        if self.phase == RunPhase::Faults && !self.may_forget(host) {
+            self.schedule_in(self.plan.tuning.election_timeout, Event::Rejoin { host });
+            return Ok(());
+        }
+        self.nodes[host.index()].shut_down = false;
+        self.tally.coverage.hit(CoveragePoint::Rejoined);
+        self.start_as(host, life, self.oracle.ledger().newest().clone())
+    }
+
+    /// Returns whether these nodes contain quorums of every configuration that is active or may still be chosen.
+    pub(super) fn can_make_progress(&self, hosts: NodeSet) -> bool {
+        self.oracle.ledger().can_make_progress(hosts)
+    }
+
+    /// Returns whether every live member knows the newest configuration and has no change in progress.
+    pub(super) fn is_configuration_stable(&self) -> bool {
+        let newest = self.oracle.ledger().newest();
+        self.live_members().all(|host| {
+            let process = self.nodes[host.index()].process.as_ref();
+            process.is_some_and(|process| {
+                let status = process.replica.status();
+                status.configurations.entries().len() == 1 && status.configurations.newest() == newest
+            })
+        })
+    }
+
+    /// Returns the nodes of the live set that are members of the newest configuration.
+    pub(super) fn live_members(&self) -> impl Iterator<Item = NodeIndex> {
+        NodeIndex::all(self.nodes.len())
+            .filter(|host| self.live_set.contains(host.0) && self.oracle.ledger().is_in_newest(*host))
+    }
+}

@@ -1,0 +1,276 @@
+//! The liveness check. In the recovery phase, faults stop, a *live set* of nodes that contains a phase-1 and a phase-2
+//! quorum is healed, and all other nodes are shut down. Then a leader must be elected, every open operation must end,
+//! all live nodes must reach the same state, and a write and a read must succeed through each of them.
+//!
+//! Some runs first check the opposite, in a phase without faults in which the running nodes contain no phase-2 quorum.
+//! No operation that begins in that phase may succeed.
+
+use std::time::Duration;
+
+use paxos::Slot;
+use quorum::NodeSet;
+
+use crate::node_index::NodeIndex;
+use crate::plan::fault_scheduler::FaultKind;
+use crate::verification::checker::{CheckResult, ensure};
+use crate::verification::coverage::CoveragePoint;
+use crate::verification::linearizable;
+use crate::world::client::{Client, OpenOp};
+use crate::world::clock::TrueTime;
+
+use super::event::Event;
+use super::{Cluster, RunPhase};
+
+/// The maximum length of the no-quorum phase, in election timeouts.
+const NO_QUORUM_ELECTION_TIMEOUTS: u32 = 20;
+const MAX_NO_QUORUM_EVENTS: u64 = 2_000;
+/// The step limit of the linearizability check, per key.
+const MAX_SEARCH_STEPS: u64 = 30_000;
+/// The maximum number of events for each stage of the recovery phase.
+const MAX_RECOVERY_EVENTS: u64 = 300_000;
+/// The number of election timeouts that recovery may take, in addition to the longest fault and request.
+const RECOVERY_ELECTION_TIMEOUTS: u32 = 200;
+
+impl Cluster {
+    /// Heals a live set and checks that it makes progress.
+    pub(super) fn run_recovery_phase(&mut self) -> CheckResult {
+        let core = self.choose_live_set();
+        if !self.can_make_progress(core) {
+            // Faults never exceed what a cluster can survive, but mutants that damage disks may.
+            assert!(
+                self.plan.mutant.is_some(),
+                "too many disks are damaged: only {core:?} are intact"
+            );
+            return self.oracle.audit(self.holders());
+        }
+        if core.len() < self.nodes.len() {
+            self.tally.coverage.hit(CoveragePoint::PartialLiveSet);
+        }
+        self.stop_faults(RunPhase::Recovery, core)?;
+        let recovery_timeout = self.recovery_timeout();
+        let limit = (self.now + recovery_timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
+        self.run_until(
+            "all operations and leases have ended, and all nodes have the same state",
+            limit,
+            Cluster::is_settled,
+        )?;
+        self.probe();
+        let limit = (self.now + recovery_timeout, self.trace.events() + MAX_RECOVERY_EVENTS);
+        self.run_until(
+            "every node has served a fresh write and a fresh read",
+            limit,
+            Cluster::is_settled,
+        )?;
+        self.run_final_checks()
+    }
+
+    /// Returns the time within which the live set must recover.
+    pub(super) fn recovery_timeout(&self) -> Duration {
+        self.plan.tuning.election_timeout * RECOVERY_ELECTION_TIMEOUTS
+            + self.plan.load.timeout * 4
+            + self.plan.network.straggle_mean * 32
+            + self.snapshot_time()
+            + Duration::from_secs(10)
+    }
+
+    /// Adds a client for each live node that writes once and reads once.
+    pub(crate) fn probe(&mut self) {
+        for host in self.live_members().collect::<Vec<_>>() {
+            self.clients.push(Client::probe(host));
+            let client = self.clients.len() - 1;
+            self.schedule_in(Duration::ZERO, Event::NextOperation { client });
+        }
+    }
+
+    /// Runs the checks at the end of a run.
+    pub(crate) fn run_final_checks(&mut self) -> CheckResult {
+        self.oracle.audit(self.holders())?;
+        let running = self.live_members();
+        self.oracle
+            .compare(running.filter_map(|host| Some((host, &self.nodes[host.index()].process.as_ref()?.machine))))?;
+        self.finish_watches()?;
+        self.check_history()
+    }
+
+    /// Returns the time allowed for two snapshot transfers: one for a node that needs a snapshot, and a second in case
+    /// the first is outdated when it arrives. All nodes may have to wait for them if a configuration change was forced
+    /// while members were lagging.
+    fn snapshot_time(&self) -> Duration {
+        let states = self.nodes.iter().filter_map(|node| node.process.as_ref());
+        let largest = states.map(|process| process.machine.tables().bytes()).max();
+        let pieces = largest.unwrap_or_default() / self.plan.tuning.piece_bytes;
+        let farthest = self.plan.delays.iter().flatten().max().copied().unwrap_or_default();
+        farthest * 4 * pieces as u32
+    }
+
+    /// In some runs, lets only nodes without a phase-2 quorum run for a while.
+    pub(super) fn run_no_quorum_phase(&mut self) -> CheckResult {
+        if self.plan.faults.every.contains_key(&FaultKind::Change) {
+            // The quorums could change during the phase.
+            return Ok(());
+        }
+        let mut few = self.nodes_where(|node| !node.is_damaged());
+        let mut order: Vec<u8> = (0..self.nodes.len() as u8).collect();
+        self.random.faults.shuffle(&mut order);
+        for host in order {
+            if self.oracle.ledger().genesis().is_phase2(few) {
+                few = few.minus(NodeSet::single(host));
+            }
+        }
+        if few.is_empty() || !self.random.faults.chance(200) {
+            return Ok(());
+        }
+        self.tally.coverage.hit(CoveragePoint::NoQuorumPhase);
+        // A process that resumes now may still receive confirmations from before this phase.
+        self.ops_before_no_quorum = u64::MAX;
+        self.stop_faults(RunPhase::NoQuorum, few)?;
+        if let Some(lease) = self.plan.leader_leases.lease {
+            // Leases also remain valid for a while, and longer than their nominal length on the slowest clock.
+            let over = self.now + lease.duration * 3 / 2;
+            while self.now < over {
+                self.next()?;
+            }
+        }
+        self.ops_before_no_quorum = self.ops;
+        let limit = (
+            self.now + self.plan.tuning.election_timeout * NO_QUORUM_ELECTION_TIMEOUTS,
+            self.trace.events() + MAX_NO_QUORUM_EVENTS,
+        );
+        while self.now < limit.0 && self.trace.events() < limit.1 {
+            self.next()?;
+        }
+        Ok(())
+    }
+
+    /// Checks that an operation that began in the no-quorum phase does not complete in it.
+    pub(super) fn check_may_complete(&self, op: &OpenOp) -> CheckResult {
+        ensure!(
+            self.phase != RunPhase::NoQuorum || op.id.0 <= self.ops_before_no_quorum,
+            Starved,
+            "{:?} {} completed, although only {:?} have run since before it began, and they contain no phase-2 quorum",
+            op.kind(),
+            op.id.0,
+            self.live_set
+        );
+        Ok(())
+    }
+
+    /// Ends the fault phase. The nodes of the live set run, and all others are shut down.
+    pub(super) fn stop_faults(&mut self, phase: RunPhase, core: NodeSet) -> CheckResult {
+        (self.phase, self.live_set) = (phase, core);
+        self.network.heal_all();
+        let now = self.now;
+        self.trace
+            .line(|| format!("{now:?} {phase:?}: faults stop, and only {core:?} keep running"));
+        for host in NodeIndex::all(self.nodes.len()) {
+            self.set_disk_space(host, true)?;
+            let node = &mut self.nodes[host.index()];
+            (node.disk.slowness, node.disk.failing) = (0, false);
+            if let Some(process) = &mut node.process {
+                process.crash_point = None;
+            }
+            if core.contains(host.0) {
+                self.resume(host)?;
+                self.restart(host)?;
+            } else {
+                self.crash(host)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the clients' histories for linearizability.
+    fn check_history(&mut self) -> CheckResult {
+        let Some(history) = &self.history else { return Ok(()) };
+        let report = linearizable::check(history, MAX_SEARCH_STEPS);
+        let seen = match report.verdict {
+            linearizable::Linearizability::Linearizable => CoveragePoint::HistoryChecked,
+            linearizable::Linearizability::Undecided(_) => CoveragePoint::Undecided,
+            linearizable::Linearizability::NotLinearizable(..) => return self.oracle.filter(not_linearizable(&report)),
+        };
+        self.tally.coverage.hit(seen);
+        Ok(())
+    }
+
+    /// Returns all nodes with intact disks, or a random subset of them that still contains a quorum of each phase.
+    fn choose_live_set(&mut self) -> NodeSet {
+        // A node that needs a snapshot may be in the live set, but does not count towards its quorums.
+        let whole = self.nodes_where(|node| !node.is_damaged() && !node.shut_down);
+        let mut core = self.nodes_where(|node| !node.cannot_run() && !node.shut_down);
+        if !self.can_make_progress(whole) {
+            return whole;
+        }
+        if self.random.faults.chance(500) {
+            return core;
+        }
+        for _ in 0..self.nodes.len() {
+            let without = core.minus(NodeSet::single(self.random.faults.index(self.nodes.len()) as u8));
+            let kept = without & whole;
+            if self.can_make_progress(kept) {
+                core = without;
+            }
+        }
+        core
+    }
+
+    /// Returns whether no operation is open and every live node has applied all chosen slots.
+    pub(crate) fn is_settled(&self) -> bool {
+        let chosen = self.oracle.ledger().chosen_prefix();
+        // Clients of a removed node are not waited for.
+        let served = |client: &Client| client.is_done() || !self.oracle.ledger().is_in_newest(client.host);
+        self.clients.iter().all(served)
+            && self.live_applied().all(|(_, applied)| applied == Some(chosen))
+            && self.is_configuration_stable()
+            && !self.oracle.has_leases()
+    }
+
+    fn live_applied(&self) -> impl Iterator<Item = (NodeIndex, Option<Slot>)> {
+        self.live_members().map(|host| {
+            let process = self.nodes[host.index()].process.as_ref();
+            (host, process.map(|process| process.machine.applied()))
+        })
+    }
+
+    fn run_until(&mut self, what: &str, limit: (TrueTime, u64), done: impl Fn(&Cluster) -> bool) -> CheckResult {
+        while !done(self) {
+            if self.now > limit.0 || self.trace.events() > limit.1 {
+                return self.oracle.filter(self.liveness_violation(what));
+            }
+            for _ in 0..16 {
+                self.next()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn liveness_violation(&self, what: &str) -> CheckResult {
+        let open: Vec<_> = self.clients.iter().filter_map(|client| client.open.as_ref()).collect();
+        let nodes: Vec<_> = self
+            .live_applied()
+            .map(|(host, _)| {
+                (
+                    host,
+                    self.nodes[host.index()]
+                        .process
+                        .as_ref()
+                        .map(|process| process.replica.status()),
+                )
+            })
+            .collect();
+        ensure!(
+            false,
+            Liveness,
+            "timed out waiting until {what}; live set {:?} of {} ({}); chosen on disks: {}; open: {open:?}; nodes: {nodes:?}",
+            self.live_set,
+            self.nodes.len(),
+            self.plan.system(),
+            self.oracle.ledger().chosen_prefix()
+        );
+        Ok(())
+    }
+}
+
+fn not_linearizable(report: &linearizable::CheckReport) -> CheckResult {
+    ensure!(false, Linearizable, "{report}");
+    Ok(())
+}

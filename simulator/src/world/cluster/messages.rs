@@ -1,0 +1,115 @@
+//! Sends messages. Each passes the checkers first, and then the network.
+
+use bytes::Bytes;
+use paxos::{Envelope, Input, Message};
+
+use crate::node_index::NodeIndex;
+use crate::verification::checker::CheckResult;
+use crate::verification::coverage::{CoveragePoint, Fault};
+use crate::verification::trace::digest;
+
+use super::Cluster;
+use super::event::{Event, NodeEvent};
+
+impl Cluster {
+    /// Sends a message that waited for a sync. A message to the node itself is delivered immediately.
+    pub(super) fn release(&mut self, host: NodeIndex, envelope: Envelope) -> CheckResult {
+        if envelope.to != self.member(host) {
+            return self.transmit(host, envelope);
+        }
+        self.check_sent(host, &envelope)?;
+        self.trace
+            .line(|| format!("               {host} <- itself {:?}", envelope.message));
+        self.step(host, Input::Receive(envelope));
+        Ok(())
+    }
+
+    fn check_sent(&mut self, host: NodeIndex, envelope: &Envelope) -> CheckResult {
+        if let Message::Relay(relay) = &envelope.message {
+            if relay.from != envelope.from {
+                // The relayed message was checked when the leader sent it.
+                self.tally.coverage.hit(CoveragePoint::Relayed);
+                return Ok(());
+            }
+            let message = relay.clone().into_message();
+            return self.check_sent(
+                host,
+                &Envelope {
+                    message,
+                    ..envelope.clone()
+                },
+            );
+        }
+        self.count_message(&envelope.message);
+        self.for_spec(|spec| spec.on_send(host, &envelope.message));
+        let node = &self.nodes[host.index()];
+        let boot = node.boot().unwrap_or_default();
+        self.oracle
+            .on_send(host, boot, envelope, node.disk.store(), &mut self.tally)
+    }
+
+    /// Sends a message over the network.
+    pub(super) fn transmit(&mut self, host: NodeIndex, envelope: Envelope) -> CheckResult {
+        self.check_sent(host, &envelope)?;
+        let to = NodeIndex::of(envelope.to.node);
+        if self.is_too_new(&envelope.message, to) {
+            return Ok(());
+        }
+        let frame = envelope.encode();
+        self.trace.mix(digest(&frame));
+        let [first, second] = self.network.arrival_times(self.now, host, to, &mut self.tally);
+        self.trace.line(|| {
+            let fate = match (first, second) {
+                (None, _) => " (lost)",
+                (_, None) => "",
+                _ => " (twice)",
+            };
+            format!("               {host} -> {to} {:?}{fate}", envelope.message)
+        });
+        if first.is_none() {
+            self.report_loss(host, to);
+        }
+        if let Some(bit) = self.network.damages(frame.len()) {
+            self.damage(host, to, &frame, bit);
+            return Ok(());
+        }
+        let connection = self.network.connection(host, to);
+        for at in [second, first].into_iter().flatten() {
+            let what = NodeEvent::Deliver {
+                from: host,
+                connection,
+                frame: frame.clone(),
+            };
+            self.schedule.push(
+                at,
+                Event::At {
+                    host: to,
+                    boot: None,
+                    what,
+                },
+            );
+        }
+        Ok(())
+    }
+
+    /// Corrupts a message in transit. The transport detects this by its checksum and resets the connection. The corrupt
+    /// frame is also passed to the decoder, which must not panic.
+    fn damage(&mut self, from: NodeIndex, to: NodeIndex, frame: &Bytes, bit: usize) {
+        let mut damaged = frame.to_vec();
+        damaged[bit / 8] ^= 1 << (bit % 8);
+        let _ = Envelope::decode(damaged.into());
+        self.tally.faults.hit(Fault::Damaged);
+        self.network.reset(from, to);
+        self.report_loss(from, to);
+    }
+
+    /// N1: schedules the notification of both nodes that a message between them was lost.
+    pub(super) fn report_loss(&mut self, one: NodeIndex, other: NodeIndex) {
+        for (host, peer) in [(one, other), (other, one)] {
+            if let Some(at) = self.network.schedule_loss_report(self.now, host, peer) {
+                let what = NodeEvent::ConnectionLost { peer };
+                self.schedule.push(at, Event::At { host, boot: None, what });
+            }
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides when to flush the memtable, so that a flush writes as little as possible.
+//!
+//! Entries are trimmed soon after they are written, and an entry that is trimmed before the flush never reaches an SST
+//! file. A large memtable is therefore flushed right after a trim, when little of it is live, or when it is full. While
+//! the whole journal is small, flushes and compactions are cheap, so the memtable is flushed early to save memory.
+
+use std::collections::VecDeque;
+
+use paxos::Slot;
+
+/// The number of bytes between two checkpoints.
+const CHECKPOINT_BYTES: u64 = 1 << 20;
+
+/// A memtable is flushed if at most `1 / LIVE_DIVISOR` of it is live.
+const LIVE_DIVISOR: u64 = 3;
+
+/// A journal with at most this many live bytes counts as small.
+const SMALL_JOURNAL_BYTES: u64 = 24 << 20;
+/// A small journal is flushed after this many bytes were written.
+const EARLY_FLUSH_BYTES: u64 = 3 << 20;
+
+/// Tracks the size of written entries by slot, to estimate how much of the memtable is live.
+#[derive(Debug, Default)]
+pub(super) struct FlushPolicy {
+    /// The total number of bytes written.
+    written: u64,
+    /// The value of `written` at the last early flush.
+    flushed: u64,
+    /// Pairs of a slot and the total number of bytes written up to that slot, oldest first.
+    checkpoints: VecDeque<(Slot, u64)>,
+}
+
+impl FlushPolicy {
+    /// Records a written entry.
+    pub(super) fn add(&mut self, slot: Slot, bytes: usize) {
+        let begun = self.written;
+        self.written += bytes as u64;
+        match self.checkpoints.back_mut() {
+            Some((last, written)) if begun % CHECKPOINT_BYTES + (bytes as u64) < CHECKPOINT_BYTES => {
+                *last = slot.max(*last);
+                *written = self.written;
+            }
+            _ => self.checkpoints.push_back((slot, self.written)),
+        }
+    }
+
+    /// Returns whether to flush now because the journal is small.
+    pub(super) fn should_flush_early(&mut self) -> bool {
+        let trimmed = self.checkpoints.front().map_or(0, |(_, written)| *written);
+        let is_early =
+            self.written >= self.flushed + EARLY_FLUSH_BYTES && self.written - trimmed <= SMALL_JOURNAL_BYTES;
+        if is_early {
+            self.flushed = self.written;
+        }
+        is_early
+    }
+
+    /// Records that the entries up to `slot` are trimmed. Returns whether to flush a memtable of the given size now.
+    pub(super) fn trim(&mut self, slot: Slot, memtable: u64) -> bool {
+        while self.checkpoints.len() > 1 && self.checkpoints[1].0 <= slot {
+            self.checkpoints.pop_front();
+        }
+        let trimmed = self.checkpoints.front().filter(|(to, _)| *to <= slot);
+        let left = trimmed.map_or(memtable, |(_, written)| self.written - written);
+        left <= memtable / LIVE_DIVISOR
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_memtable_is_written_when_most_of_it_is_trimmed() {
+        let mut needed = FlushPolicy::default();
+        for slot in 1..=90 {
+            needed.add(Slot(slot), 1 << 20);
+        }
+        let memtable = 90 << 20;
+        assert!(!needed.trim(Slot(0), memtable), "all is needed");
+        assert!(!needed.trim(Slot(59), memtable));
+        assert!(needed.trim(Slot(60), memtable), "a third");
+        assert!(!needed.trim(Slot(60), memtable / 2), "it is more of a smaller one");
+        assert_eq!(needed.checkpoints.len(), 31, "what is trimmed is forgotten");
+    }
+
+    #[test]
+    fn only_a_small_journal_is_flushed_early() {
+        let mut needed = FlushPolicy::default();
+        let mut flushed = Vec::new();
+        for slot in 1..=60 {
+            needed.add(Slot(slot), 1 << 20);
+            needed.trim(Slot(if slot < 55 { 0 } else { 50 }), 0);
+            flushed.extend(needed.should_flush_early().then_some(slot));
+        }
+        assert_eq!(flushed, [3, 6, 9, 12, 15, 18, 21, 24, 55, 58]);
+    }
+
+    #[test]
+    fn small_entries_share_a_mark() {
+        let mut needed = FlushPolicy::default();
+        for slot in 1..=100_000 {
+            needed.add(Slot(slot), 100);
+        }
+        assert!(needed.checkpoints.len() <= 11, "{}", needed.checkpoints.len());
+        assert!(needed.trim(Slot(90_000), 10_000_000));
+        assert!(!needed.trim(Slot(90_000), 1_000_000));
+    }
+}

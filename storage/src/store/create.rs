@@ -1,0 +1,207 @@
+//! Creates a data folder atomically, even if the process is killed or the power fails.
+//!
+//! ```text
+//! making/{state,journal}   may be incomplete; no node has run on it, so it is removed and created again
+//! restored.toml            renamed into place, if the state came from a backup
+//! state                    renamed into place
+//! journal                  renamed into place; from here on the directory belongs to a node
+//! ```
+//!
+//! `making` is removed durably before the store is opened. A directory with `making` and no journal was therefore never
+//! used, while a directory with neither has lost its journal (A6). All steps happen inside the directory, because it
+//! may be a mount point.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::state::remove_file;
+use super::volume::is_ignorable;
+use super::{
+    DAMAGED_STATE_DIR, JOURNAL_UNUSABLE_FILE, STATE_DAMAGED_FILE, StoreError, incoming_dir, journal_dir, put_owner,
+    state_dir,
+};
+use crate::journal::{Identity, Journal};
+use crate::snapshot::rocks::{remove, sync};
+use crate::step::{CrashPoint, reached};
+use crate::tables::{RocksTables, StateSettings, Tables};
+
+/// What a directory contains, which determines whether a store can be created or opened there.
+#[derive(Copy, Clone, PartialEq, Eq, Debug)]
+pub enum DirectoryStatus {
+    /// The directory does not exist, or has only entries that the file system created.
+    Nothing,
+    /// The directory has files that do not belong to a node.
+    Strangers,
+    /// A data folder whose creation was interrupted; no node has run on it.
+    HalfMade,
+    /// A data folder for [`Store::open`](super::Store::open).
+    Something,
+}
+
+/// Returns the temporary subdirectory in which a new store is built.
+fn creation_dir(dir: &Path) -> PathBuf {
+    dir.join(CREATION_DIR)
+}
+
+/// The name of the temporary subdirectory in which a new store is built.
+pub(crate) const CREATION_DIR: &str = "making";
+
+/// The file with the first epoch of a restored node; written when its state is staged.
+const RESTORED_FILE: &str = "restored.toml";
+
+/// Files besides journal and state that only a node's folder has: each of them proves that there was a journal once (A6).
+const NODE_FILES: [&str; 6] = [
+    "incoming",
+    DAMAGED_STATE_DIR,
+    STATE_DAMAGED_FILE,
+    JOURNAL_UNUSABLE_FILE,
+    "founded.toml",
+    "join.toml",
+];
+
+/// Returns the error message for a [partly created](DirectoryStatus::HalfMade) directory.
+pub(crate) fn interrupted_message(dir: &Path) -> String {
+    format!(
+        "the creation of the data folder {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
+         `synod snapshot restore`; otherwise start the node with --bootstrap, which creates it again",
+        dir.display()
+    )
+}
+
+pub(super) fn status(dir: &Path) -> DirectoryStatus {
+    let has = |name: &str| dir.join(name).exists();
+    if creation_dir(dir).exists() && !journal_dir(dir).exists() {
+        DirectoryStatus::HalfMade
+    } else if journal_dir(dir).exists() || state_dir(dir).exists() || NODE_FILES.into_iter().any(has) {
+        DirectoryStatus::Something
+    } else if unrelated_entries(dir).is_empty() {
+        DirectoryStatus::Nothing
+    } else {
+        DirectoryStatus::Strangers
+    }
+}
+
+/// Returns the sorted names in the directory, except those that the file system created.
+fn unrelated_entries(dir: &Path) -> Vec<String> {
+    let Ok(entries) = fs::read_dir(dir) else {
+        return Vec::new();
+    };
+    let unrelated_entries = entries.flatten().filter(|entry| !is_ignorable(entry));
+    let mut names: Vec<String> = unrelated_entries
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .collect();
+    names.sort();
+    names
+}
+
+/// Returns the error for an attempt to create a store in the non-empty directory `dir`.
+fn not_empty_error(dir: &Path, status: DirectoryStatus) -> StoreError {
+    let dir = dir.to_owned();
+    if status == DirectoryStatus::Something {
+        return StoreError::NotEmpty { dir };
+    }
+    let mut names = unrelated_entries(&dir);
+    if names.len() > MAX_LISTED_NAMES {
+        names.truncate(MAX_LISTED_NAMES);
+        names.push("…".to_owned());
+    }
+    let names = names.join(", ");
+    StoreError::Strangers { dir, names }
+}
+
+/// Maximum number of listed names.
+const MAX_LISTED_NAMES: usize = 4;
+
+/// Creates a store in `dir`, which must be empty or have an unfinished one. The store is empty, or has the state that `stage` stages.
+pub(super) fn create_store(
+    dir: &Path,
+    identity: &Identity,
+    stage: impl FnOnce(&Path) -> Result<(), String>,
+) -> Result<(), StoreError> {
+    let directory = |error: std::io::Error| StoreError::Folder {
+        dir: dir.to_owned(),
+        reason: error.to_string(),
+    };
+    create_dir_durably(dir).map_err(directory)?;
+    match status(dir) {
+        DirectoryStatus::Nothing => {}
+        DirectoryStatus::HalfMade => {
+            remove(&state_dir(dir)).map_err(directory)?;
+            remove_file(&dir.join(RESTORED_FILE)).map_err(directory)?;
+            remove(&creation_dir(dir)).map_err(directory)?;
+        }
+        DirectoryStatus::Something | DirectoryStatus::Strangers => return Err(not_empty_error(dir, status(dir))),
+    }
+    let making = creation_dir(dir);
+    let named = |part: fn(&Path) -> PathBuf| fs::rename(part(&making), part(dir)).and_then(|()| sync(dir));
+    fs::create_dir(&making).and_then(|()| sync(dir)).map_err(directory)?;
+    if let Err(error) = build(&making, identity, stage) {
+        // If the removal fails, the directory stays partly created, which is treated like an empty one.
+        let _ = remove(&making);
+        return Err(error);
+    }
+    sync(&making).map_err(directory)?;
+    reached(CrashPoint::Made);
+    let restored = making.join(RESTORED_FILE);
+    if restored.exists() {
+        sync(&restored)
+            .and_then(|()| fs::rename(&restored, dir.join(RESTORED_FILE)))
+            .map_err(directory)?;
+    }
+    named(state_dir).map_err(directory)?;
+    reached(CrashPoint::StateNamed);
+    named(journal_dir).map_err(directory)?;
+    reached(CrashPoint::JournalNamed);
+    finish(dir).map_err(directory)
+}
+
+/// Creates a folder and its parents durably.
+fn create_dir_durably(dir: &Path) -> std::io::Result<()> {
+    let missing = dir.ancestors().take_while(|place| !place.exists()).count();
+    fs::create_dir_all(dir)?;
+    for place in dir.ancestors().take(missing) {
+        let parent = place.parent().filter(|parent| *parent != Path::new(""));
+        sync(parent.unwrap_or(Path::new(".")))?;
+    }
+    Ok(())
+}
+
+fn build(
+    making: &Path,
+    identity: &Identity,
+    stage: impl FnOnce(&Path) -> Result<(), String>,
+) -> Result<(), StoreError> {
+    stage(making).map_err(StoreError::Staging)?;
+    let staged = incoming_dir(making).join("state");
+    if staged.exists() {
+        let directory = |error: std::io::Error| StoreError::Folder {
+            dir: making.to_owned(),
+            reason: error.to_string(),
+        };
+        fs::rename(&staged, state_dir(making)).map_err(directory)?;
+        remove(&incoming_dir(making)).map_err(directory)?;
+    } else {
+        build_empty(making, identity)?;
+    }
+    Ok(Journal::create(&journal_dir(making), identity)?)
+}
+
+/// Creates a durable state without rows in the folder `making`.
+pub(super) fn build_empty(making: &Path, identity: &Identity) -> Result<(), StoreError> {
+    let tables = RocksTables::open(&state_dir(making), true, StateSettings::default())?;
+    let mut batch = tables.batch(128);
+    put_owner(&mut batch, identity);
+    tables.write(batch)?;
+    tables.flush()?;
+    Ok(())
+}
+
+/// Removes the temporary subdirectory from a complete data directory.
+pub(super) fn finish(dir: &Path) -> std::io::Result<()> {
+    let making = creation_dir(dir);
+    if !making.exists() {
+        return Ok(());
+    }
+    remove(&making)?;
+    sync(dir)
+}
