@@ -72,12 +72,12 @@ mod ballot;
 mod candidacy;
 mod catch_up;
 mod change;
+mod change_requests;
 mod clock_rate;
 mod codec;
 mod configurations;
 mod context;
-//ALIAS mod deprecated;
-mod change_requests;
+mod deprecated;
 mod effect;
 mod election;
 mod event;
@@ -126,7 +126,7 @@ pub use ballot::{Ballot, Slot};
 pub use change::{ChangeRejection, ConfigChange, RiskWaivers};
 pub use codec::{CodecError, EncodedPieces};
 pub use configurations::Configurations;
-//ALIAS pub use deprecated::*;
+pub use deprecated::*;
 pub use effect::{
     DiskSpace, Entry, Input, JournalEntry, Outcome, Output, Record, RejectionReason, RequestId, UnknownOutcome, Write,
     WriteId,

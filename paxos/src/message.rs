@@ -15,7 +15,7 @@ pub use crate::member::{ClusterId, MemberId};
 use crate::value::{Command, Value};
 use crate::watermark::DiskWatermark;
 
-//ALIAS pub use crate::deprecated::in_message::*;
+pub use crate::deprecated::in_message::*;
 
 /// A message with its full address (A8).
 #[derive(Clone, PartialEq, Debug)]

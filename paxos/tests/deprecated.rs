@@ -1,31 +1,40 @@
 //! Checks that code which uses the names of earlier releases still compiles.
 
-//ALIAS #![allow(deprecated, unused_imports, reason = "the old names are the subject of this test")]
+#![allow(deprecated, unused_imports, reason = "the old names are the subject of this test")]
 
-//ALIAS use paxos::message::{Relay, Urgency as _};
-//ALIAS use paxos::{Abandoned, Address, Batch, Change, Configurations, Doubt, Echo, Extent, Inquirer, LeaseOptions, Left, LendingOptions, LendingStatus, Lessor, LetGo, Logged, MUTABLE, MalformedBatch, Moment, Objection, Outcome, Path, Pieces, Pulse, Question, Recovered, Refusal, Release, Renewal, RequestId, Room, ServedBy, Standing, Stays, Unlent, Urgency, Waivers, Wake, heeds_expiry};
+use paxos::message::{Relay, Urgency as _};
+use paxos::{
+    Abandoned, Address, Batch, Change, Configurations, Doubt, Echo, Extent, Inquirer, LeaseOptions, Left,
+    LendingOptions, LendingStatus, Lessor, LetGo, Logged, MUTABLE, MalformedBatch, Moment, Objection, Outcome, Path,
+    Pieces, Pulse, Question, Recovered, Refusal, Release, Renewal, RequestId, Room, ServedBy, Standing, Stays, Unlent,
+    Urgency, Waivers, Wake, heeds_expiry,
+};
 
-//ALIAS #[test]
-//ALIAS fn renamed_methods_keep_their_old_names() {
-//ALIAS     let _ = Configurations::consider;
-//ALIAS     let _ = Configurations::take;
-//ALIAS     let _ = Logged::encode_behind;
-//ALIAS     let _ = LeaseOptions::held;
-//ALIAS     let _ = Lessor::knows;
-//ALIAS     let _ = Lessor::names;
-//ALIAS     let _ = Lessor::wants_term;
-//ALIAS     let _ = Lessor::left;
-//ALIAS     let _ = Lessor::overdue;
-//ALIAS     let _ = Lessor::again;
-//ALIAS     let _ = Relay::into_said;
-//ALIAS     let _ = RequestId::apart;
-//ALIAS     let _ = Waivers::taken_by;
-//ALIAS }
+#[test]
+fn renamed_methods_keep_their_old_names() {
+    let _ = Configurations::consider;
+    let _ = Configurations::take;
+    let _ = Logged::encode_behind;
+    let _ = LeaseOptions::held;
+    let _ = Lessor::knows;
+    let _ = Lessor::names;
+    let _ = Lessor::wants_term;
+    let _ = Lessor::left;
+    let _ = Lessor::overdue;
+    let _ = Lessor::again;
+    let _ = Relay::into_said;
+    let _ = RequestId::apart;
+    let _ = Waivers::taken_by;
+}
 
-//ALIAS #[test]
-//ALIAS fn aliases_work_in_expressions_and_patterns() {
-//ALIAS     assert!(matches!(Batch::from_bytes(vec![0].into()), Err(MalformedBatch)));
-//ALIAS     assert!(matches!(Outcome::Stays(Stays::NoneFit), Outcome::Stays(Stays::NobodyFit)));
-//ALIAS     assert_eq!(Room::default(), Room::Ample);
-//ALIAS     assert!(Extent::default().covers(Extent::default()));
-//ALIAS }
+#[test]
+#[expect(non_upper_case_globals, reason = "`MalformedBatch` stands in for a unit struct")]
+fn aliases_work_in_expressions_and_patterns() {
+    assert!(matches!(Batch::from_bytes(vec![0].into()), Err(MalformedBatch)));
+    assert!(matches!(
+        Outcome::Stays(Stays::NoneFit),
+        Outcome::Stays(Stays::NobodyFit)
+    ));
+    assert_eq!(Room::default(), Room::Ample);
+    assert!(Extent::default().covers(Extent::default()));
+}

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 
 /// The structs that may expose their fields: the shared context, and two plain values.
-const EXEMPT_STRUCTS: [&str; 3] = ["Context", "ReadLease", "Distance"];
+const EXEMPT_STRUCTS: [&str; 3] = ["Context", "ReadLease", "RoundTripEstimate"];
 
 /// Returns the crate-private structs, each with the types of its `pub(crate)` fields.
 fn structs(source: &str) -> Vec<(String, Vec<String>)> {

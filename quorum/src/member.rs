@@ -46,7 +46,7 @@ impl fmt::Display for Role {
 ///
 /// Defaults in text: `incarnation` is 1, `zone` is the region, `client_url` is empty and `role` is voter.
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
-#[serde(from = "MemberText")]
+#[serde(from = "RawMember")]
 pub struct Member {
     /// The node.
     pub node: NodeId,

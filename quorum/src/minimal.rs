@@ -9,7 +9,7 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::fmt;
 
-//ALIAS pub use crate::deprecated::in_minimal::*;
+pub use crate::deprecated::in_minimal::*;
 
 /// There are more sets than the caller's limit.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]

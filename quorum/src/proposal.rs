@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 /// address = "127.0.0.1:7400"
 /// ```
 #[derive(Clone, Eq, PartialEq, Debug, Serialize, Deserialize)]
-#[serde(try_from = "ProposalText")]
+#[serde(try_from = "RawProposal")]
 pub struct Proposal {
     /// The number of the configuration, from 1.
     pub epoch: Epoch,

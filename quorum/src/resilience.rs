@@ -11,7 +11,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
 
-//ALIAS pub use crate::deprecated::in_resilience::*;
+pub use crate::deprecated::in_resilience::*;
 
 /// A kind of group whose members fail together.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug)]

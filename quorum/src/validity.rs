@@ -19,7 +19,7 @@ use crate::rule::total_weight;
 use crate::{NodeSet, Rule};
 use alloc::vec::Vec;
 
-//ALIAS pub use crate::deprecated::in_validity::*;
+pub use crate::deprecated::in_validity::*;
 
 /// Whether the quorums of two rules intersect.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]

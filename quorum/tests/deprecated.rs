@@ -1,35 +1,38 @@
 //! Checks that code which uses the names of earlier releases still compiles.
 
-//ALIAS #![allow(deprecated, unused_imports, reason = "the old names are the subject of this test")]
+#![allow(deprecated, unused_imports, reason = "the old names are the subject of this test")]
 
-//ALIAS use quorum::everywhere::{Everywhere, FARTHEST, HEARTBEAT, JOINING, MARGIN, Trade, Waits, lease_span, longest_hidden};
-//ALIAS use quorum::latency::{Prediction, RoundTrips};
-//ALIAS use quorum::minimal::TooMany as _;
-//ALIAS use quorum::planner::{Capacity, Choice, Clients, Impossible, Losses, Outage, Reason, Wait, Wish, appraise, at_home};
-//ALIAS use quorum::resilience::{Domain, FATAL_SETS, Hazard, Tolerance, Unit};
-//ALIAS use quorum::validity::{Limits, Proof};
-//ALIAS use quorum::{Configuration, Fate, Fault, Faults, Indexes, Layout, Line, Obstacle, Place, Proposal, RuleFault, Shortage, SystemSpec, TooMany, Verdict, Who};
+use quorum::everywhere::{Everywhere, FARTHEST, HEARTBEAT, JOINING, MARGIN, Trade, Waits, lease_span, longest_hidden};
+use quorum::latency::{Prediction, RoundTrips};
+use quorum::minimal::TooMany as _;
+use quorum::planner::{Capacity, Choice, Clients, Impossible, Losses, Outage, Reason, Wait, Wish, appraise, at_home};
+use quorum::resilience::{Domain, FATAL_SETS, Hazard, Tolerance, Unit};
+use quorum::validity::{Limits, Proof};
+use quorum::{
+    Configuration, Fate, Fault, Faults, Indexes, Layout, Line, Obstacle, Place, Proposal, RuleFault, Shortage,
+    SystemSpec, TooMany, Verdict, Who,
+};
 
-//ALIAS #[test]
-//ALIAS fn renamed_methods_keep_their_old_names() {
-//ALIAS     let _ = Configuration::shortage;
-//ALIAS     let _ = Configuration::fates;
-//ALIAS     let _ = Configuration::towards;
-//ALIAS     let _ = SystemSpec::is_known_of_old;
-//ALIAS     let _ = RoundTrips::note;
-//ALIAS     let _ = Everywhere::trades;
-//ALIAS     let _ = Choice::trades;
-//ALIAS     let _ = Losses::usual;
-//ALIAS     let _ = Wish::usual;
-//ALIAS }
+#[test]
+fn renamed_methods_keep_their_old_names() {
+    let _ = Configuration::shortage;
+    let _ = Configuration::fates;
+    let _ = Configuration::towards;
+    let _ = SystemSpec::is_known_of_old;
+    let _ = RoundTrips::note;
+    let _ = Everywhere::trades;
+    let _ = Choice::trades;
+    let _ = Losses::usual;
+    let _ = Wish::usual;
+}
 
-//ALIAS #[test]
-//ALIAS fn aliases_work_in_expressions_and_patterns() {
-//ALIAS     let proposal: Proposal = toml::from_str("member = []").expect("valid TOML");
-//ALIAS     let faults: Faults = Configuration::new(proposal).expect_err("there are no voters");
-//ALIAS     assert!(matches!(faults.as_slice(), [Fault::NoVoters]));
-//ALIAS     assert_eq!(Fault::NoVoters.places(), [Place::Key("member")]);
+#[test]
+fn aliases_work_in_expressions_and_patterns() {
+    let proposal: Proposal = toml::from_str("member = []").expect("valid TOML");
+    let faults: Faults = Configuration::new(proposal).expect_err("there are no voters");
+    assert!(matches!(faults.as_slice(), [Fault::NoVoters]));
+    assert_eq!(Fault::NoVoters.places(), [Place::Key("member")]);
 
-//ALIAS     let Waits { read, .. } = Everywhere::new(0.0, HEARTBEAT, FARTHEST).waits(0, 0, [0].into_iter());
-//ALIAS     assert_eq!(read, 0);
-//ALIAS }
+    let Waits { read, .. } = Everywhere::new(0.0, HEARTBEAT, FARTHEST).waits(0, 0, [0].into_iter());
+    assert_eq!(read, 0);
+}

@@ -1,6 +1,6 @@
 //! Measures the speed of the journal and the state machine alone, on this disk.
 //!
-//! `cargo run --release -p storage --example measure [DIRECTORY]` writes to a folder that it creates and removes; use one
+//! `cargo run --release -p storage --example measure [DIRECTORY]` writes to a directory that it creates and removes; use one
 //! on the disk to be measured. Each line is one measurement, without a cluster.
 
 use std::error::Error;

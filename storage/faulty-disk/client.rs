@@ -26,7 +26,7 @@ impl FaultyDisk {
             return None;
         }
         let binary = build_binary(cargo);
-        let directory = tempfile::tempdir().expect("a folder").keep();
+        let directory = tempfile::tempdir().expect("a directory").keep();
         let mut process = Command::new(binary)
             .arg(&directory)
             .args(bytes.map(|bytes| bytes.to_string()))
@@ -98,7 +98,7 @@ fn build_binary(cargo: &str) -> PathBuf {
     static BUILT: Once = Once::new();
     // TARGET/release/deps/this-test
     let test = std::env::current_exe().expect("this test");
-    let target = test.ancestors().nth(3).expect("a target folder").join("faulty-disk");
+    let target = test.ancestors().nth(3).expect("a target directory").join("faulty-disk");
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/faulty-disk/Cargo.toml");
     BUILT.call_once(|| {
         let built = Command::new(cargo)

@@ -1,718 +1,722 @@
-//ALIAS //! The former names of public items, kept so that code written for earlier releases still compiles.
-//ALIAS //!
-//ALIAS //! Each submodule is re-exported by the public module whose aliases it holds. Renamed methods forward to their new names.
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS use std::path::Path;
-//ALIAS use std::sync::Arc;
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS use paxos::Recovered;
-//ALIAS use paxos::{MemberId, Slot};
-//ALIAS use quorum::{Configuration, Faults, NodeId};
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS use crate::journal::{Journal, JournalReport, OpenError};
-//ALIAS use crate::machine::auth::SecretHasher;
-//ALIAS use crate::machine::watch::{CloseReason, HistoryScan, OpenWatches, WatchHub};
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS use crate::machine::{BootstrapOptions, ScrubResult};
-//ALIAS use crate::machine::{
-//ALIAS     Command, CopyProgress, GarbageCollector, KeyCounter, Keyspace, KeyspaceDiskState, LeaseEvent, LogAvailability,
-//ALIAS     MaintenancePermits, Mirror, Participation, PermitChange, PermitKind, PermitRejection, Reader, StateMachine,
-//ALIAS };
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS use crate::snapshot::RocksSink;
-//ALIAS use crate::snapshot::SnapshotSource;
-//ALIAS use crate::tables::{Tables, TablesError, TablesSnapshot};
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS use crate::{DirectoryStatus, RecoveredDisk, Store};
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS pub(crate) mod root {
-//ALIAS     /// The former name of [`crate::ExtraEntry`].
-//ALIAS     #[deprecated(note = "renamed to `ExtraEntry`")]
-//ALIAS     pub type Leftover = crate::ExtraEntry;
-
-//ALIAS     /// The former name of [`crate::DiskHealth`].
-//ALIAS     #[deprecated(note = "renamed to `DiskHealth`")]
-//ALIAS     pub type Verdict = crate::DiskHealth;
-
-//ALIAS     /// The former name of [`crate::InspectionProgress`].
-//ALIAS     #[deprecated(note = "renamed to `InspectionProgress`")]
-//ALIAS     pub type Looked = crate::InspectionProgress;
-
-//ALIAS     /// The former name of [`crate::DirectoryStatus`].
-//ALIAS     #[deprecated(note = "renamed to `DirectoryStatus`")]
-//ALIAS     pub type Content = crate::DirectoryStatus;
-
-//ALIAS     /// The former name of [`crate::RecoveredDisk`].
-//ALIAS     #[deprecated(note = "renamed to `RecoveredDisk`")]
-//ALIAS     pub type Survivor = crate::RecoveredDisk;
-
-//ALIAS     /// The former name of [`crate::RecoveredDiskError`].
-//ALIAS     #[deprecated(note = "renamed to `RecoveredDiskError`")]
-//ALIAS     pub type SurvivorError = crate::RecoveredDiskError;
-
-//ALIAS     /// The former name of [`crate::DirectoryStatus`].
-//ALIAS     #[deprecated(note = "renamed to `DirectoryStatus`")]
-//ALIAS     pub type Found = crate::DirectoryStatus;
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS pub(crate) mod journal {
-//ALIAS     /// The former name of [`crate::journal::JournalReport`].
-//ALIAS     #[deprecated(note = "renamed to `JournalReport`")]
-//ALIAS     pub type JournalFindings = crate::journal::JournalReport;
-
-//ALIAS     /// The former name of [`crate::journal::JournalHooks`].
-//ALIAS     #[deprecated(note = "renamed to `JournalHooks`")]
-//ALIAS     pub type Hooks = crate::journal::JournalHooks;
-//ALIAS }
-
-//ALIAS pub(crate) mod machine {
-//ALIAS     /// The former name of [`crate::machine::LogAvailability`].
-//ALIAS     #[deprecated(note = "renamed to `LogAvailability`")]
-//ALIAS     pub type Hearing = crate::machine::LogAvailability;
-
-//ALIAS     /// The former name of [`crate::machine::PermitRejection`].
-//ALIAS     #[deprecated(note = "renamed to `PermitRejection`")]
-//ALIAS     pub type Indispensable = crate::machine::PermitRejection;
-
-//ALIAS     /// The former name of [`crate::machine::MaintenancePermits`].
-//ALIAS     #[deprecated(note = "renamed to `MaintenancePermits`")]
-//ALIAS     pub type Leaves = crate::machine::MaintenancePermits;
-
-//ALIAS     /// The former name of [`crate::machine::MaintenancePermit`].
-//ALIAS     #[deprecated(note = "renamed to `MaintenancePermit`")]
-//ALIAS     pub type Leave = crate::machine::MaintenancePermit;
-
-//ALIAS     /// The former name of [`crate::machine::PermitKind`].
-//ALIAS     #[deprecated(note = "renamed to `PermitKind`")]
-//ALIAS     pub type LeaveKind = crate::machine::PermitKind;
-
-//ALIAS     /// The former name of [`crate::machine::PermitChange`].
-//ALIAS     #[deprecated(note = "renamed to `PermitChange`")]
-//ALIAS     pub type LeaveChange = crate::machine::PermitChange;
-
-//ALIAS     /// The former name of [`crate::machine::StateMachine`].
-//ALIAS     #[deprecated(note = "renamed to `StateMachine`")]
-//ALIAS     pub type Machine<T> = crate::machine::StateMachine<T>;
-
-//ALIAS     /// The former name of [`crate::machine::GuardedCommand`].
-//ALIAS     #[deprecated(note = "renamed to `GuardedCommand`")]
-//ALIAS     pub type Guarded = crate::machine::GuardedCommand;
-
-//ALIAS     /// The former name of [`crate::machine::StateRow`].
-//ALIAS     #[deprecated(note = "renamed to `StateRow`")]
-//ALIAS     pub type Content<'c> = crate::machine::StateRow<'c>;
-
-//ALIAS     /// The former name of [`crate::machine::KeyVersion`].
-//ALIAS     #[deprecated(note = "renamed to `KeyVersion`")]
-//ALIAS     pub type Version<'c> = crate::machine::KeyVersion<'c>;
-
-//ALIAS     /// The former name of [`crate::machine::CopyTotals`].
-//ALIAS     #[deprecated(note = "renamed to `CopyTotals`")]
-//ALIAS     pub type Inventory = crate::machine::CopyTotals;
-
-//ALIAS     /// The former name of [`crate::machine::SourceObservation`].
-//ALIAS     #[deprecated(note = "renamed to `SourceObservation`")]
-//ALIAS     pub type Sighting = crate::machine::SourceObservation;
-
-//ALIAS     /// The former name of [`crate::machine::MirrorOrigin`].
-//ALIAS     #[deprecated(note = "renamed to `MirrorOrigin`")]
-//ALIAS     pub type Origin = crate::machine::MirrorOrigin;
-
-//ALIAS     /// The former name of [`crate::machine::MirrorRange`].
-//ALIAS     #[deprecated(note = "renamed to `MirrorRange`")]
-//ALIAS     pub type Extent = crate::machine::MirrorRange;
-
-//ALIAS     /// The former name of [`crate::machine::MirrorRejection`].
-//ALIAS     #[deprecated(note = "renamed to `MirrorRejection`")]
-//ALIAS     pub type Objection = crate::machine::MirrorRejection;
-
-//ALIAS     /// The former name of [`crate::machine::SyncRound`].
-//ALIAS     #[deprecated(note = "renamed to `SyncRound`")]
-//ALIAS     pub type Round = crate::machine::SyncRound;
-
-//ALIAS     /// The former name of [`crate::machine::SwitchStep`].
-//ALIAS     #[deprecated(note = "renamed to `SwitchStep`")]
-//ALIAS     pub type Switch = crate::machine::SwitchStep;
-
-//ALIAS     /// The former name of [`crate::machine::SwitchOutcome`].
-//ALIAS     #[deprecated(note = "renamed to `SwitchOutcome`")]
-//ALIAS     pub type Outcome = crate::machine::SwitchOutcome;
-
-//ALIAS     /// The former name of [`crate::machine::CopyProgress`].
-//ALIAS     #[deprecated(note = "renamed to `CopyProgress`")]
-//ALIAS     pub type Copied = crate::machine::CopyProgress;
-
-//ALIAS     /// The former name of [`crate::machine::CommandDecodeError`].
-//ALIAS     #[deprecated(note = "renamed to `CommandDecodeError`")]
-//ALIAS     pub type Undecodable = crate::machine::CommandDecodeError;
-
-//ALIAS     /// The former name of [`crate::machine::BootstrapOptions`].
-//ALIAS     #[deprecated(note = "renamed to `BootstrapOptions`")]
-//ALIAS     pub type Founding = crate::machine::BootstrapOptions;
-
-//ALIAS     /// The former name of [`crate::machine::is_configurations_row`].
-//ALIAS     #[deprecated(note = "renamed to `is_configurations_row`")]
-//ALIAS     pub fn is_governance(table_key: &[u8]) -> bool {
-//ALIAS         crate::machine::is_configurations_row(table_key)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`crate::machine::StoreHash`].
-//ALIAS     #[deprecated(note = "renamed to `StoreHash`")]
-//ALIAS     pub type Hash = crate::machine::StoreHash;
-
-//ALIAS     /// The former name of [`crate::machine::StateReport`].
-//ALIAS     #[deprecated(note = "renamed to `StateReport`")]
-//ALIAS     #[cfg(feature = "rocks")]
-//ALIAS     pub type StateFindings = crate::machine::StateReport;
-
-//ALIAS     /// The former name of [`crate::machine::ScrubResult`].
-//ALIAS     #[deprecated(note = "renamed to `ScrubResult`")]
-//ALIAS     #[cfg(feature = "rocks")]
-//ALIAS     pub type Stretch = crate::machine::ScrubResult;
-
-//ALIAS     /// The former name of [`crate::machine::ReadMode`].
-//ALIAS     #[deprecated(note = "renamed to `ReadMode`")]
-//ALIAS     pub type Reads = crate::machine::ReadMode;
-
-//ALIAS     /// The former name of [`crate::machine::KeyspaceDiskState`].
-//ALIAS     #[deprecated(note = "renamed to `KeyspaceDiskState`")]
-//ALIAS     pub type FoundKeyspace = crate::machine::KeyspaceDiskState;
-
-//ALIAS     /// The former name of [`crate::machine::Participation`].
-//ALIAS     #[deprecated(note = "renamed to `Participation`")]
-//ALIAS     pub type Place = crate::machine::Participation;
-
-//ALIAS     /// The former name of [`crate::machine::LeaseEvent`].
-//ALIAS     #[deprecated(note = "renamed to `LeaseEvent`")]
-//ALIAS     pub type LeaseNews = crate::machine::LeaseEvent;
-
-//ALIAS     /// The former name of [`crate::machine::CompactionFilter`].
-//ALIAS     #[deprecated(note = "renamed to `CompactionFilter`")]
-//ALIAS     pub type Leftovers = crate::machine::CompactionFilter;
-
-//ALIAS     /// The former name of [`crate::machine::LiveKeyCount`].
-//ALIAS     #[deprecated(note = "renamed to `LiveKeyCount`")]
-//ALIAS     pub type KeyCount = crate::machine::LiveKeyCount;
-
-//ALIAS     /// The former name of [`crate::machine::ApplyProgress`].
-//ALIAS     #[deprecated(note = "renamed to `ApplyProgress`")]
-//ALIAS     pub type Progress = crate::machine::ApplyProgress;
-
-//ALIAS     /// The former name of [`crate::machine::RangeSummary`].
-//ALIAS     #[deprecated(note = "renamed to `RangeSummary`")]
-//ALIAS     pub type Summary = crate::machine::RangeSummary;
-
-//ALIAS     /// The former name of [`crate::machine::CommandResult`].
-//ALIAS     #[deprecated(note = "renamed to `CommandResult`")]
-//ALIAS     pub type Applied = crate::machine::CommandResult;
-
-//ALIAS     /// The former name of [`crate::machine::KeyCounter`].
-//ALIAS     #[deprecated(note = "renamed to `KeyCounter`")]
-//ALIAS     pub type Surveyor<T> = crate::machine::KeyCounter<T>;
-
-//ALIAS     /// The former name of [`crate::machine::GarbageCollector`].
-//ALIAS     #[deprecated(note = "renamed to `GarbageCollector`")]
-//ALIAS     pub type Sweeper<T> = crate::machine::GarbageCollector<T>;
-
-//ALIAS     /// The former name of [`crate::machine::GcLimits`].
-//ALIAS     #[deprecated(note = "renamed to `GcLimits`")]
-//ALIAS     pub type Stride = crate::machine::GcLimits;
-
-//ALIAS     /// The former name of [`crate::machine::GcStepResult`].
-//ALIAS     #[deprecated(note = "renamed to `GcStepResult`")]
-//ALIAS     pub type Swept = crate::machine::GcStepResult;
-
-//ALIAS     /// The former name of [`crate::machine::RequestLimits`].
-//ALIAS     #[deprecated(note = "renamed to `RequestLimits`")]
-//ALIAS     pub type Limits = crate::machine::RequestLimits;
-
-//ALIAS     /// The former name of [`crate::machine::StillWanted`].
-//ALIAS     #[deprecated(note = "renamed to `StillWanted`")]
-//ALIAS     pub type Wanted<'a> = crate::machine::StillWanted<'a>;
-
-//ALIAS     /// The former name of [`crate::machine::KeyValueRef`].
-//ALIAS     #[deprecated(note = "renamed to `KeyValueRef`")]
-//ALIAS     pub type Found<'a> = crate::machine::KeyValueRef<'a>;
-
-//ALIAS     /// The former name of [`crate::machine::mutant`].
-//ALIAS     #[deprecated(note = "renamed to `mutant`")]
-//ALIAS     #[doc(hidden)]
-//ALIAS     pub mod slip {
-//ALIAS         pub use crate::machine::mutant::*;
-
-//ALIAS         /// The former name of [`StorageMutant`].
-//ALIAS         pub type Slip = StorageMutant;
-//ALIAS     }
-//ALIAS }
-
-//ALIAS pub(crate) mod auth {
-//ALIAS     /// The former name of [`crate::machine::auth::AuthState`].
-//ALIAS     #[deprecated(note = "renamed to `AuthState`")]
-//ALIAS     pub type Auth = crate::machine::auth::AuthState;
-
-//ALIAS     /// The former name of [`crate::machine::auth::KeyRange`].
-//ALIAS     #[deprecated(note = "renamed to `KeyRange`")]
-//ALIAS     pub type Keys = crate::machine::auth::KeyRange;
-
-//ALIAS     /// The former name of [`crate::machine::auth::SecretHasher`].
-//ALIAS     #[deprecated(note = "renamed to `SecretHasher`")]
-//ALIAS     pub type Seal = crate::machine::auth::SecretHasher;
-//ALIAS }
-
-//ALIAS pub(crate) mod watch {
-//ALIAS     /// The former name of [`crate::machine::watch::EventFilter`].
-//ALIAS     #[deprecated(note = "renamed to `EventFilter`")]
-//ALIAS     pub type Wants = crate::machine::watch::EventFilter;
-
-//ALIAS     /// The former name of [`crate::machine::watch::EventBatch`].
-//ALIAS     #[deprecated(note = "renamed to `EventBatch`")]
-//ALIAS     pub type Events = crate::machine::watch::EventBatch;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchEvent`].
-//ALIAS     #[deprecated(note = "renamed to `WatchEvent`")]
-//ALIAS     pub type Event = crate::machine::watch::WatchEvent;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchHub`].
-//ALIAS     #[deprecated(note = "renamed to `WatchHub`")]
-//ALIAS     pub type Hub<T> = crate::machine::watch::WatchHub<T>;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchLimits`].
-//ALIAS     #[deprecated(note = "renamed to `WatchLimits`")]
-//ALIAS     pub type Bounds = crate::machine::watch::WatchLimits;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchSpec`].
-//ALIAS     #[deprecated(note = "renamed to `WatchSpec`")]
-//ALIAS     pub type Request = crate::machine::watch::WatchSpec;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchStats`].
-//ALIAS     #[deprecated(note = "renamed to `WatchStats`")]
-//ALIAS     pub type Counts = crate::machine::watch::WatchStats;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchMessage`].
-//ALIAS     #[deprecated(note = "renamed to `WatchMessage`")]
-//ALIAS     pub type Letter = crate::machine::watch::WatchMessage;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchPayload`].
-//ALIAS     #[deprecated(note = "renamed to `WatchPayload`")]
-//ALIAS     pub type Told = crate::machine::watch::WatchPayload;
-
-//ALIAS     /// The former name of [`crate::machine::watch::CloseReason`].
-//ALIAS     #[deprecated(note = "renamed to `CloseReason`")]
-//ALIAS     pub type Closed = crate::machine::watch::CloseReason;
-
-//ALIAS     /// The former name of [`crate::machine::watch::MailboxDelivery`].
-//ALIAS     #[deprecated(note = "renamed to `MailboxDelivery`")]
-//ALIAS     pub type Delivery = crate::machine::watch::MailboxDelivery;
-
-//ALIAS     /// The former name of [`crate::machine::watch::HistoryScan`].
-//ALIAS     #[deprecated(note = "renamed to `HistoryScan`")]
-//ALIAS     pub type Pass<T> = crate::machine::watch::HistoryScan<T>;
-
-//ALIAS     /// The former name of [`crate::machine::watch::WatchError`].
-//ALIAS     #[deprecated(note = "renamed to `WatchError`")]
-//ALIAS     pub type Refusal = crate::machine::watch::WatchError;
-
-//ALIAS     /// The former name of [`crate::machine::watch::OpenWatches`].
-//ALIAS     #[deprecated(note = "renamed to `OpenWatches`")]
-//ALIAS     pub type Roll = crate::machine::watch::OpenWatches;
-//ALIAS }
-
-//ALIAS pub(crate) mod snapshot {
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotBuilder`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotBuilder`")]
-//ALIAS     pub type Composer = crate::snapshot::SnapshotBuilder;
-
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotOrigin`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotOrigin`")]
-//ALIAS     pub type Origin = crate::snapshot::SnapshotOrigin;
-
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotSummary`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotSummary`")]
-//ALIAS     pub type Summary = crate::snapshot::SnapshotSummary;
-
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotHeader`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotHeader`")]
-//ALIAS     pub type Header = crate::snapshot::SnapshotHeader;
-
-//ALIAS     /// The former name of [`crate::snapshot::PieceSlicer`].
-//ALIAS     #[deprecated(note = "renamed to `PieceSlicer`")]
-//ALIAS     pub type Slicer<F> = crate::snapshot::PieceSlicer<F>;
-
-//ALIAS     /// The former name of [`crate::snapshot::PieceJoiner`].
-//ALIAS     #[deprecated(note = "renamed to `PieceJoiner`")]
-//ALIAS     pub type Joiner = crate::snapshot::PieceJoiner;
-
-//ALIAS     /// The former name of [`crate::snapshot::MAX_PIECE_BYTES`].
-//ALIAS     #[deprecated(note = "renamed to `MAX_PIECE_BYTES`")]
-//ALIAS     pub const LONGEST_PIECE: usize = crate::snapshot::MAX_PIECE_BYTES;
-
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotSource`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotSource`")]
-//ALIAS     pub type Source<F> = crate::snapshot::SnapshotSource<F>;
-
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotStager`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotStager`")]
-//ALIAS     pub type Staging<S> = crate::snapshot::SnapshotStager<S>;
-
-//ALIAS     /// The former name of [`crate::snapshot::RowVisitor`].
-//ALIAS     #[deprecated(note = "renamed to `RowVisitor`")]
-//ALIAS     pub type TakeRow<'r> = crate::snapshot::RowVisitor<'r>;
-
-//ALIAS     /// The former name of [`crate::snapshot::AcceptedPiece`].
-//ALIAS     #[deprecated(note = "renamed to `AcceptedPiece`")]
-//ALIAS     pub type Taken = crate::snapshot::AcceptedPiece;
-
-//ALIAS     /// The former name of [`crate::snapshot::SnapshotVerifier`].
-//ALIAS     #[deprecated(note = "renamed to `SnapshotVerifier`")]
-//ALIAS     pub type Verifier = crate::snapshot::SnapshotVerifier;
-//ALIAS }
-
-//ALIAS pub(crate) mod step {
-//ALIAS     /// The former name of [`crate::step::CrashPoint`].
-//ALIAS     #[deprecated(note = "renamed to `CrashPoint`")]
-//ALIAS     pub type Step = crate::step::CrashPoint;
-
-//ALIAS     /// The former name of [`crate::step::set_observer`].
-//ALIAS     #[deprecated(note = "renamed to `set_observer`")]
-//ALIAS     pub fn watch(watcher: fn(crate::step::CrashPoint)) {
-//ALIAS         crate::step::set_observer(watcher);
-//ALIAS     }
-//ALIAS }
-
-//ALIAS pub(crate) mod tables {
-//ALIAS     /// The former name of [`crate::tables::MemorySnapshot`].
-//ALIAS     #[deprecated(note = "renamed to `MemorySnapshot`")]
-//ALIAS     pub type FrozenMemory = crate::tables::MemorySnapshot;
-
-//ALIAS     /// The former name of [`crate::tables::TablesSnapshot`].
-//ALIAS     #[deprecated(note = "renamed to `TablesSnapshot`")]
-//ALIAS     pub use crate::tables::TablesSnapshot as Frozen;
-
-//ALIAS     /// The former name of [`crate::tables::RowFinder`].
-//ALIAS     #[deprecated(note = "renamed to `RowFinder`")]
-//ALIAS     pub type Finder<'t> = crate::tables::RowFinder<'t>;
-
-//ALIAS     /// The former name of [`crate::tables::CachePolicy`].
-//ALIAS     #[deprecated(note = "renamed to `CachePolicy`")]
-//ALIAS     pub type Caching = crate::tables::CachePolicy;
-
-//ALIAS     /// The former name of [`crate::tables::StoredRow`].
-//ALIAS     #[deprecated(note = "renamed to `StoredRow`")]
-//ALIAS     pub use crate::tables::StoredRow as Stored;
-
-//ALIAS     /// The former name of [`crate::tables::ValueSource`].
-//ALIAS     #[deprecated(note = "renamed to `ValueSource`")]
-//ALIAS     pub type Source = crate::tables::ValueSource;
-
-//ALIAS     /// The former name of [`crate::tables::ScanStep`].
-//ALIAS     #[deprecated(note = "renamed to `ScanStep`")]
-//ALIAS     pub type Step = crate::tables::ScanStep;
-
-//ALIAS     /// The former name of [`crate::tables::SUFFIX_LEN`].
-//ALIAS     #[deprecated(note = "renamed to `SUFFIX_LEN`")]
-//ALIAS     pub const SUFFIX: usize = crate::tables::SUFFIX_LEN;
-
-//ALIAS     /// The former name of [`crate::tables::LOCAL_PREFIX`].
-//ALIAS     #[deprecated(note = "renamed to `LOCAL_PREFIX`")]
-//ALIAS     pub const LOCAL: u8 = crate::tables::LOCAL_PREFIX;
-
-//ALIAS     /// The former name of [`crate::tables::RocksSnapshot`].
-//ALIAS     #[deprecated(note = "renamed to `RocksSnapshot`")]
-//ALIAS     #[cfg(feature = "rocks")]
-//ALIAS     pub type FrozenRocks<'t> = crate::tables::RocksSnapshot<'t>;
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS impl Journal {
-//ALIAS     /// The former name of [`Self::restore_applied_mark`].
-//ALIAS     #[deprecated(note = "renamed to `restore_applied_mark`")]
-//ALIAS     pub fn recall_applied(&self, recovered: &mut Recovered) -> Result<(), OpenError> {
-//ALIAS         self.restore_applied_mark(recovered)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::wait_until_idle`].
-//ALIAS     #[deprecated(note = "renamed to `wait_until_idle`")]
-//ALIAS     pub fn rest(&self) {
-//ALIAS         self.wait_until_idle();
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::recover_with_snapshot`].
-//ALIAS     #[deprecated(note = "renamed to `recover_with_snapshot`")]
-//ALIAS     pub fn recover_beside(&self, applied: Slot, installed: Slot) -> Result<Recovered, OpenError> {
-//ALIAS         self.recover_with_snapshot(applied, installed)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS impl JournalReport {
-//ALIAS     /// The former name of [`Self::contiguous_end`].
-//ALIAS     #[deprecated(note = "renamed to `contiguous_end`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn reaches(&self, base: Slot) -> Slot {
-//ALIAS         self.contiguous_end(base)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS impl Store {
-//ALIAS     /// The former name of [`Self::directory_status`].
-//ALIAS     #[deprecated(note = "renamed to `directory_status`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn found(dir: &Path) -> DirectoryStatus {
-//ALIAS         Self::directory_status(dir)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::mark_state_damaged`].
-//ALIAS     #[deprecated(note = "renamed to `mark_state_damaged`")]
-//ALIAS     pub fn condemn_state(dir: &Path, why: &str) -> std::io::Result<()> {
-//ALIAS         Self::mark_state_damaged(dir, why)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::is_state_marked_damaged`].
-//ALIAS     #[deprecated(note = "renamed to `is_state_marked_damaged`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn is_state_condemned(dir: &Path) -> bool {
-//ALIAS         Self::is_state_marked_damaged(dir)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::mark_journal_unusable`].
-//ALIAS     #[deprecated(note = "renamed to `mark_journal_unusable`")]
-//ALIAS     pub fn condemn_journal(dir: &Path, why: &str) -> std::io::Result<()> {
-//ALIAS         Self::mark_journal_unusable(dir, why)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS impl RecoveredDisk {
-//ALIAS     /// The former name of [`Self::is_journal_intact`].
-//ALIAS     #[deprecated(note = "renamed to `is_journal_intact`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn is_whole(&self) -> bool {
-//ALIAS         self.is_journal_intact()
-//ALIAS     }
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS impl<'o> RocksSink<'o> {
-//ALIAS     /// The former name of [`Self::for_bootstrap`].
-//ALIAS     #[deprecated(note = "renamed to `for_bootstrap`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn founding(self, bootstrap: BootstrapOptions) -> RocksSink<'o> {
-//ALIAS         self.for_bootstrap(bootstrap)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl<F: TablesSnapshot> SnapshotSource<F> {
-//ALIAS     /// The former name of [`Self::for_backup`].
-//ALIAS     #[deprecated(note = "renamed to `for_backup`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn for_a_file(self, seal: SecretHasher) -> SnapshotSource<F> {
-//ALIAS         self.for_backup(seal)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl LogAvailability {
-//ALIAS     /// The former name of [`Self::is_reachable`].
-//ALIAS     #[deprecated(note = "renamed to `is_reachable`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn hears(&self, node: NodeId) -> bool {
-//ALIAS         self.is_reachable(node)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl MaintenancePermits {
-//ALIAS     /// The former name of [`Self::needs_check`].
-//ALIAS     #[deprecated(note = "renamed to `needs_check`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn needs_judging(&self, node: NodeId, kind: PermitKind) -> bool {
-//ALIAS         self.needs_check(node, kind)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::check`].
-//ALIAS     #[deprecated(note = "renamed to `check`")]
-//ALIAS     pub fn judge(&self, node: NodeId, logs: &[LogAvailability]) -> Result<(), PermitRejection> {
-//ALIAS         self.check(node, logs)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::end_after_restart`].
-//ALIAS     #[deprecated(note = "renamed to `end_after_restart`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn come_back(&self, node: NodeId, begun: Slot) -> Option<PermitChange> {
-//ALIAS         self.end_after_restart(node, begun)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl<T: Tables> Reader<T> {
-//ALIAS     /// The former name of [`Self::maintenance_permits`].
-//ALIAS     #[deprecated(note = "renamed to `maintenance_permits`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn leaves(&self) -> Arc<MaintenancePermits> {
-//ALIAS         self.maintenance_permits()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::copy_progress`].
-//ALIAS     #[deprecated(note = "renamed to `copy_progress`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn copied(&self) -> Option<Arc<CopyProgress>> {
-//ALIAS         self.copy_progress()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::is_key_count_complete`].
-//ALIAS     #[deprecated(note = "renamed to `is_key_count_complete`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn is_surveyed(&self) -> bool {
-//ALIAS         self.is_key_count_complete()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::collected_revision`].
-//ALIAS     #[deprecated(note = "renamed to `collected_revision`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn swept(&self) -> i64 {
-//ALIAS         self.collected_revision()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::check_health`].
-//ALIAS     #[deprecated(note = "renamed to `check_health`")]
-//ALIAS     pub fn sound(&self) -> Result<(), TablesError> {
-//ALIAS         self.check_health()
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl Command {
-//ALIAS     /// The former name of [`Self::adds_data`].
-//ALIAS     #[deprecated(note = "renamed to `adds_data`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn adds(&self) -> bool {
-//ALIAS         self.adds_data()
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl<T: Tables> StateMachine<T> {
-//ALIAS     /// The former name of [`Self::set_genesis`].
-//ALIAS     #[deprecated(note = "renamed to `set_genesis`")]
-//ALIAS     pub fn found(&mut self, genesis: Configuration) {
-//ALIAS         self.set_genesis(genesis);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::garbage_collector`].
-//ALIAS     #[deprecated(note = "renamed to `garbage_collector`")]
-//ALIAS     pub fn sweeper(&self) -> Result<GarbageCollector<T>, TablesError> {
-//ALIAS         self.garbage_collector()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::take_lease_events`].
-//ALIAS     #[deprecated(note = "renamed to `take_lease_events`")]
-//ALIAS     pub fn lease_news(&mut self) -> Vec<LeaseEvent> {
-//ALIAS         self.take_lease_events()
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl Mirror {
-//ALIAS     /// The former name of [`Self::is_obsolete_fence`].
-//ALIAS     #[deprecated(note = "renamed to `is_obsolete_fence`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn has_outlived(&self, alarm: u64) -> bool {
-//ALIAS         self.is_obsolete_fence(alarm)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS impl<T: Tables> Reader<T> {
-//ALIAS     /// The former name of [`Self::scrub`].
-//ALIAS     #[deprecated(note = "renamed to `scrub`")]
-//ALIAS     pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<ScrubResult, TablesError> {
-//ALIAS         self.scrub(from, max_bytes)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl Keyspace {
-//ALIAS     /// The former name of [`Self::target_configuration`].
-//ALIAS     #[deprecated(note = "renamed to `target_configuration`")]
-//ALIAS     pub fn following(&self, own: &Configuration, cluster: &Configuration) -> Result<Configuration, Faults> {
-//ALIAS         self.target_configuration(own, cluster)
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::participation`].
-//ALIAS     #[deprecated(note = "renamed to `participation`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn place(&self, disk: MemberId, trusted: bool, found: KeyspaceDiskState) -> Participation {
-//ALIAS         self.participation(disk, trusted, found)
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl<T: Tables> GarbageCollector<T> {
-//ALIAS     /// The former name of [`Self::key_counter`].
-//ALIAS     #[deprecated(note = "renamed to `key_counter`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn surveyor(&self) -> KeyCounter<T> {
-//ALIAS         self.key_counter()
-//ALIAS     }
-//ALIAS }
-
-//ALIAS impl<T: Tables> WatchHub<T> {
-//ALIAS     /// The former name of [`Self::on_mailbox_space`].
-//ALIAS     #[deprecated(note = "renamed to `on_mailbox_space`")]
-//ALIAS     pub fn on_room(&mut self, stream: u64) {
-//ALIAS         self.on_mailbox_space(stream);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::next_scan`].
-//ALIAS     #[deprecated(note = "renamed to `next_scan`")]
-//ALIAS     pub fn next_pass(&mut self) -> Option<Box<HistoryScan<T>>> {
-//ALIAS         self.next_scan()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::return_scan`].
-//ALIAS     #[deprecated(note = "renamed to `return_scan`")]
-//ALIAS     pub fn passed(&mut self, pass: Box<HistoryScan<T>>) {
-//ALIAS         self.return_scan(pass);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::detach`].
-//ALIAS     #[deprecated(note = "renamed to `detach`")]
-//ALIAS     #[must_use]
-//ALIAS     pub fn leave(self) -> OpenWatches {
-//ALIAS         self.detach()
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::attach`].
-//ALIAS     #[deprecated(note = "renamed to `attach`")]
-//ALIAS     pub fn take_over(&mut self, open: OpenWatches) {
-//ALIAS         self.attach(open);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::set_waker`].
-//ALIAS     #[deprecated(note = "renamed to `set_waker`")]
-//ALIAS     pub fn on_news(&self, wake: impl Fn() + Send + Sync + 'static) {
-//ALIAS         self.set_waker(wake);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::close_streams`].
-//ALIAS     #[deprecated(note = "renamed to `close_streams`")]
-//ALIAS     pub fn dismiss(&mut self, why: CloseReason) {
-//ALIAS         self.close_streams(why);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::request_progress`].
-//ALIAS     #[deprecated(note = "renamed to `request_progress`")]
-//ALIAS     pub fn ask_progress(&mut self, stream: u64) {
-//ALIAS         self.request_progress(stream);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::send_periodic_progress`].
-//ALIAS     #[deprecated(note = "renamed to `send_periodic_progress`")]
-//ALIAS     pub fn remind(&mut self, stream: u64) {
-//ALIAS         self.send_periodic_progress(stream);
-//ALIAS     }
-
-//ALIAS     /// The former name of [`Self::process_changes`].
-//ALIAS     #[deprecated(note = "renamed to `process_changes`")]
-//ALIAS     pub fn hear(&mut self) -> Result<(), TablesError> {
-//ALIAS         self.process_changes()
-//ALIAS     }
-//ALIAS }
+//! The former names of public items, kept so that code written for earlier releases still compiles.
+//!
+//! Each submodule is re-exported by the public module whose aliases it holds. Renamed methods forward to their new names.
+
+#[cfg(feature = "rocks")]
+use std::path::Path;
+use std::sync::Arc;
+
+#[cfg(feature = "rocks")]
+use paxos::RecoveredState;
+use paxos::{MemberId, Slot};
+use quorum::{Configuration, ConfigurationErrors, NodeId};
+
+#[cfg(feature = "rocks")]
+use crate::journal::{Journal, JournalReport, OpenError};
+use crate::machine::auth::SecretHasher;
+use crate::machine::watch::{CloseReason, HistoryScan, OpenWatches, WatchHub};
+#[cfg(feature = "rocks")]
+use crate::machine::{BootstrapOptions, ScrubResult};
+use crate::machine::{
+    Command, CopyProgress, GarbageCollector, KeyCounter, Keyspace, KeyspaceDiskState, LeaseEvent, LogAvailability,
+    MaintenancePermits, Mirror, Participation, PermitChange, PermitKind, PermitRejection, Reader, StateMachine,
+};
+#[cfg(feature = "rocks")]
+use crate::snapshot::RocksSink;
+use crate::snapshot::SnapshotSource;
+use crate::tables::{Tables, TablesError, TablesSnapshot};
+#[cfg(feature = "rocks")]
+use crate::{DirectoryStatus, RecoveredDisk, Store};
+
+#[cfg(feature = "rocks")]
+pub(crate) mod root {
+    /// The former name of [`crate::ExtraEntry`].
+    #[deprecated(note = "renamed to `ExtraEntry`")]
+    pub type Leftover = crate::ExtraEntry;
+
+    /// The former name of [`crate::DiskHealth`].
+    #[deprecated(note = "renamed to `DiskHealth`")]
+    pub type Verdict = crate::DiskHealth;
+
+    /// The former name of [`crate::InspectionProgress`].
+    #[deprecated(note = "renamed to `InspectionProgress`")]
+    pub type Looked = crate::InspectionProgress;
+
+    /// The former name of [`crate::DirectoryStatus`].
+    #[deprecated(note = "renamed to `DirectoryStatus`")]
+    pub type Content = crate::DirectoryStatus;
+
+    /// The former name of [`crate::RecoveredDisk`].
+    #[deprecated(note = "renamed to `RecoveredDisk`")]
+    pub type Survivor = crate::RecoveredDisk;
+
+    /// The former name of [`crate::RecoveredDiskError`].
+    #[deprecated(note = "renamed to `RecoveredDiskError`")]
+    pub type SurvivorError = crate::RecoveredDiskError;
+
+    /// The former name of [`crate::DirectoryStatus`].
+    #[deprecated(note = "renamed to `DirectoryStatus`")]
+    pub type Found = crate::DirectoryStatus;
+}
+
+#[cfg(feature = "rocks")]
+pub(crate) mod journal {
+    /// The former name of [`crate::journal::JournalReport`].
+    #[deprecated(note = "renamed to `JournalReport`")]
+    pub type JournalFindings = crate::journal::JournalReport;
+
+    /// The former name of [`crate::journal::JournalHooks`].
+    #[deprecated(note = "renamed to `JournalHooks`")]
+    pub type Hooks = crate::journal::JournalHooks;
+}
+
+pub(crate) mod machine {
+    /// The former name of [`crate::machine::LogAvailability`].
+    #[deprecated(note = "renamed to `LogAvailability`")]
+    pub type Hearing = crate::machine::LogAvailability;
+
+    /// The former name of [`crate::machine::PermitRejection`].
+    #[deprecated(note = "renamed to `PermitRejection`")]
+    pub type Indispensable = crate::machine::PermitRejection;
+
+    /// The former name of [`crate::machine::MaintenancePermits`].
+    #[deprecated(note = "renamed to `MaintenancePermits`")]
+    pub type Leaves = crate::machine::MaintenancePermits;
+
+    /// The former name of [`crate::machine::MaintenancePermit`].
+    #[deprecated(note = "renamed to `MaintenancePermit`")]
+    pub type Leave = crate::machine::MaintenancePermit;
+
+    /// The former name of [`crate::machine::PermitKind`].
+    #[deprecated(note = "renamed to `PermitKind`")]
+    pub type LeaveKind = crate::machine::PermitKind;
+
+    /// The former name of [`crate::machine::PermitChange`].
+    #[deprecated(note = "renamed to `PermitChange`")]
+    pub type LeaveChange = crate::machine::PermitChange;
+
+    /// The former name of [`crate::machine::StateMachine`].
+    #[deprecated(note = "renamed to `StateMachine`")]
+    pub type Machine<T> = crate::machine::StateMachine<T>;
+
+    /// The former name of [`crate::machine::GuardedCommand`].
+    #[deprecated(note = "renamed to `GuardedCommand`")]
+    pub type Guarded = crate::machine::GuardedCommand;
+
+    /// The former name of [`crate::machine::StateRow`].
+    #[deprecated(note = "renamed to `StateRow`")]
+    pub type Content<'c> = crate::machine::StateRow<'c>;
+
+    /// The former name of [`crate::machine::KeyVersion`].
+    #[deprecated(note = "renamed to `KeyVersion`")]
+    pub type Version<'c> = crate::machine::KeyVersion<'c>;
+
+    /// The former name of [`crate::machine::CopyTotals`].
+    #[deprecated(note = "renamed to `CopyTotals`")]
+    pub type Inventory = crate::machine::CopyTotals;
+
+    /// The former name of [`crate::machine::SourceObservation`].
+    #[deprecated(note = "renamed to `SourceObservation`")]
+    pub type Sighting = crate::machine::SourceObservation;
+
+    /// The former name of [`crate::machine::MirrorOrigin`].
+    #[deprecated(note = "renamed to `MirrorOrigin`")]
+    pub type Origin = crate::machine::MirrorOrigin;
+
+    /// The former name of [`crate::machine::MirrorRange`].
+    #[deprecated(note = "renamed to `MirrorRange`")]
+    pub type Extent = crate::machine::MirrorRange;
+
+    /// The former name of [`crate::machine::MirrorRejection`].
+    #[deprecated(note = "renamed to `MirrorRejection`")]
+    pub type Objection = crate::machine::MirrorRejection;
+
+    /// The former name of [`crate::machine::SyncRound`].
+    #[deprecated(note = "renamed to `SyncRound`")]
+    pub type Round = crate::machine::SyncRound;
+
+    /// The former name of [`crate::machine::SwitchStep`].
+    #[deprecated(note = "renamed to `SwitchStep`")]
+    pub type Switch = crate::machine::SwitchStep;
+
+    /// The former name of [`crate::machine::SwitchOutcome`].
+    #[deprecated(note = "renamed to `SwitchOutcome`")]
+    pub type Outcome = crate::machine::SwitchOutcome;
+
+    /// The former name of [`crate::machine::CopyProgress`].
+    #[deprecated(note = "renamed to `CopyProgress`")]
+    pub type Copied = crate::machine::CopyProgress;
+
+    /// The former name of [`crate::machine::CommandDecodeError`].
+    #[deprecated(note = "renamed to `CommandDecodeError`")]
+    pub type Undecodable = crate::machine::CommandDecodeError;
+
+    /// The former name of [`crate::machine::BootstrapOptions`].
+    #[deprecated(note = "renamed to `BootstrapOptions`")]
+    pub type Founding = crate::machine::BootstrapOptions;
+
+    /// The former name of [`crate::machine::is_configurations_row`].
+    #[deprecated(note = "renamed to `is_configurations_row`")]
+    pub fn is_governance(table_key: &[u8]) -> bool {
+        crate::machine::is_configurations_row(table_key)
+    }
+
+    /// The former name of [`crate::machine::StoreHash`].
+    #[deprecated(note = "renamed to `StoreHash`")]
+    pub type Hash = crate::machine::StoreHash;
+
+    /// The former name of [`crate::machine::StateReport`].
+    #[deprecated(note = "renamed to `StateReport`")]
+    #[cfg(feature = "rocks")]
+    pub type StateFindings = crate::machine::StateReport;
+
+    /// The former name of [`crate::machine::ScrubResult`].
+    #[deprecated(note = "renamed to `ScrubResult`")]
+    #[cfg(feature = "rocks")]
+    pub type Stretch = crate::machine::ScrubResult;
+
+    /// The former name of [`crate::machine::ReadMode`].
+    #[deprecated(note = "renamed to `ReadMode`")]
+    pub type Reads = crate::machine::ReadMode;
+
+    /// The former name of [`crate::machine::KeyspaceDiskState`].
+    #[deprecated(note = "renamed to `KeyspaceDiskState`")]
+    pub type FoundKeyspace = crate::machine::KeyspaceDiskState;
+
+    /// The former name of [`crate::machine::Participation`].
+    #[deprecated(note = "renamed to `Participation`")]
+    pub type Place = crate::machine::Participation;
+
+    /// The former name of [`crate::machine::LeaseEvent`].
+    #[deprecated(note = "renamed to `LeaseEvent`")]
+    pub type LeaseNews = crate::machine::LeaseEvent;
+
+    /// The former name of [`crate::machine::CompactionFilter`].
+    #[deprecated(note = "renamed to `CompactionFilter`")]
+    pub type Leftovers = crate::machine::CompactionFilter;
+
+    /// The former name of [`crate::machine::LiveKeyCount`].
+    #[deprecated(note = "renamed to `LiveKeyCount`")]
+    pub type KeyCount = crate::machine::LiveKeyCount;
+
+    /// The former name of [`crate::machine::ApplyProgress`].
+    #[deprecated(note = "renamed to `ApplyProgress`")]
+    pub type Progress = crate::machine::ApplyProgress;
+
+    /// The former name of [`crate::machine::RangeSummary`].
+    #[deprecated(note = "renamed to `RangeSummary`")]
+    pub type Summary = crate::machine::RangeSummary;
+
+    /// The former name of [`crate::machine::CommandResult`].
+    #[deprecated(note = "renamed to `CommandResult`")]
+    pub type Applied = crate::machine::CommandResult;
+
+    /// The former name of [`crate::machine::KeyCounter`].
+    #[deprecated(note = "renamed to `KeyCounter`")]
+    pub type Surveyor<T> = crate::machine::KeyCounter<T>;
+
+    /// The former name of [`crate::machine::GarbageCollector`].
+    #[deprecated(note = "renamed to `GarbageCollector`")]
+    pub type Sweeper<T> = crate::machine::GarbageCollector<T>;
+
+    /// The former name of [`crate::machine::GcLimits`].
+    #[deprecated(note = "renamed to `GcLimits`")]
+    pub type Stride = crate::machine::GcLimits;
+
+    /// The former name of [`crate::machine::GcStepResult`].
+    #[deprecated(note = "renamed to `GcStepResult`")]
+    pub type Swept = crate::machine::GcStepResult;
+
+    /// The former name of [`crate::machine::RequestLimits`].
+    #[deprecated(note = "renamed to `RequestLimits`")]
+    pub type Limits = crate::machine::RequestLimits;
+
+    /// The former name of [`crate::machine::StillWanted`].
+    #[deprecated(note = "renamed to `StillWanted`")]
+    pub type Wanted<'a> = crate::machine::StillWanted<'a>;
+
+    /// The former name of [`crate::machine::KeyValueRef`].
+    #[deprecated(note = "renamed to `KeyValueRef`")]
+    pub type Found<'a> = crate::machine::KeyValueRef<'a>;
+
+    /// The former name of [`crate::machine::mutant`].
+    #[deprecated(note = "renamed to `mutant`")]
+    #[doc(hidden)]
+    pub mod slip {
+        pub use crate::machine::mutant::*;
+
+        /// The former name of [`StorageMutant`].
+        pub type Slip = StorageMutant;
+    }
+}
+
+pub(crate) mod auth {
+    /// The former name of [`crate::machine::auth::AuthState`].
+    #[deprecated(note = "renamed to `AuthState`")]
+    pub type Auth = crate::machine::auth::AuthState;
+
+    /// The former name of [`crate::machine::auth::KeyRange`].
+    #[deprecated(note = "renamed to `KeyRange`")]
+    pub type Keys = crate::machine::auth::KeyRange;
+
+    /// The former name of [`crate::machine::auth::SecretHasher`].
+    #[deprecated(note = "renamed to `SecretHasher`")]
+    pub type Seal = crate::machine::auth::SecretHasher;
+}
+
+pub(crate) mod watch {
+    /// The former name of [`crate::machine::watch::EventFilter`].
+    #[deprecated(note = "renamed to `EventFilter`")]
+    pub type Wants = crate::machine::watch::EventFilter;
+
+    /// The former name of [`crate::machine::watch::EventBatch`].
+    #[deprecated(note = "renamed to `EventBatch`")]
+    pub type Events = crate::machine::watch::EventBatch;
+
+    /// The former name of [`crate::machine::watch::WatchEvent`].
+    #[deprecated(note = "renamed to `WatchEvent`")]
+    pub type Event = crate::machine::watch::WatchEvent;
+
+    /// The former name of [`crate::machine::watch::WatchHub`].
+    #[deprecated(note = "renamed to `WatchHub`")]
+    pub type Hub<T> = crate::machine::watch::WatchHub<T>;
+
+    /// The former name of [`crate::machine::watch::WatchLimits`].
+    #[deprecated(note = "renamed to `WatchLimits`")]
+    pub type Bounds = crate::machine::watch::WatchLimits;
+
+    /// The former name of [`crate::machine::watch::WatchSpec`].
+    #[deprecated(note = "renamed to `WatchSpec`")]
+    pub type Request = crate::machine::watch::WatchSpec;
+
+    /// The former name of [`crate::machine::watch::WatchStats`].
+    #[deprecated(note = "renamed to `WatchStats`")]
+    pub type Counts = crate::machine::watch::WatchStats;
+
+    /// The former name of [`crate::machine::watch::WatchMessage`].
+    #[deprecated(note = "renamed to `WatchMessage`")]
+    pub type Letter = crate::machine::watch::WatchMessage;
+
+    /// The former name of [`crate::machine::watch::WatchPayload`].
+    #[deprecated(note = "renamed to `WatchPayload`")]
+    pub type Told = crate::machine::watch::WatchPayload;
+
+    /// The former name of [`crate::machine::watch::CloseReason`].
+    #[deprecated(note = "renamed to `CloseReason`")]
+    pub type Closed = crate::machine::watch::CloseReason;
+
+    /// The former name of [`crate::machine::watch::MailboxDelivery`].
+    #[deprecated(note = "renamed to `MailboxDelivery`")]
+    pub type Delivery = crate::machine::watch::MailboxDelivery;
+
+    /// The former name of [`crate::machine::watch::HistoryScan`].
+    #[deprecated(note = "renamed to `HistoryScan`")]
+    pub type Pass<T> = crate::machine::watch::HistoryScan<T>;
+
+    /// The former name of [`crate::machine::watch::WatchError`].
+    #[deprecated(note = "renamed to `WatchError`")]
+    pub type Refusal = crate::machine::watch::WatchError;
+
+    /// The former name of [`crate::machine::watch::OpenWatches`].
+    #[deprecated(note = "renamed to `OpenWatches`")]
+    pub type Roll = crate::machine::watch::OpenWatches;
+}
+
+pub(crate) mod snapshot {
+    /// The former name of [`crate::snapshot::SnapshotBuilder`].
+    #[deprecated(note = "renamed to `SnapshotBuilder`")]
+    pub type Composer = crate::snapshot::SnapshotBuilder;
+
+    /// The former name of [`crate::snapshot::SnapshotOrigin`].
+    #[deprecated(note = "renamed to `SnapshotOrigin`")]
+    pub type Origin = crate::snapshot::SnapshotOrigin;
+
+    /// The former name of [`crate::snapshot::SnapshotSummary`].
+    #[deprecated(note = "renamed to `SnapshotSummary`")]
+    pub type Summary = crate::snapshot::SnapshotSummary;
+
+    /// The former name of [`crate::snapshot::SnapshotHeader`].
+    #[deprecated(note = "renamed to `SnapshotHeader`")]
+    pub type Header = crate::snapshot::SnapshotHeader;
+
+    /// The former name of [`crate::snapshot::PieceSlicer`].
+    #[deprecated(note = "renamed to `PieceSlicer`")]
+    pub type Slicer<F> = crate::snapshot::PieceSlicer<F>;
+
+    /// The former name of [`crate::snapshot::PieceJoiner`].
+    #[deprecated(note = "renamed to `PieceJoiner`")]
+    pub type Joiner = crate::snapshot::PieceJoiner;
+
+    /// The former name of [`crate::snapshot::MAX_PIECE_BYTES`].
+    #[deprecated(note = "renamed to `MAX_PIECE_BYTES`")]
+    pub const LONGEST_PIECE: usize = crate::snapshot::MAX_PIECE_BYTES;
+
+    /// The former name of [`crate::snapshot::SnapshotSource`].
+    #[deprecated(note = "renamed to `SnapshotSource`")]
+    pub type Source<F> = crate::snapshot::SnapshotSource<F>;
+
+    /// The former name of [`crate::snapshot::SnapshotStager`].
+    #[deprecated(note = "renamed to `SnapshotStager`")]
+    pub type Staging<S> = crate::snapshot::SnapshotStager<S>;
+
+    /// The former name of [`crate::snapshot::RowVisitor`].
+    #[deprecated(note = "renamed to `RowVisitor`")]
+    pub type TakeRow<'r> = crate::snapshot::RowVisitor<'r>;
+
+    /// The former name of [`crate::snapshot::AcceptedPiece`].
+    #[deprecated(note = "renamed to `AcceptedPiece`")]
+    pub type Taken = crate::snapshot::AcceptedPiece;
+
+    /// The former name of [`crate::snapshot::SnapshotVerifier`].
+    #[deprecated(note = "renamed to `SnapshotVerifier`")]
+    pub type Verifier = crate::snapshot::SnapshotVerifier;
+}
+
+pub(crate) mod step {
+    /// The former name of [`crate::step::CrashPoint`].
+    #[deprecated(note = "renamed to `CrashPoint`")]
+    pub type Step = crate::step::CrashPoint;
+
+    /// The former name of [`crate::step::set_observer`].
+    #[deprecated(note = "renamed to `set_observer`")]
+    pub fn watch(watcher: fn(crate::step::CrashPoint)) {
+        crate::step::set_observer(watcher);
+    }
+}
+
+pub(crate) mod tables {
+    /// The former name of [`crate::tables::MemorySnapshot`].
+    #[deprecated(note = "renamed to `MemorySnapshot`")]
+    pub type FrozenMemory = crate::tables::MemorySnapshot;
+
+    /// The former name of [`crate::tables::TablesSnapshot`].
+    #[deprecated(note = "renamed to `TablesSnapshot`")]
+    pub use crate::tables::TablesSnapshot as Frozen;
+
+    /// The former name of [`crate::tables::RowFinder`].
+    #[deprecated(note = "renamed to `RowFinder`")]
+    pub type Finder<'t> = crate::tables::RowFinder<'t>;
+
+    /// The former name of [`crate::tables::CachePolicy`].
+    #[deprecated(note = "renamed to `CachePolicy`")]
+    pub type Caching = crate::tables::CachePolicy;
+
+    /// The former name of [`crate::tables::StoredRow`].
+    #[deprecated(note = "renamed to `StoredRow`")]
+    pub use crate::tables::StoredRow as Stored;
+
+    /// The former name of [`crate::tables::ValueSource`].
+    #[deprecated(note = "renamed to `ValueSource`")]
+    pub type Source = crate::tables::ValueSource;
+
+    /// The former name of [`crate::tables::ScanStep`].
+    #[deprecated(note = "renamed to `ScanStep`")]
+    pub type Step = crate::tables::ScanStep;
+
+    /// The former name of [`crate::tables::SUFFIX_LEN`].
+    #[deprecated(note = "renamed to `SUFFIX_LEN`")]
+    pub const SUFFIX: usize = crate::tables::SUFFIX_LEN;
+
+    /// The former name of [`crate::tables::LOCAL_PREFIX`].
+    #[deprecated(note = "renamed to `LOCAL_PREFIX`")]
+    pub const LOCAL: u8 = crate::tables::LOCAL_PREFIX;
+
+    /// The former name of [`crate::tables::RocksSnapshot`].
+    #[deprecated(note = "renamed to `RocksSnapshot`")]
+    #[cfg(feature = "rocks")]
+    pub type FrozenRocks<'t> = crate::tables::RocksSnapshot<'t>;
+}
+
+#[cfg(feature = "rocks")]
+impl Journal {
+    /// The former name of [`Self::restore_applied_mark`].
+    #[deprecated(note = "renamed to `restore_applied_mark`")]
+    pub fn recall_applied(&self, recovered: &mut RecoveredState) -> Result<(), OpenError> {
+        self.restore_applied_mark(recovered)
+    }
+
+    /// The former name of [`Self::wait_until_idle`].
+    #[deprecated(note = "renamed to `wait_until_idle`")]
+    pub fn rest(&self) {
+        self.wait_until_idle();
+    }
+
+    /// The former name of [`Self::recover_with_snapshot`].
+    #[deprecated(note = "renamed to `recover_with_snapshot`")]
+    pub fn recover_beside(&self, applied: Slot, installed: Slot) -> Result<RecoveredState, OpenError> {
+        self.recover_with_snapshot(applied, installed)
+    }
+}
+
+#[cfg(feature = "rocks")]
+impl JournalReport {
+    /// The former name of [`Self::contiguous_end`].
+    #[deprecated(note = "renamed to `contiguous_end`")]
+    #[must_use]
+    pub fn reaches(&self, base: Slot) -> Slot {
+        self.contiguous_end(base)
+    }
+}
+
+#[cfg(feature = "rocks")]
+impl Store {
+    /// The former name of [`Self::directory_status`].
+    #[deprecated(note = "renamed to `directory_status`")]
+    #[must_use]
+    pub fn found(dir: &Path) -> DirectoryStatus {
+        Self::directory_status(dir)
+    }
+
+    /// The former name of [`Self::mark_state_damaged`].
+    #[deprecated(note = "renamed to `mark_state_damaged`")]
+    pub fn condemn_state(dir: &Path, why: &str) -> std::io::Result<()> {
+        Self::mark_state_damaged(dir, why)
+    }
+
+    /// The former name of [`Self::is_state_marked_damaged`].
+    #[deprecated(note = "renamed to `is_state_marked_damaged`")]
+    #[must_use]
+    pub fn is_state_condemned(dir: &Path) -> bool {
+        Self::is_state_marked_damaged(dir)
+    }
+
+    /// The former name of [`Self::mark_journal_unusable`].
+    #[deprecated(note = "renamed to `mark_journal_unusable`")]
+    pub fn condemn_journal(dir: &Path, why: &str) -> std::io::Result<()> {
+        Self::mark_journal_unusable(dir, why)
+    }
+}
+
+#[cfg(feature = "rocks")]
+impl RecoveredDisk {
+    /// The former name of [`Self::is_journal_intact`].
+    #[deprecated(note = "renamed to `is_journal_intact`")]
+    #[must_use]
+    pub fn is_whole(&self) -> bool {
+        self.is_journal_intact()
+    }
+}
+
+#[cfg(feature = "rocks")]
+impl<'o> RocksSink<'o> {
+    /// The former name of [`Self::for_bootstrap`].
+    #[deprecated(note = "renamed to `for_bootstrap`")]
+    #[must_use]
+    pub fn founding(self, bootstrap: BootstrapOptions) -> RocksSink<'o> {
+        self.for_bootstrap(bootstrap)
+    }
+}
+
+impl<F: TablesSnapshot> SnapshotSource<F> {
+    /// The former name of [`Self::for_backup`].
+    #[deprecated(note = "renamed to `for_backup`")]
+    #[must_use]
+    pub fn for_a_file(self, seal: SecretHasher) -> SnapshotSource<F> {
+        self.for_backup(seal)
+    }
+}
+
+impl LogAvailability {
+    /// The former name of [`Self::is_reachable`].
+    #[deprecated(note = "renamed to `is_reachable`")]
+    #[must_use]
+    pub fn hears(&self, node: NodeId) -> bool {
+        self.is_reachable(node)
+    }
+}
+
+impl MaintenancePermits {
+    /// The former name of [`Self::needs_check`].
+    #[deprecated(note = "renamed to `needs_check`")]
+    #[must_use]
+    pub fn needs_judging(&self, node: NodeId, kind: PermitKind) -> bool {
+        self.needs_check(node, kind)
+    }
+
+    /// The former name of [`Self::check`].
+    #[deprecated(note = "renamed to `check`")]
+    pub fn judge(&self, node: NodeId, logs: &[LogAvailability]) -> Result<(), PermitRejection> {
+        self.check(node, logs)
+    }
+
+    /// The former name of [`Self::end_after_restart`].
+    #[deprecated(note = "renamed to `end_after_restart`")]
+    #[must_use]
+    pub fn come_back(&self, node: NodeId, begun: Slot) -> Option<PermitChange> {
+        self.end_after_restart(node, begun)
+    }
+}
+
+impl<T: Tables> Reader<T> {
+    /// The former name of [`Self::maintenance_permits`].
+    #[deprecated(note = "renamed to `maintenance_permits`")]
+    #[must_use]
+    pub fn leaves(&self) -> Arc<MaintenancePermits> {
+        self.maintenance_permits()
+    }
+
+    /// The former name of [`Self::copy_progress`].
+    #[deprecated(note = "renamed to `copy_progress`")]
+    #[must_use]
+    pub fn copied(&self) -> Option<Arc<CopyProgress>> {
+        self.copy_progress()
+    }
+
+    /// The former name of [`Self::is_key_count_complete`].
+    #[deprecated(note = "renamed to `is_key_count_complete`")]
+    #[must_use]
+    pub fn is_surveyed(&self) -> bool {
+        self.is_key_count_complete()
+    }
+
+    /// The former name of [`Self::collected_revision`].
+    #[deprecated(note = "renamed to `collected_revision`")]
+    #[must_use]
+    pub fn swept(&self) -> i64 {
+        self.collected_revision()
+    }
+
+    /// The former name of [`Self::check_health`].
+    #[deprecated(note = "renamed to `check_health`")]
+    pub fn sound(&self) -> Result<(), TablesError> {
+        self.check_health()
+    }
+}
+
+impl Command {
+    /// The former name of [`Self::adds_data`].
+    #[deprecated(note = "renamed to `adds_data`")]
+    #[must_use]
+    pub fn adds(&self) -> bool {
+        self.adds_data()
+    }
+}
+
+impl<T: Tables> StateMachine<T> {
+    /// The former name of [`Self::set_genesis`].
+    #[deprecated(note = "renamed to `set_genesis`")]
+    pub fn found(&mut self, genesis: Configuration) {
+        self.set_genesis(genesis);
+    }
+
+    /// The former name of [`Self::garbage_collector`].
+    #[deprecated(note = "renamed to `garbage_collector`")]
+    pub fn sweeper(&self) -> Result<GarbageCollector<T>, TablesError> {
+        self.garbage_collector()
+    }
+
+    /// The former name of [`Self::take_lease_events`].
+    #[deprecated(note = "renamed to `take_lease_events`")]
+    pub fn lease_news(&mut self) -> Vec<LeaseEvent> {
+        self.take_lease_events()
+    }
+}
+
+impl Mirror {
+    /// The former name of [`Self::is_obsolete_fence`].
+    #[deprecated(note = "renamed to `is_obsolete_fence`")]
+    #[must_use]
+    pub fn has_outlived(&self, alarm: u64) -> bool {
+        self.is_obsolete_fence(alarm)
+    }
+}
+
+#[cfg(feature = "rocks")]
+impl<T: Tables> Reader<T> {
+    /// The former name of [`Self::scrub`].
+    #[deprecated(note = "renamed to `scrub`")]
+    pub fn examine(&self, from: &[u8], max_bytes: u64) -> Result<ScrubResult, TablesError> {
+        self.scrub(from, max_bytes)
+    }
+}
+
+impl Keyspace {
+    /// The former name of [`Self::target_configuration`].
+    #[deprecated(note = "renamed to `target_configuration`")]
+    pub fn following(
+        &self,
+        own: &Configuration,
+        cluster: &Configuration,
+    ) -> Result<Configuration, ConfigurationErrors> {
+        self.target_configuration(own, cluster)
+    }
+
+    /// The former name of [`Self::participation`].
+    #[deprecated(note = "renamed to `participation`")]
+    #[must_use]
+    pub fn place(&self, disk: MemberId, trusted: bool, found: KeyspaceDiskState) -> Participation {
+        self.participation(disk, trusted, found)
+    }
+}
+
+impl<T: Tables> GarbageCollector<T> {
+    /// The former name of [`Self::key_counter`].
+    #[deprecated(note = "renamed to `key_counter`")]
+    #[must_use]
+    pub fn surveyor(&self) -> KeyCounter<T> {
+        self.key_counter()
+    }
+}
+
+impl<T: Tables> WatchHub<T> {
+    /// The former name of [`Self::on_mailbox_space`].
+    #[deprecated(note = "renamed to `on_mailbox_space`")]
+    pub fn on_room(&mut self, stream: u64) {
+        self.on_mailbox_space(stream);
+    }
+
+    /// The former name of [`Self::next_scan`].
+    #[deprecated(note = "renamed to `next_scan`")]
+    pub fn next_pass(&mut self) -> Option<Box<HistoryScan<T>>> {
+        self.next_scan()
+    }
+
+    /// The former name of [`Self::return_scan`].
+    #[deprecated(note = "renamed to `return_scan`")]
+    pub fn passed(&mut self, pass: Box<HistoryScan<T>>) {
+        self.return_scan(pass);
+    }
+
+    /// The former name of [`Self::detach`].
+    #[deprecated(note = "renamed to `detach`")]
+    #[must_use]
+    pub fn leave(self) -> OpenWatches {
+        self.detach()
+    }
+
+    /// The former name of [`Self::attach`].
+    #[deprecated(note = "renamed to `attach`")]
+    pub fn take_over(&mut self, open: OpenWatches) {
+        self.attach(open);
+    }
+
+    /// The former name of [`Self::set_waker`].
+    #[deprecated(note = "renamed to `set_waker`")]
+    pub fn on_news(&self, wake: impl Fn() + Send + Sync + 'static) {
+        self.set_waker(wake);
+    }
+
+    /// The former name of [`Self::close_streams`].
+    #[deprecated(note = "renamed to `close_streams`")]
+    pub fn dismiss(&mut self, why: CloseReason) {
+        self.close_streams(why);
+    }
+
+    /// The former name of [`Self::request_progress`].
+    #[deprecated(note = "renamed to `request_progress`")]
+    pub fn ask_progress(&mut self, stream: u64) {
+        self.request_progress(stream);
+    }
+
+    /// The former name of [`Self::send_periodic_progress`].
+    #[deprecated(note = "renamed to `send_periodic_progress`")]
+    pub fn remind(&mut self, stream: u64) {
+        self.send_periodic_progress(stream);
+    }
+
+    /// The former name of [`Self::process_changes`].
+    #[deprecated(note = "renamed to `process_changes`")]
+    pub fn hear(&mut self) -> Result<(), TablesError> {
+        self.process_changes()
+    }
+}

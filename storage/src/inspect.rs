@@ -26,7 +26,7 @@ use crate::tables::{RocksTables, TablesError};
 /// The result of inspecting a data directory.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Inspection {
-    /// The data folder.
+    /// The data directory.
     pub dir: PathBuf,
     /// The total size of its files, in bytes.
     pub bytes: u64,
@@ -70,25 +70,25 @@ pub enum DiskHealth {
     NewerBuild,
 }
 
-/// A data folder cannot be inspected.
+/// A data directory cannot be inspected.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum InspectError {
     /// The directory does not exist, or has neither a journal nor a state.
-    #[error("{} is not a data folder: it contains neither a journal nor a state", dir.display())]
+    #[error("{} is not a data directory: it contains neither a journal nor a state", dir.display())]
     Missing {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
     /// The creation of the directory was interrupted.
     #[error("{}", interrupted_message(dir))]
     HalfMade {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
     /// A running node has locked the directory.
     #[error("{} is in use by {}: stop that process first. A running node checks its own disk", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
     InUse {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The id of the process that holds the lock, if it is known.
         holder: Option<u32>,
@@ -158,7 +158,7 @@ impl Inspection {
     }
 
     fn inspect_state(&mut self, dir: &Path, read: &mut dyn FnMut(u64)) {
-        // RocksDB creates a missing folder, even for reading.
+        // RocksDB creates a missing directory, even for reading.
         let what = if !dir.exists() {
             "the state is missing".to_owned()
         } else if !dir.join("CURRENT").exists() {
@@ -345,7 +345,7 @@ fn leftovers(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
             } else if name == "incoming" {
                 "a snapshot that was being fetched; the next start installs it if it is complete, and removes it otherwise"
             } else if name == CREATION_DIR {
-                "left over from the creation of the folder; the next start removes it"
+                "left over from the creation of the directory; the next start removes it"
             } else if name == STATE_DAMAGED_FILE {
                 "makes the next start replace the state with a snapshot"
             } else if name == JOURNAL_UNUSABLE_FILE {
@@ -361,7 +361,7 @@ fn leftovers(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
             } else if name.starts_with("state") {
                 "a damaged state that was moved aside; remove it once the cause of the damage is known"
             } else {
-                "not part of a data folder"
+                "not part of a data directory"
             };
             ExtraEntry { name, what }
         })

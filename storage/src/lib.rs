@@ -33,7 +33,7 @@
 
 #[cfg(feature = "rocks")]
 mod background;
-//ALIAS mod deprecated;
+mod deprecated;
 #[cfg(feature = "rocks")]
 mod inspect;
 #[cfg(feature = "rocks")]
@@ -60,5 +60,5 @@ pub use recovered_disk::{RecoveredDisk, RecoveredDiskError};
 #[cfg(feature = "rocks")]
 pub use store::{DirectoryStatus, Store, StoreError, StoreSettings};
 
-//ALIAS #[cfg(feature = "rocks")]
-//ALIAS pub use deprecated::root::*;
+#[cfg(feature = "rocks")]
+pub use deprecated::root::*;

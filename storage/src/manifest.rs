@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use crate::records::{self, FIRST, FULL, LAST, MIDDLE, ParsedRecord, TornTail};
 
-/// Why RocksDB must not open a folder.
+/// Why RocksDB must not open a directory.
 #[derive(Debug)]
 pub(crate) enum ManifestError {
     /// A file is damaged.
@@ -171,8 +171,8 @@ mod tests {
     const CHANGES: [(u8, usize); 5] = [(FULL, 90), (FIRST, 32_661), (MIDDLE, 32_761), (LAST, 40), (FULL, 70)];
 
     fn put(dir: &Path, current: &[u8], manifest: &[u8]) {
-        fs::write(dir.join("CURRENT"), current).expect("a writable folder");
-        fs::write(dir.join("MANIFEST-000007"), manifest).expect("a writable folder");
+        fs::write(dir.join("CURRENT"), current).expect("a writable directory");
+        fs::write(dir.join("MANIFEST-000007"), manifest).expect("a writable directory");
     }
 
     fn fault(dir: &Path) -> String {
@@ -207,7 +207,7 @@ mod tests {
         let (bytes, starts) = records::build_test_file(&changes);
         let last = &bytes[..starts[2]];
         for (from, to) in [(starts[1], 4096), (4096, starts[2])] {
-            let dir = tempfile::tempdir().expect("a folder");
+            let dir = tempfile::tempdir().expect("a directory");
             let mut torn = last.to_vec();
             torn[from..to].fill(0);
             put(dir.path(), b"MANIFEST-000007\n", &torn);
@@ -260,11 +260,11 @@ mod tests {
 
     #[test]
     fn current_must_name_an_existing_manifest() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(fault(dir.path()), "the file CURRENT is missing");
         let (bytes, _) = records::build_test_file(&CHANGES);
         put(dir.path(), b"MANIFEST-000007\n", &bytes);
-        check(dir.path()).expect("an intact folder");
+        check(dir.path()).expect("an intact directory");
         for current in [
             &b""[..],
             b"MANIFEST-000007",

@@ -16,7 +16,7 @@ use crate::snapshot::{PIECE_BYTES, SnapshotOrigin};
 use crate::store::{journal_dir, state_dir};
 use crate::tables::{RocksSnapshot, RocksTables, Tables as _, TablesError};
 
-/// A stopped node's data folder, locked until this is dropped.
+/// A stopped node's data directory, locked until this is dropped.
 pub struct RecoveredDisk {
     identity: Identity,
     inspection: Inspection,
@@ -34,13 +34,13 @@ pub enum RecoveredDiskError {
     /// A newer build wrote the directory.
     #[error("{} was written by a newer build: use that build", dir.display())]
     Newer {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
     /// Nothing in the journal is readable.
-    #[error("the journal in {} cannot be used: {what}. Omit this folder", dir.display())]
+    #[error("the journal in {} cannot be used: {what}. Omit this directory", dir.display())]
     Silent {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// A description of the error.
         what: String,

@@ -6,16 +6,16 @@
 
 use std::sync::OnceLock;
 
-//ALIAS pub use crate::deprecated::step::*;
+pub use crate::deprecated::step::*;
 
 /// A point between two changes on the disk.
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum CrashPoint {
     /// A new data directory is written, but its parts are not yet renamed into place.
     Made,
-    /// The state of a new data folder is renamed, the journal is not.
+    /// The state of a new data directory is renamed, the journal is not.
     StateNamed,
-    /// All of a new data folder is renamed, but the temporary folder still exists.
+    /// All of a new data directory is renamed, but the temporary directory still exists.
     JournalNamed,
     /// The journal is about to write and sync a batch.
     Commit,

@@ -85,7 +85,7 @@ pub(crate) fn name(file: u64) -> String {
     format!("{file:06}.values")
 }
 
-/// Returns the numbers of the files in a folder.
+/// Returns the numbers of the files in a directory.
 pub(crate) fn list(dir: &Path) -> io::Result<Vec<u64>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -145,7 +145,7 @@ impl<'d> ValueReader<'d> {
 /// The information about the value log that a journal shares with its state.
 #[derive(Debug)]
 pub(crate) struct SharedValueLog {
-    /// The journal's folder.
+    /// The journal's directory.
     pub(crate) dir: PathBuf,
     /// The minimum size of a value that goes to the value log.
     pub(crate) large_bytes: usize,

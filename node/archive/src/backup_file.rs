@@ -9,7 +9,7 @@ use storage::machine::LiveKeyCount;
 use storage::snapshot::{SnapshotError, SnapshotVerifier};
 
 use super::ArchiveError;
-use super::file::{SnapshotSummary, facts, is_snapshot, read};
+use super::file::{BackupSummary, facts, is_snapshot, read};
 use super::import::EtcdImport;
 
 /// A backup file that can be read repeatedly with the same result.
@@ -68,7 +68,7 @@ impl BackupFile {
     pub(super) fn read(
         &self,
         take: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-    ) -> Result<SnapshotSummary, ArchiveError> {
+    ) -> Result<BackupSummary, ArchiveError> {
         let (path, bytes, import) = match self {
             BackupFile::Snapshot(path) => return read(path, take),
             BackupFile::Backup { path, bytes, import } => (path, *bytes, import),

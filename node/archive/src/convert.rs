@@ -10,8 +10,8 @@ use storage::tables::TablesError;
 
 use super::ArchiveError;
 use super::encoder::Encoder;
-use super::export::{BackupSummary, Exporter};
-use super::file::{SnapshotSummary, is_snapshot, read, scan};
+use super::export::{EtcdBackupSummary, Exporter};
+use super::file::{BackupSummary, is_snapshot, read, scan};
 use super::import::EtcdImport;
 use super::partial_file::{PartialFile, directory};
 use super::restore::check_bump;
@@ -47,9 +47,9 @@ pub struct ConvertOptions {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ConvertSummary {
     /// The output is a Synod snapshot.
-    Snapshot(SnapshotSummary),
+    Snapshot(BackupSummary),
     /// The output is an etcd backup.
-    Backup(BackupSummary),
+    Backup(EtcdBackupSummary),
 }
 
 /// Converts the file `from` to the file `into`, which appears only once it is verified and durable. `notes` receives a
@@ -100,7 +100,7 @@ fn from_etcd(
     sum: ChecksumMode,
     notes: &mut Vec<String>,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<SnapshotSummary, ArchiveError> {
+) -> Result<BackupSummary, ArchiveError> {
     let failed = |fault: EtcdBackupError| match fault {
         EtcdBackupError::Io(error) => conversion_error(from, into, error),
         fault => ArchiveError::etcd_backup(from)(fault),
@@ -136,7 +136,7 @@ fn to_etcd(
     bump: u64,
     notes: &mut Vec<String>,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<BackupSummary, ArchiveError> {
+) -> Result<EtcdBackupSummary, ArchiveError> {
     let failed = |error: io::Error| conversion_error(from, into, error);
     let (part, mut file) = PartialFile::create(into)?;
     // The sorted rows and the output exist at the same time, and each is about as large as the source.
@@ -177,7 +177,7 @@ fn bump_snapshot(
     into: &Path,
     bump: u64,
     on_progress: &mut ProgressCallback<'_>,
-) -> Result<SnapshotSummary, ArchiveError> {
+) -> Result<BackupSummary, ArchiveError> {
     let (part, mut file) = PartialFile::create(into)?;
     part.require_space(length(from))?;
     let (facts, header) = scan(

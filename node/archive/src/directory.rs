@@ -1,4 +1,4 @@
-//! A folder of backups, each named by its start time.
+//! A directory of backups, each named by its start time.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,14 +14,14 @@ const PARTIAL_SUFFIX: &str = ".snap.part";
 /// The length of a timestamp such as `20261121T231500Z`. In this format, names sort chronologically.
 const TIMESTAMP_LEN: usize = 16;
 
-/// A folder of backups. Other files in it are ignored.
+/// A directory of backups. Other files in it are ignored.
 #[derive(Clone, Debug)]
 pub struct BackupDirectory {
     dir: PathBuf,
 }
 
 impl BackupDirectory {
-    /// Opens an existing folder.
+    /// Opens an existing directory.
     pub fn open(dir: &Path) -> Result<BackupDirectory, ArchiveError> {
         if dir.is_dir() {
             Ok(BackupDirectory { dir: dir.to_owned() })
@@ -113,13 +113,13 @@ mod tests {
 
     #[test]
     fn pruning_removes_old_backups_and_keeps_other_files() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let backups = BackupDirectory::open(directory.path()).expect("it is there");
         assert!(matches!(backups.newest(), Err(ArchiveError::NoBackup(_))));
         // The third backup starts in the same second as the second one, and the fourth has a wrong clock.
         let made = [1_792_000_000, 1_792_086_400, 1_792_086_400, 0].map(|seconds| {
             let now = OffsetDateTime::from_unix_timestamp(seconds).expect("a time");
-            let place = backups.next_path(now).expect("a folder");
+            let place = backups.next_path(now).expect("a directory");
             fs::write(&place, "x").expect("written");
             place
         });
@@ -148,6 +148,6 @@ mod tests {
         assert_eq!(backups.prune(2).ok(), Some(vec![]));
         assert!(made[2].exists() && made[3].exists() && beside(alive).exists());
         assert!(unrelated.iter().all(|name| beside(name).exists()));
-        assert_eq!(fs::read_dir(directory.path()).expect("a folder").count(), 7);
+        assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 7);
     }
 }

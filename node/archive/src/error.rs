@@ -298,17 +298,3 @@ pub enum RecoverError {
     #[error(transparent)]
     Output(#[from] ArchiveError),
 }
-
-// TEMPORARY
-impl From<ArchiveError> for String {
-    fn from(error: ArchiveError) -> String {
-        error.to_string()
-    }
-}
-
-// TEMPORARY
-impl From<RecoverError> for String {
-    fn from(error: RecoverError) -> String {
-        error.to_string()
-    }
-}

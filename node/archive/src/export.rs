@@ -14,7 +14,7 @@ use super::partial_file::space_check;
 
 /// A summary of an etcd backup.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct BackupSummary {
+pub struct EtcdBackupSummary {
     /// The store's revision.
     pub revision: i64,
     /// The oldest readable revision; 0 if the store was never compacted.
@@ -35,7 +35,7 @@ pub struct BackupSummary {
 pub struct Exporter {
     dir: PathBuf,
     export: BackupExporter,
-    facts: BackupSummary,
+    facts: EtcdBackupSummary,
     keys: LiveKeyCount,
     /// The highest revision that changed a key.
     highest: i64,
@@ -53,7 +53,7 @@ impl Exporter {
         Exporter {
             dir: dir.to_owned(),
             export: BackupExporter::new(dir, memory),
-            facts: BackupSummary::default(),
+            facts: EtcdBackupSummary::default(),
             keys: LiveKeyCount::default(),
             highest: 0,
             auth: (false, 1),
@@ -129,7 +129,7 @@ impl Exporter {
     ///
     /// # Errors
     /// Fails if the disk is full or reports an error.
-    pub fn finish(mut self, progress: ApplyProgress) -> io::Result<(PreparedBackup, BackupSummary)> {
+    pub fn finish(mut self, progress: ApplyProgress) -> io::Result<(PreparedBackup, EtcdBackupSummary)> {
         let (revision, compacted) = (progress.revision.0, progress.compacted.max(0));
         let (enabled, changes) = self.auth;
         self.export.auth(enabled, changes)?;
@@ -142,7 +142,7 @@ impl Exporter {
             self.export.bump(revision)?;
         }
         let laid = self.export.finish()?;
-        let facts = BackupSummary {
+        let facts = EtcdBackupSummary {
             revision,
             compacted,
             keys: self.keys.keys(),

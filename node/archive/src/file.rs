@@ -17,7 +17,7 @@ const READ_BUFFER_BYTES: usize = 1 << 20;
 
 /// A summary of a fully verified snapshot file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub struct SnapshotSummary {
+pub struct BackupSummary {
     /// The name of the cluster.
     pub cluster: String,
     /// The cluster ID.
@@ -42,7 +42,7 @@ pub struct SnapshotSummary {
 pub fn read(
     path: &Path,
     piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
-) -> Result<SnapshotSummary, ArchiveError> {
+) -> Result<BackupSummary, ArchiveError> {
     scan(path, piece, &mut |_, _| Ok(())).map(|(facts, _)| facts)
 }
 
@@ -52,7 +52,7 @@ pub(super) fn scan(
     path: &Path,
     piece: &mut dyn FnMut(&[u8]) -> Result<(), SnapshotError>,
     take: &mut RowVisitor<'_>,
-) -> Result<(SnapshotSummary, SnapshotHeader), ArchiveError> {
+) -> Result<(BackupSummary, SnapshotHeader), ArchiveError> {
     let invalid = |cause| ArchiveError::InvalidSnapshot {
         path: path.to_owned(),
         cause,
@@ -77,9 +77,9 @@ pub(super) fn scan(
 }
 
 /// Builds the summary of a verified snapshot with this number of keys and this file size.
-pub(super) fn facts(summary: &SnapshotSummary, keys: u64, bytes: u64) -> SnapshotSummary {
+pub(super) fn facts(summary: &SnapshotSummary, keys: u64, bytes: u64) -> BackupSummary {
     let SnapshotHeader { origin, progress, .. } = &summary.header;
-    SnapshotSummary {
+    BackupSummary {
         cluster: origin.cluster.clone(),
         cluster_id: origin.cluster_id.0,
         slot: progress.applied.0,

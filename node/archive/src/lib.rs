@@ -38,8 +38,8 @@ pub use decoder::{DecodeError, Decoder};
 pub use directory::BackupDirectory;
 pub use encoder::Encoder;
 pub use error::{ArchiveError, RecoverError};
-pub use export::{BackupSummary, Exporter};
-pub use file::{SnapshotSummary, read};
+pub use export::{EtcdBackupSummary, Exporter};
+pub use file::{BackupSummary, read};
 pub use restore::restore;
 pub use save::{save, save_from};
 pub use steps::RestoreSteps;
@@ -49,7 +49,7 @@ use std::path::Path;
 use ring::digest::{SHA256, digest};
 
 /// Verifies a whole file and returns its summary. An etcd backup is summarised as `restore` would import it.
-pub fn inspect(path: &Path) -> Result<SnapshotSummary, ArchiveError> {
+pub fn inspect(path: &Path) -> Result<BackupSummary, ArchiveError> {
     BackupFile::open(path, &std::env::temp_dir())?.read(&mut |_| Ok(()))
 }
 

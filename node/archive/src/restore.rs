@@ -1,4 +1,4 @@
-//! Restores a file to the data folder of a member of a new cluster.
+//! Restores a file to the data directory of a member of a new cluster.
 
 use std::path::Path;
 
@@ -14,7 +14,7 @@ use storage::{DirectoryStatus, Store};
 
 use super::ArchiveError;
 use super::backup_file::BackupFile;
-use super::file::SnapshotSummary;
+use super::file::BackupSummary;
 use super::seal;
 
 /// The highest revision after a restore. Higher revisions are reserved for later writes.
@@ -35,7 +35,7 @@ pub fn restore(
     settings: &Settings,
     bump: u64,
     identity: impl Fn(Epoch) -> Identity,
-) -> Result<SnapshotSummary, ArchiveError> {
+) -> Result<BackupSummary, ArchiveError> {
     let dir = &settings.data_dir;
     if Store::directory_status(dir) == DirectoryStatus::Something {
         return Err(ArchiveError::DirectoryNotEmpty(dir.clone()));
@@ -74,7 +74,7 @@ pub fn restore(
         cause: Box::new(cause),
     })?;
     let revision = facts.revision + bump;
-    Ok(SnapshotSummary {
+    Ok(BackupSummary {
         revision,
         compacted: if bump > 0 { revision } else { facts.compacted },
         ..facts
@@ -91,12 +91,12 @@ pub(super) fn check_bump(revision: i64, bump: u64) -> Result<i64, ArchiveError> 
     })
 }
 
-/// Stages the state in the folder `making`, as if a peer had sent it.
+/// Stages the state in the directory `making`, as if a peer had sent it.
 fn stage(
     saved: &BackupFile,
     making: &Path,
     identity: &Identity,
-    facts: &SnapshotSummary,
+    facts: &BackupSummary,
     bump: i64,
     reserve: &DiskReserve,
 ) -> Result<(), ArchiveError> {

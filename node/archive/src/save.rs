@@ -13,7 +13,7 @@ use tonic::metadata::MetadataValue;
 use super::ArchiveError;
 use super::FORMAT_HEADER;
 use super::decoder::Decoder;
-use super::file::{SnapshotSummary, read};
+use super::file::{BackupSummary, read};
 use super::partial_file::{PartialFile, PartialFileWriter};
 
 /// The timeout for connecting to a member.
@@ -25,7 +25,7 @@ pub async fn save(
     endpoint: &str,
     path: &Path,
     progress: &mut dyn FnMut(u64, u64),
-) -> Result<SnapshotSummary, ArchiveError> {
+) -> Result<BackupSummary, ArchiveError> {
     let (part, mut file) = PartialFile::create(path)?;
     receive(endpoint, &part, &mut file, progress).await?;
     verify_and_commit(part, file)
@@ -35,13 +35,13 @@ pub async fn save(
 pub fn save_from<E: From<ArchiveError>>(
     path: &Path,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
-) -> Result<SnapshotSummary, E> {
+) -> Result<BackupSummary, E> {
     let (part, mut file) = PartialFile::create(path)?;
     fetch(&mut |bytes| file.write_all(bytes).map_err(|error| part.write_error(error).into()))?;
     Ok(verify_and_commit(part, file)?)
 }
 
-fn verify_and_commit(part: PartialFile, file: BufWriter<PartialFileWriter>) -> Result<SnapshotSummary, ArchiveError> {
+fn verify_and_commit(part: PartialFile, file: BufWriter<PartialFileWriter>) -> Result<BackupSummary, ArchiveError> {
     part.sync(file)?;
     // The file is read back to verify what is on disk.
     let facts = read(part.path(), &mut |_| Ok(()))?;

@@ -13,7 +13,7 @@ use storage::tables::TablesError;
 use super::ArchiveError;
 use super::backup_file::BackupFile;
 use super::convert::bumped_progress;
-use super::file::SnapshotSummary;
+use super::file::BackupSummary;
 use super::quote_key;
 
 /// The bytes of a put besides its key and value, as counted for `limits.max_request_bytes`.
@@ -24,7 +24,7 @@ const ITEM_OVERHEAD_BYTES: usize = 64;
 /// A fully verified backup, each of whose items fits into a log entry.
 pub struct RestoreSteps {
     saved: BackupFile,
-    facts: SnapshotSummary,
+    facts: BackupSummary,
     /// An ID that is derived from the file's content and the revision bump.
     pub source: u64,
     /// The totals of all steps.
@@ -128,8 +128,8 @@ impl RestoreSteps {
 
     /// Returns the summary of the store after the restore.
     #[must_use]
-    pub fn into_summary(self) -> SnapshotSummary {
-        SnapshotSummary {
+    pub fn into_summary(self) -> BackupSummary {
+        BackupSummary {
             revision: self.progress.revision.0,
             compacted: self.progress.compacted.max(0),
             ..self.facts
@@ -145,7 +145,7 @@ fn read<E: From<ArchiveError>>(
     saved: &BackupFile,
     bump: u64,
     take: &mut PieceCallback<'_, E>,
-) -> Result<(SnapshotSummary, ApplyProgress), E> {
+) -> Result<(BackupSummary, ApplyProgress), E> {
     let (mut verifier, mut callback_error, mut progress) = (SnapshotVerifier::new(), None, None);
     // A store that is compacted at its newest revision keeps only the newest versions.
     let mut leftovers = CompactionFilter::new(if bump > 0 { i64::MAX } else { -1 });

@@ -11,7 +11,7 @@ use storage::machine::StateRow;
 
 use super::backup_file::BackupFile;
 use super::convert::{ConvertOptions, ConvertSummary, ConvertTarget, convert};
-use super::file::{SnapshotSummary, scan};
+use super::file::{BackupSummary, scan};
 
 const TO_SYNOD: ConvertOptions = ConvertOptions {
     target: ConvertTarget::Synod,
@@ -29,7 +29,7 @@ fn converted(from: &Path, into: &Path, conversion: ConvertOptions) -> (ConvertSu
     (done.expect("it can be converted"), notes)
 }
 
-fn snapshot(from: &Path, into: &Path, conversion: ConvertOptions) -> (SnapshotSummary, Vec<String>) {
+fn snapshot(from: &Path, into: &Path, conversion: ConvertOptions) -> (BackupSummary, Vec<String>) {
     match converted(from, into, conversion) {
         (ConvertSummary::Snapshot(facts), notes) => (facts, notes),
         (other, _) => panic!("{other:?}"),
@@ -51,7 +51,7 @@ fn rows() -> impl Strategy<Value = Rows> {
 
 /// Writes an etcd backup in which leases 1 and 2 exist, and lease 3 does not.
 fn backup(rows: &Rows, compacted: i64, path: &Path) {
-    let mut export = BackupExporter::new(path.parent().expect("a folder"), 5000);
+    let mut export = BackupExporter::new(path.parent().expect("a directory"), 5000);
     for ((key, revision), row) in rows {
         let put = |(value, lease): &(Vec<u8>, i64)| KeyValue {
             key: key.clone(),
@@ -146,7 +146,7 @@ proptest! {
 
     #[test]
     fn a_store_round_trips_unchanged(rows in rows(), compacted in 0i64..60) {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name);
         backup(&rows, compacted, &at("a.db"));
         let (facts, notes) = snapshot(&at("a.db"), &at("a.snap"), TO_SYNOD);
@@ -167,13 +167,13 @@ proptest! {
         let (again, _) = snapshot(&at("b.db"), &at("b.snap"), TO_SYNOD);
         // The checksum covers all rows.
         prop_assert_eq!(again.checksum, facts.checksum);
-        prop_assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 4, "nothing else is left");
+        prop_assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 4, "nothing else is left");
     }
 }
 
 #[test]
 fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     let rows = Rows::from([((b"a".to_vec(), 5), Some((b"v".to_vec(), 1)))]);
     backup(&rows, 0, &at("a.db"));
@@ -205,7 +205,7 @@ fn a_bump_raises_the_revision_and_compacts_there_in_each_direction() {
 
 #[test]
 fn an_etcd_backup_restores_like_its_converted_snapshot() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     let rows = (2..50).map(|revision| ((b"a".to_vec(), revision), Some((vec![7; 50_000], 1))));
     backup(&rows.collect(), 0, &at("a.db"));
@@ -226,7 +226,7 @@ fn an_etcd_backup_restores_like_its_converted_snapshot() {
     let found = pieces("a.db");
     assert!(found.len() > 2 && found == pieces("a.snap"));
     assert_eq!(
-        fs::read_dir(at("new")).expect("a folder").count(),
+        fs::read_dir(at("new")).expect("a directory").count(),
         0,
         "no temporary file is left"
     );
@@ -234,7 +234,7 @@ fn an_etcd_backup_restores_like_its_converted_snapshot() {
 
 #[test]
 fn a_failed_conversion_reports_why_and_leaves_no_file() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     backup(&Rows::new(), 0, &at("a.db"));
     snapshot(&at("a.db"), &at("a.snap"), TO_SYNOD);
@@ -260,7 +260,7 @@ fn a_failed_conversion_reports_why_and_leaves_no_file() {
         let refused = convert(&at(from), &at(into), conversion, &mut Vec::new(), &mut |_, _, _| {});
         let reason = refused.expect_err(sentence).to_string();
         assert!(reason.contains(sentence), "{reason}");
-        assert_eq!(fs::read_dir(dir.path()).expect("a folder").count(), 5, "{from}");
+        assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 5, "{from}");
     }
     let refused = convert(
         &at("a.db"),
@@ -274,7 +274,7 @@ fn a_failed_conversion_reports_why_and_leaves_no_file() {
 
 #[test]
 fn a_sort_error_names_the_directory() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.db");
     backup(&Rows::new(), 0, &path);
     // No file can be created in this directory.

@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn rows_count_responses_errors_and_stalls() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("series.csv");
         let (series, writer) = TimeSeries::begin(&path).expect("a file");
         std::thread::sleep(Duration::from_millis(2));

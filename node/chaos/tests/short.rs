@@ -112,7 +112,7 @@ fn every_sabotage_is_detected_and_reported() {
         assert!(properties.contains(&first), "{kind}: {report:#}");
         let history = report["failed"]["history"].as_str().expect("a path");
         assert!(Path::new(history).is_file(), "{kind}: {history}");
-        let directory = Path::new(history).parent().expect("a folder");
+        let directory = Path::new(history).parent().expect("a directory");
         println!("{kind}: {}", found[0]["text"]);
         std::fs::remove_dir_all(directory).expect("a failed round's directory is kept");
     }
@@ -122,7 +122,7 @@ fn every_sabotage_is_detected_and_reported() {
 fn nothing_is_left_running_however_it_ends() {
     let _alone = serialize_tests();
     for signal in ["INT", "KILL"] {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let dir = directory.path().join("run").display().to_string();
         let mut process = chaos(&["--minutes", "5", "--dir", &dir])
             .spawn()

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use archive::{BackupSummary, ConvertOptions, ConvertSummary, ConvertTarget};
+use archive::{ConvertOptions, ConvertSummary, ConvertTarget, EtcdBackupSummary};
 use clap::{Args, ValueEnum};
 
 use super::Format;
@@ -75,7 +75,7 @@ impl ConvertArgs {
     }
 }
 
-fn format_backup(facts: &BackupSummary, output: Format) -> String {
+fn format_backup(facts: &EtcdBackupSummary, output: Format) -> String {
     match output {
         Format::Json => format!("{:#}\n", serde_json::to_value(facts).expect("numbers are JSON")),
         Format::Table => format!(

@@ -19,7 +19,7 @@ use storage::{DiskHealth, ExtraEntry, InspectError, Inspection, InspectionProgre
 use super::Format;
 use keyspaces::KeyspaceReport;
 
-/// Checks data folders of stopped nodes
+/// Checks data directories of stopped nodes
 #[derive(Debug, Args)]
 pub(super) struct Arguments {
     #[command(subcommand)]
@@ -28,7 +28,7 @@ pub(super) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Reads a stopped node's whole data folder and reports whether the node may start and vote
+    /// Reads a stopped node's whole data directory and reports whether the node may start and vote
     Check(CheckArgs),
 }
 
@@ -43,7 +43,7 @@ Examples:
 
 Exit codes: 0 healthy; 1 damaged (the output says what to do); 2 the directory could not be checked.")]
 struct CheckArgs {
-    /// The node's data folder (data_dir)
+    /// The node's data directory (data_dir)
     dir: PathBuf,
     /// Output format
     #[arg(short, long, value_enum, default_value = "table")]
@@ -187,7 +187,7 @@ fn verdict_texts(inspection: &Inspection) -> (&'static str, String) {
             "Start the node as usual: synod start --settings FILE".to_owned(),
         ),
         DiskHealth::NewerBuild => (
-            "a newer build wrote this folder, and this build cannot check it.",
+            "a newer build wrote this directory, and this build cannot check it.",
             format!("Check it with the newer build: synod disk check {dir}"),
         ),
         DiskHealth::FetchState if inspection.foreign => (

@@ -183,12 +183,12 @@ fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
             .chain(known.iter().map(KeyspaceRecord::name))
             .collect();
         bail!(
-            "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data folder of a node; leave out those without it",
+            "{shown} has no keyspace \"{keyspace}\", only {}. --from takes the data directory of a node; leave out those without it",
             names.join(", ")
         );
     };
     if Store::directory_status(&KeyspaceRecord::dir(disk, record.number())) != DirectoryStatus::Something {
-        bail!("{shown} has lost the folder of {keyspace}: leave it out");
+        bail!("{shown} has lost the directory of {keyspace}: leave it out");
     }
     Ok(record.clone())
 }

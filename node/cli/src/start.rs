@@ -35,7 +35,7 @@ pub(super) struct Arguments {
     /// This node, by number or name
     #[arg(long)]
     node: Option<String>,
-    /// The data folder
+    /// The data directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Overrides any setting, for example listen.clients=127.0.0.1:2379; may be repeated

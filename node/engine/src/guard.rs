@@ -136,7 +136,7 @@ impl JournalErrorHandler {
             Err(error) => format!(" (this could not be recorded for the next start: {error})"),
         };
         let remedy = self.keyspace_remedy().unwrap_or_else(|| {
-            "Leave it stopped and keep the folder; docs/node-down.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
+            "Leave it stopped and keep the directory; docs/node-down.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
         });
         self.stop_node(format!(
             "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. {remedy}"
@@ -181,7 +181,7 @@ impl JournalErrorHandler {
 /// Returns the instructions for rejoining a node whose disk must no longer be used.
 pub fn rejoin_instructions(node: NodeId) -> String {
     format!(
-        "Get a join document from a running node, and start this node with it on an empty folder:\n  \
+        "Get a join document from a running node, and start this node with it on an empty directory:\n  \
          synod member replace {node} --endpoints HOST:PORT --out join.toml\n  \
          synod start --settings FILE --join join.toml"
     )
@@ -201,7 +201,7 @@ mod tests {
     use super::*;
 
     fn report_error(has_peers: bool, error: &TablesError) -> (String, bool) {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (failed, mut failures) = mpsc::channel(1);
         StateErrorHandler::new(dir.path(), move || has_peers, failed).report("a client's read", error);
         let sentence = failures.try_recv().expect("the failure is reported");

@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_live_connection_overrides_the_stored_version() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         write(dir.path(), &VersionMap::from([(NodeId(2), 9), (NodeId(3), 9)])).expect("it is writable");
         let builds = PeerVersions::load(dir.path());
         assert_eq!(builds.last(NodeId(2), Some(10)), Some(10));

@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn the_cgroup_with_the_lowest_limit_decides() {
-        let root = tempfile::tempdir().expect("a folder");
+        let root = tempfile::tempdir().expect("a directory");
         for (group, most, present) in [
             ("pods", "1000", "990"),
             ("pods/synod", "500", "100"),

@@ -268,7 +268,7 @@ mod tests {
             node: NodeId(1),
             incarnation: Incarnation(1),
         };
-        Store::create(dir, &identity).expect("an empty folder");
+        Store::create(dir, &identity).expect("an empty directory");
         let (persisted, heard) = sync_channel(1000);
         let hooks = JournalHooks {
             release: Box::new(drop),
@@ -348,7 +348,7 @@ mod tests {
     fn corrupt_files(dir: &Path) {
         use std::os::unix::fs::FileExt;
         let mut spoilt = 0;
-        for file in std::fs::read_dir(dir).expect("the folder") {
+        for file in std::fs::read_dir(dir).expect("the directory") {
             let path = file.expect("a file").path();
             if path.extension().is_some_and(|extension| extension == "sst") {
                 let file = std::fs::File::options().write(true).open(&path).expect("a file");
@@ -362,7 +362,7 @@ mod tests {
 
     #[test]
     fn a_pass_reads_the_whole_disk() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (parts, mut failures) = node(dir.path(), true);
         scrubbing(parts, |work| {
             let Ok(bytes) = work.pass() else {
@@ -378,7 +378,7 @@ mod tests {
 
     #[test]
     fn a_corrupt_state_or_journal_is_condemned() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (parts, mut failures) = node(dir.path(), true);
         scrubbing(parts, |work| {
             corrupt_files(&dir.path().join("state"));
@@ -401,7 +401,7 @@ mod tests {
 
     #[test]
     fn a_state_without_peers_is_kept() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (parts, mut failures) = node(dir.path(), false);
         scrubbing(parts, |work| {
             corrupt_files(&dir.path().join("state"));
@@ -418,7 +418,7 @@ mod tests {
 
     #[test]
     fn it_ends_when_the_node_stops() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (mut parts, _failures) = node(dir.path(), true);
         let (stop, stopped) = sync_channel(1);
         drop(stop);

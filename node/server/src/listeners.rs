@@ -17,7 +17,7 @@ use transport::Transport;
 
 use crate::group::GroupHandles;
 use crate::http::{self, AdminState, ConsoleState, KeyspaceSources, OpenKeyspace, OtherKeyspaces};
-use crate::keyspaces::KeyspaceResolver;
+use crate::keyspaces::HostResolver;
 use crate::maintenance::{self, ClusterLogs, MaintenanceManager};
 use crate::{call_server, self_join};
 
@@ -73,7 +73,7 @@ impl ServiceBuilder {
     ) -> impl Future<Output = ()> + use<> {
         let (doors, bytes) = (RejectionMetrics::new(&registry), TrafficMetrics::new(&registry));
         let (present, requests) = (handles.current_state.clone(), handles.requests.clone());
-        let names: Arc<dyn KeyspaceResolver> = Arc::new(KeyspaceResolver::new(
+        let names: Arc<dyn KeyspaceResolver> = Arc::new(HostResolver::new(
             settings,
             self.logs.directory.clone(),
             present,

@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_copy_with_the_longest_matching_name_is_used() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let file = Path::new("/etc/synod/certificates/node.pem");
         assert_eq!(copy(file, directory.path()), None);
         for name in ["node.pem", "certificates_node.pem"] {
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn the_files_of_a_directory_are_found_among_the_copies_of_others() {
-        let copies = tempfile::tempdir().expect("a folder");
+        let copies = tempfile::tempdir().expect("a directory");
         let copy = |name| copies.path().join(name);
         for name in ["certificates_tenants_orders.pem", "certificates_tenants.pem", "ca.pem"] {
             fs::write(copy(name), "x").expect("written");
@@ -116,9 +116,9 @@ mod tests {
 
     #[test]
     fn a_readable_or_missing_file_is_not_replaced_by_its_copy() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let (own, copies) = (directory.path().join("node.pem"), directory.path().join("copies"));
-        std::fs::create_dir(&copies).expect("a folder");
+        std::fs::create_dir(&copies).expect("a directory");
         std::fs::write(copies.join("node.pem"), "old").expect("written");
         assert_eq!(readable_path(own.clone(), Some(&copies)), own);
         std::fs::write(&own, "new").expect("written");

@@ -47,10 +47,3 @@ pub enum FileError {
         cause: JoinDocumentError,
     },
 }
-
-// TEMPORARY
-impl From<FileError> for String {
-    fn from(error: FileError) -> String {
-        error.to_string()
-    }
-}

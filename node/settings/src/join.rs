@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn the_newer_of_the_saved_and_the_given_document_is_used() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let data = directory.path().join("data");
         fs::create_dir(&data).expect("made");
         let given = directory.path().join("given.toml");
@@ -300,7 +300,7 @@ mod tests {
 
     #[test]
     fn a_directory_may_have_no_document_for_this_node() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let read = || read(&mut keys(Some(directory.path())), None).expect("no errors");
         assert_eq!(read(), None);
         fs::write(directory.path().join("n3.toml"), "for another node").expect("written");

@@ -135,7 +135,7 @@ pub(super) struct SettingsReader {
     directory: Option<(String, PathBuf)>,
     /// The directory with readable copies of protected files (the `credentials` setting).
     copies: Option<PathBuf>,
-    /// The keys that name a file or a folder.
+    /// The keys that name a file or a directory.
     #[cfg(test)]
     paths: BTreeSet<&'static str>,
 }

@@ -100,20 +100,6 @@ pub enum KeyspaceNameError {
     Reserved,
 }
 
-// TEMPORARY
-impl From<RecordError> for String {
-    fn from(error: RecordError) -> String {
-        error.to_string()
-    }
-}
-
-// TEMPORARY
-impl From<KeyspaceNameError> for String {
-    fn from(error: KeyspaceNameError) -> String {
-        error.to_string()
-    }
-}
-
 impl KeyspaceRecord {
     /// Creates the record for a node that joins the keyspace now. Returns `None` if the catalogue has no configuration
     /// for the keyspace.

@@ -6,7 +6,7 @@
 //! `deploy/synod.toml` documents every key, and a test generates the settings reference from it.
 //!
 //! The quorum system and the members (`system`, `alpha`, `[[member]]`) are the configuration of the cluster's first slot.
-//! They are read only at the first start, which records them in the data folder; later changes are in the log.
+//! They are read only at the first start, which records them in the data directory; later changes are in the log.
 //!
 //! * [`document`]: TOML with line numbers
 //! * [`layers`]: file, environment and flags, merged by the `config` crate
@@ -161,7 +161,7 @@ pub struct Settings {
     pub catch_up: CatchUpSettings,
     /// The settings of the scrub.
     pub scrub: ScrubSettings,
-    /// Space that must be free on the disk of the data folder for the node to accept writes.
+    /// Space that must be free on the disk of the data directory for the node to accept writes.
     pub reserve_bytes: u64,
     /// The size of the store above which clients cannot add data; 0 means no limit.
     pub quota_bytes: u64,

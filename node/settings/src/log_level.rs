@@ -50,13 +50,6 @@ pub enum LogLevelError {
     InvalidFilter(String),
 }
 
-// TEMPORARY
-impl From<LogLevelError> for String {
-    fn from(error: LogLevelError) -> String {
-        error.to_string()
-    }
-}
-
 fn advice(suggestion: Option<&str>) -> String {
     match suggestion {
         Some(level) => format!("did you mean {level}?"),

@@ -19,7 +19,7 @@ const OTHERS: u32 = 0o007;
 /// The setgid bit: new files in such a directory belong to its group.
 const SETGID: u32 = 0o2000;
 
-/// The node's files in a data folder.
+/// The node's files in a data directory.
 const NODE_FILES: [&str; 10] = [
     "journal",
     "state",
@@ -131,7 +131,7 @@ mod tests {
 
     /// Creates a data directory with the given mode, whose content has the default modes.
     fn directory(bits: u32) -> tempfile::TempDir {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         fs::create_dir(dir.path().join("journal")).expect("made");
         fs::write(dir.path().join("journal/000001.log"), "x").expect("written");
         for (name, bits) in [("journal", 0o755), ("journal/000001.log", 0o644), ("", bits)] {
@@ -155,7 +155,7 @@ mod tests {
             let found = (mode(dir.path()), mode(&dir.path().join("journal/000001.log")));
             assert_eq!(found, (after, log), "{before:o}");
         }
-        let strange = tempfile::tempdir().expect("a folder");
+        let strange = tempfile::tempdir().expect("a directory");
         fs::write(strange.path().join("letter"), "x").expect("written");
         fs::set_permissions(strange.path(), Permissions::from_mode(0o755)).expect("the test owns the file");
         restrict_directory(strange.path());
@@ -165,12 +165,12 @@ mod tests {
     #[test]
     fn a_new_file_is_private_unless_its_directory_is_setgid() {
         for (directory, file) in [(0o755, 0o600), (0o750, 0o600), (0o2770, 0o640)] {
-            let dir = tempfile::tempdir().expect("a folder");
+            let dir = tempfile::tempdir().expect("a directory");
             fs::set_permissions(dir.path(), Permissions::from_mode(directory)).expect("the test owns the file");
             let path = dir.path().join("backup");
             fs::write(&path, "an earlier one").expect("written");
             fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("the test owns the file");
-            create(&path).expect("a writable folder");
+            create(&path).expect("a writable directory");
             assert_eq!(mode(&path), file, "{directory:o}");
             assert_eq!(fs::read(&path).ok(), Some(Vec::new()));
         }

@@ -118,18 +118,18 @@ mod tests {
 
     #[test]
     fn a_restored_node_starts_in_the_recorded_epoch() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(
             apply_recorded_epoch(dir.path(), configuration(1)).ok(),
             Some(configuration(1))
         );
         let first = epoch(u32::MAX);
-        fs::write(dir.path().join(FILE_NAME), to_text(first)).expect("a writable folder");
+        fs::write(dir.path().join(FILE_NAME), to_text(first)).expect("a writable directory");
         let begun_with = apply_recorded_epoch(dir.path(), configuration(1)).expect("the file");
         assert_eq!(begun_with, configuration(first.0));
         assert!(is_first(configuration(1), &begun_with));
         assert!(!is_first(configuration(1), &configuration(2)));
-        fs::write(dir.path().join(FILE_NAME), "epoch = \"x\"").expect("a writable folder");
+        fs::write(dir.path().join(FILE_NAME), "epoch = \"x\"").expect("a writable directory");
         assert!(
             apply_recorded_epoch(dir.path(), configuration(1))
                 .is_err_and(|error| matches!(error, FileError::Modified { .. }))

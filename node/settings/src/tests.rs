@@ -101,7 +101,7 @@ fn whitespace_and_schemes_are_ignored() {
 
 #[test]
 fn whitespace_and_schemes_are_ignored_after_a_restart() {
-    let directory = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().to_str().expect("a plain path");
     let text = MINIMAL
         .replace("\"a\"", "\"a \"")
@@ -128,7 +128,7 @@ fn whitespace_and_schemes_are_ignored_after_a_restart() {
 /// The first builds wrote no `founded.toml`, and kept whitespace in region names.
 #[test]
 fn a_cluster_bootstrapped_with_whitespace_keeps_it() {
-    let directory = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let data = directory.path().to_str().expect("a plain path");
     std::fs::create_dir(directory.path().join("journal")).expect("made");
     let others = [(2, "r "), (3, " r")].map(|(node, region)| {
@@ -150,7 +150,7 @@ fn a_cluster_bootstrapped_with_whitespace_keeps_it() {
 /// Until the first change through the log, only the data directory records the quorums that the other nodes use.
 #[test]
 fn an_edit_does_not_change_the_initial_configuration() {
-    let directory = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let others: String = (2..=3)
         .map(|node| {
             format!(
@@ -451,7 +451,7 @@ fn compaction_keep_is_parsed_according_to_the_mode() {
 /// all nodes.
 #[test]
 fn a_node_that_joined_ignores_later_edits_of_members_and_quorum_system() {
-    let data = tempfile::tempdir().expect("a folder");
+    let data = tempfile::tempdir().expect("a directory");
     let dir = data.path();
     let member = |node: u64, life: u64| {
         format!(

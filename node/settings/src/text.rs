@@ -28,13 +28,6 @@ pub enum TextError {
     InvalidUtf16,
 }
 
-// TEMPORARY
-impl From<TextError> for String {
-    fn from(error: TextError) -> String {
-        error.to_string()
-    }
-}
-
 /// Reads a UTF-8 file, and strips its byte order mark.
 pub fn read(path: &Path) -> Result<String, TextError> {
     let bytes = std::fs::read(path).map_err(TextError::Io)?;

@@ -30,13 +30,6 @@ pub enum TokenError {
     Malformed(PathBuf),
 }
 
-// TEMPORARY
-impl From<TokenError> for String {
-    fn from(error: TokenError) -> String {
-        error.to_string()
-    }
-}
-
 /// Reads the token from a file, and trims the whitespace around it.
 pub fn read(path: &Path) -> Result<String, TokenError> {
     let text = text::read(path).map_err(|cause| TokenError::Unreadable {
@@ -58,7 +51,7 @@ mod tests {
 
     #[test]
     fn a_token_is_trimmed_and_validated() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
         assert!(matches!(read(&path), Err(TokenError::Unreadable { .. })));
         std::fs::write(&path, "0123456789abcdef\n").expect("written");

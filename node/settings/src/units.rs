@@ -21,13 +21,6 @@ pub enum ParseUnitError {
     SizeOutOfRange(String),
 }
 
-// TEMPORARY
-impl From<ParseUnitError> for String {
-    fn from(error: ParseUnitError) -> String {
-        error.to_string()
-    }
-}
-
 /// Parses `100ms`, `1.5s`, `2m`, `250us`, `0`, and sequences as Go prints them, such as `1h0m0s`. Any number but 0
 /// needs a unit.
 pub fn parse_duration(text: &str) -> Result<Duration, ParseUnitError> {

@@ -146,7 +146,7 @@ async fn backup_saved_under_load_restores_into_another_cluster() {
     check_restore_rejections(&cluster, &file, &other.members[0], &directory(&other, 1));
     // Simulate an interrupted restore: the node must not start on that directory, and the next restore replaces it.
     for left in ["making/incoming", "state"] {
-        std::fs::create_dir_all(directory(&other, 1).join(left)).expect("a folder");
+        std::fs::create_dir_all(directory(&other, 1).join(left)).expect("a directory");
     }
     other.members[0].start(false);
     let (code, reason) = other.members[0].await_exit().await;

@@ -21,8 +21,8 @@ macro_rules! eventually {
                 break found;
             }
             assert!(
-                begin.elapsed() < PATIENCE,
-                "timed out after {PATIENCE:?}: {}; logs:\n{}",
+                begin.elapsed() < TIMEOUT,
+                "timed out after {TIMEOUT:?}: {}; logs:\n{}",
                 $what,
                 $cluster.logs()
             );
@@ -187,7 +187,7 @@ async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
     await_trimmed(&cluster, &[0, 1, 2]).await;
     let victim = (leader + 1) % 3;
     cluster.members[victim].kill();
-    std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the folder");
+    std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the directory");
     cluster.members[victim].start(false);
     // The victim votes immediately: once another member is down, writes depend on its vote.
     let third = (leader + 2) % 3;

@@ -26,7 +26,7 @@ fn random_below(seed: &mut u64, limit: u64) -> u64 {
 
 /// Moves a node's data directory onto a faulty disk.
 fn use_disk(cluster: &mut Cluster, index: usize, disk: &FaultyDisk) {
-    let directory = disk.folder().join("data").display().to_string();
+    let directory = disk.directory().join("data").display().to_string();
     cluster.members[index].arguments = vec!["--data-dir".to_owned(), directory];
 }
 

@@ -44,7 +44,7 @@ async fn write_all(cluster: &Cluster, through: usize, round: u64) {
 /// Corrupts the data blocks of each SST file except the first, but nothing that is read when the directory is opened.
 fn corrupt_blocks(directory: &Path) {
     let mut corrupted = 0;
-    for file in std::fs::read_dir(directory).expect("the folder") {
+    for file in std::fs::read_dir(directory).expect("the directory") {
         let path = file.expect("a file").path();
         if path.extension().is_some_and(|extension| extension == "sst") {
             let file = std::fs::File::options().write(true).open(&path).expect("a file");

@@ -175,7 +175,7 @@ fn until<T>(mut ask: impl FnMut() -> Result<T, String>) -> T {
 
 #[test]
 fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
-    let directory = tempfile::tempdir().expect("a temporary folder");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let mut demo = Demo::start(&directory.path().join("demo"));
     let printed = demo.read_to("Settings, logs and data");
     let word_after = |line: &str, mark: &str| {

@@ -33,7 +33,7 @@ type Content = BTreeMap<Vec<u8>, (Vec<u8>, [i64; 4])>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_goes_from_etcd_to_synod_and_back_with_all_its_revisions() {
-    let directory = tempfile::tempdir().expect("a temporary folder");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let Some(etcd) = EtcdProcess::start().await.filter(|_| Path::new(ETCDCTL).exists()) else {
         eprintln!("etcd is not installed (Debian: etcd-server, etcd-client)");
         return;

@@ -17,8 +17,8 @@ fn top_level_modules_have_no_import_cycles() {
 
 #[test]
 fn a_cycle_is_detected() {
-    let dir = tempfile::tempdir().expect("a folder");
-    std::fs::create_dir(dir.path().join("b")).expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
+    std::fs::create_dir(dir.path().join("b")).expect("a directory");
     for (file, text) in [
         ("a.rs", "use super::{Root, b};"),
         ("b/inner.rs", "fn f() { crate::a::g() }"),
@@ -84,7 +84,7 @@ fn reexports(src: &Path) -> BTreeMap<String, String> {
 /// `depth` is the number of directories between `path` and the crate's root.
 fn add_imports(path: &Path, depth: usize, imported: &mut BTreeSet<String>) {
     if path.is_dir() {
-        for entry in std::fs::read_dir(path).expect("a module's folder") {
+        for entry in std::fs::read_dir(path).expect("a module's directory") {
             add_imports(&entry.expect("an entry").path(), depth + 1, imported);
         }
     } else if path.extension().is_some_and(|extension| extension == "rs") {

@@ -67,7 +67,7 @@ async fn large_value_reaches_every_member_or_the_error_names_its_key() {
     let victim = (cluster.leader().await + 1) % 3;
     await_convergence(&cluster).await;
     cluster.members[victim].kill();
-    std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the folder");
+    std::fs::remove_dir_all(cluster.members[victim].data().join("state")).expect("the directory");
     cluster.members[victim].start(false);
     await_convergence(&cluster).await;
     let client = cluster.members[victim].client().await.expect("it listens");

@@ -19,7 +19,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn inspect(directory: &Path) -> Inspection {
-    Inspection::of(directory, &mut |_| {}).expect("a stopped node's data folder")
+    Inspection::of(directory, &mut |_| {}).expect("a stopped node's data directory")
 }
 
 /// Copies a node's data directory and restarts the node. Returns the copy's path and the last chosen slot in its

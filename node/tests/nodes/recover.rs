@@ -29,7 +29,7 @@ async fn keys(member: &Member) -> BTreeMap<String, String> {
 /// Returns the content of every file under a directory.
 fn content(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut files = BTreeMap::new();
-    for entry in std::fs::read_dir(dir).expect("a folder") {
+    for entry in std::fs::read_dir(dir).expect("a directory") {
         let path = entry.expect("an entry").path();
         if path.is_dir() {
             files.extend(content(&path));
@@ -83,7 +83,7 @@ async fn recovery_from_one_disk_of_three_reports_possible_losses() {
     for member in 0..3 {
         if member != survivor {
             cluster.members[member].kill();
-            std::fs::remove_dir_all(cluster.members[member].data()).expect("the folder");
+            std::fs::remove_dir_all(cluster.members[member].data()).expect("the directory");
         }
     }
     let (settings, data) = (

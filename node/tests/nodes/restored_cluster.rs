@@ -204,7 +204,7 @@ async fn no_token_can_be_signed_with_what_a_backup_holds() {
     let restored = synod(&["snapshot", "restore", text(&file), "--settings", &settings]);
     assert!(restored.status.success(), "{}", output_text(&restored));
     let mode = std::fs::metadata(new.members[0].data()).expect("it was made").mode();
-    assert_eq!(mode & 0o777, 0o700, "a data folder is accessible only to its owner");
+    assert_eq!(mode & 0o777, 0o700, "a data directory is accessible only to its owner");
     new.members[0].start(false);
     new.leader().await;
     for token in forgeries.iter().chain([&token]) {

@@ -26,7 +26,7 @@ struct TestCa {
 
 impl TestCa {
     fn create(cluster: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let authority = CertificateAuthority::create(cluster, 1).expect("a CA");
         authority.write(dir.path(), false).expect("written");
         Self { dir, authority }

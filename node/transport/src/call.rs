@@ -100,13 +100,6 @@ pub enum PeerCallError {
     Read(#[from] ReadToEndError),
 }
 
-// TEMPORARY
-impl From<PeerCallError> for String {
-    fn from(error: PeerCallError) -> String {
-        error.to_string()
-    }
-}
-
 impl Transport {
     /// Starts accepting calls, and returns the channel that receives them. Until then, calls are rejected.
     pub fn accept_calls(&self) -> mpsc::Receiver<IncomingCall> {

@@ -46,13 +46,6 @@ pub enum IdentityError {
     MultipleUris,
 }
 
-// TEMPORARY
-impl From<IdentityError> for String {
-    fn from(error: IdentityError) -> String {
-        error.to_string()
-    }
-}
-
 /// A node's identity: cluster, number and region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {

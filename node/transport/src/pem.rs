@@ -37,13 +37,6 @@ pub enum PemError {
     Verifier(VerifierBuilderError),
 }
 
-// TEMPORARY
-impl From<PemError> for String {
-    fn from(error: PemError) -> String {
-        error.to_string()
-    }
-}
-
 /// Returns the cryptography provider for TLS.
 pub fn provider() -> Arc<CryptoProvider> {
     #[expect(

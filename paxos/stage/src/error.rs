@@ -48,13 +48,6 @@ pub enum ParseError {
     Configuration(#[from] ConfigurationErrors),
 }
 
-// TEMPORARY
-impl From<ParseError> for String {
-    fn from(error: ParseError) -> String {
-        error.to_string()
-    }
-}
-
 /// Why a valid command does not apply to the cluster's current state.
 #[derive(Debug, thiserror::Error)]
 pub enum PreconditionError {

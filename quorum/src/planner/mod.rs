@@ -27,7 +27,7 @@ pub use load::{NodeCapacity, capacity};
 pub use outage::{OutageReport, outage};
 pub use request::{ClientShare, FailureCounts, PlanRequest};
 
-//ALIAS pub use crate::deprecated::in_planner::*;
+pub use crate::deprecated::in_planner::*;
 
 use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Phase, Proposal, QuorumSystem, SystemSpec};

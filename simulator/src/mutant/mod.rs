@@ -17,7 +17,7 @@ pub use catalogue::{
 pub use error::CatalogueError;
 pub use matrix::{MutantKill, MutantResult, RecordedKill, record, recorded};
 
-use storage::machine::slip::Slip;
+use storage::machine::mutant::StorageMutant;
 
 /// A deliberate bug that is enabled on every node of a run.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
@@ -66,7 +66,7 @@ pub enum Mutant {
     /// A mutant of the core.
     Core(paxos::mutant::Mutant),
     /// A mutant of the state machine.
-    Store(Slip),
+    Store(StorageMutant),
 }
 
 /// The mutants that the simulator itself implements, each with its name and the rule that it breaks.
@@ -104,7 +104,7 @@ impl Mutant {
     pub fn all() -> impl Iterator<Item = Mutant> {
         let inner = paxos::MUTANTS_ENABLED.then(|| {
             let core = paxos::mutant::Mutant::ALL.iter().copied().map(Mutant::Core);
-            core.chain(Slip::ALL.iter().copied().map(Mutant::Store))
+            core.chain(StorageMutant::ALL.iter().copied().map(Mutant::Store))
         });
         let border = MUTANTS.iter().map(|(_, mutant, _)| *mutant);
         border.chain(inner.into_iter().flatten())
@@ -118,7 +118,7 @@ impl Mutant {
                 Some(Mutant::Core(core)) => Some(core),
                 _ => None,
             });
-            storage::machine::slip::set(match mutant {
+            storage::machine::mutant::set(match mutant {
                 Some(Mutant::Store(slip)) => Some(slip),
                 _ => None,
             });
@@ -133,9 +133,9 @@ impl Mutant {
     /// Returns how often the mutated code has run on this thread since the last [`enable`](Mutant::enable).
     pub(crate) fn hits() -> u64 {
         #[cfg(feature = "mutants")]
-        let hits = paxos::mutant::hits() + storage::machine::slip::hits();
+        let hits = paxos::mutant::hits() + storage::machine::mutant::hits();
         #[cfg(not(feature = "mutants"))]
-        let asked = 0;
+        let hits = 0;
         hits
     }
 

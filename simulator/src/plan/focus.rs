@@ -2,7 +2,7 @@
 //! several events coincide, which is too rare in runs with all kinds of faults.
 
 use paxos::mutant::Mutant as CoreMutant;
-use storage::machine::slip::Slip;
+use storage::machine::mutant::StorageMutant;
 
 use crate::mutant::Mutant;
 use crate::plan::client_leases::ClientLeasePlan;
@@ -89,7 +89,9 @@ impl FaultFocus {
                 | CoreMutant::EndingRenewed,
             ) => &[ClientLeases],
             Mutant::Core(CoreMutant::LateTaken) => &[ClientLeases],
-            Mutant::Store(Slip::RightsOutlived | Slip::UnguardedHeeded) => &[ClientLeases, Authentication],
+            Mutant::Store(StorageMutant::RightsOutlived | StorageMutant::UnguardedHeeded) => {
+                &[ClientLeases, Authentication]
+            }
             _ => &[],
         }
     }

@@ -33,7 +33,7 @@ pub enum EtcdBackupError {
     },
     /// The file has no checksum.
     #[error(
-        "it has no checksum at its end. If it is the `db` of a data folder, copied while that etcd was stopped, convert it with \
+        "it has no checksum at its end. If it is the `db` of a data directory, copied while that etcd was stopped, convert it with \
          `synod snapshot convert --skip-hash-check`; writes that were only in etcd's log are missing from it. If it comes from `etcdctl \
          snapshot save`, its end is cut off: save or copy it again"
     )]

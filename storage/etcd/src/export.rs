@@ -236,7 +236,7 @@ mod tests {
     /// Without the bucket `meta`, etcd fails to restore a file and gives no reason.
     #[test]
     fn a_store_that_was_never_compacted_still_has_the_meta_bucket() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let prepared = BackupExporter::new(dir.path(), 1 << 20)
             .finish()
             .expect("an empty store");

@@ -297,7 +297,7 @@ mod tests {
             rows in prop::collection::vec((prop::collection::vec(0u8..4, 0..4), any::<u16>()), 0..600),
             limit in 1usize..200,
         ) {
-            let dir = tempfile::tempdir().expect("a folder");
+            let dir = tempfile::tempdir().expect("a directory");
             let mut sorter = ExternalSorter::new(dir.path(), limit);
             let mut expected = BTreeMap::new();
             for (key, value) in rows {
@@ -312,7 +312,7 @@ mod tests {
                 }
                 prop_assert_eq!(found, expected.clone().into_iter().collect::<Vec<_>>());
             }
-            prop_assert_eq!(std::fs::read_dir(dir.path()).expect("a folder").count(), 0);
+            prop_assert_eq!(std::fs::read_dir(dir.path()).expect("a directory").count(), 0);
         }
     }
 }

@@ -58,7 +58,7 @@ fn read(path: &Path, sum: ChecksumMode) -> Result<BackupContent, EtcdBackupError
 }
 
 fn write(store: &BackupContent, path: &Path, limit: usize) -> std::io::Result<()> {
-    let mut export = BackupExporter::new(path.parent().expect("a folder"), limit);
+    let mut export = BackupExporter::new(path.parent().expect("a directory"), limit);
     // Any order will do.
     for (revision, change) in store.changes.iter().rev() {
         match change {
@@ -258,7 +258,7 @@ proptest! {
 
     #[test]
     fn a_written_store_is_read_unchanged(store in stores(), limit in 1000usize..1_000_000) {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("a.db");
         write(&store, &path, limit).expect("enough disk space");
         prop_assert_eq!(read(&path, ChecksumMode::Checked).expect("what was written"), store);
@@ -272,7 +272,7 @@ proptest! {
 
 #[test]
 fn a_large_tree_has_branches_of_branches_and_every_row() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.db");
     let changes = (1..60_000).map(|revision| put("key", &"v".repeat(300), [1, revision, revision]));
     let store = BackupContent {
@@ -299,7 +299,7 @@ fn small(path: &Path) -> Vec<u8> {
 
 #[test]
 fn every_flipped_byte_and_every_missing_one_is_noticed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.db");
     let whole = small(&path);
     let file = File::options().write(true).open(&path).expect("a file");
@@ -319,7 +319,7 @@ fn every_flipped_byte_and_every_missing_one_is_noticed() {
 
 #[test]
 fn a_damaged_file_does_not_panic_when_the_checksum_is_skipped() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.db");
     let whole = small(&path);
     let file = File::options().write(true).open(&path).expect("a file");
@@ -334,7 +334,7 @@ fn a_damaged_file_does_not_panic_when_the_checksum_is_skipped() {
 
 #[test]
 fn each_error_has_its_own_message() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.db");
     let whole = small(&path);
     let body = &whole[..whole.len() - 32];
@@ -354,13 +354,13 @@ fn each_error_has_its_own_message() {
         assert!(fault.contains(sentence), "{fault}");
     }
     fs::write(&path, [body, &[0; 8192]].concat()).expect("enough disk space");
-    let store = read(&path, ChecksumMode::Skipped).expect("the db of a data folder");
+    let store = read(&path, ChecksumMode::Skipped).expect("the db of a data directory");
     assert_eq!(store.changes.len(), 2);
 }
 
 #[test]
 fn pages_of_64_kib_are_read() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("a.db");
     let changes = (2..900).map(|revision| put("k", &"v".repeat(revision as usize * 10), [2, revision, revision - 1]));
     let store = BackupContent {

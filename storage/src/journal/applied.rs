@@ -21,7 +21,7 @@ use paxos::{RecoveredState, Slot};
 
 use super::{Journal, OpenError};
 
-/// The file's name in the journal's folder.
+/// The file's name in the journal's directory.
 const FILE_NAME: &str = "APPLIED";
 
 /// The open file, written only by the thread that applies entries.

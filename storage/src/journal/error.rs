@@ -69,25 +69,25 @@ pub enum OpenError {
     /// The directory contains no journal.
     #[error("{} holds no journal. For a new node, `synod start --bootstrap` creates one. A node that lost its disk has lost its promises and must not start again under its old identity: see docs/node-down.md, \"A node that must not vote\"", dir.display())]
     Missing {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
-    /// The folder is not empty.
-    #[error("{} is not empty: a new journal can only be created in an empty folder", dir.display())]
+    /// The directory is not empty.
+    #[error("{} is not empty: a new journal can only be created in an empty directory", dir.display())]
     NotEmpty {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
     /// The creation of the journal was interrupted before any promise was made.
-    #[error("the journal in {} has no node identity: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data folder and repeat its first start (--bootstrap or --join); otherwise see docs/node-down.md, \"A node that must not vote\"", dir.display())]
+    #[error("the journal in {} has no node identity: its creation was interrupted, or it has lost files. Only if this node has never run, remove the data directory and repeat its first start (--bootstrap or --join); otherwise see docs/node-down.md, \"A node that must not vote\"", dir.display())]
     Unfinished {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
     /// The journal belongs to another node.
     #[error("the journal in {} is not this node's: {differences}. Either `data_dir` names another node's disk, or `node` another node: correct the setting, or mount the right disk", dir.display())]
     Foreign {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// Each field that differs, with both values.
         differences: String,
@@ -95,7 +95,7 @@ pub enum OpenError {
     /// A newer build wrote the journal.
     #[error("the journal in {} is in format {found}, and this build reads formats up to {known}: start a newer build", dir.display())]
     Newer {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The journal's format.
         found: u32,
@@ -105,15 +105,15 @@ pub enum OpenError {
     /// Another process has the journal open.
     #[error("the journal in {} is in use by {}: only one process may have it open. Stop that process, or set a different `data_dir`", dir.display(), holder.map_or("another process".to_owned(), |pid| format!("process {pid}")))]
     Locked {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The id of that process, if it is known.
         holder: Option<u32>,
     },
     /// A6: the journal is damaged, so the node must not vote.
-    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the folder; `synod disk check {}` lists all errors, and docs/node-down.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).display())]
+    #[error("the journal in {} is damaged, so this node must not vote: {what}. Nothing was changed. Leave the node stopped and keep the directory; `synod disk check {}` lists all errors, and docs/node-down.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.parent().unwrap_or(dir).display())]
     Damaged {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// What is wrong, and where.
         what: String,
@@ -121,7 +121,7 @@ pub enum OpenError {
     /// The disk or the storage engine failed.
     #[error("the journal in {} cannot be opened: {reason}", dir.display())]
     Engine {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The underlying error.
         reason: String,

@@ -48,7 +48,7 @@ pub use error::{JournalError, LoadError, OpenError, SubmitError};
 pub use identity::{FORMAT, Identity};
 pub use inspect::JournalReport;
 
-//ALIAS pub use crate::deprecated::journal::*;
+pub use crate::deprecated::journal::*;
 pub(crate) use inspect::JournalView;
 
 use std::ops::ControlFlow;

@@ -96,20 +96,20 @@ mod tests {
     use super::*;
 
     fn newest(dir: &Path) -> Vec<u8> {
-        let files = log_files(dir).expect("a folder");
+        let files = log_files(dir).expect("a directory");
         fs::read(files.last().expect("a log file")).expect("readable")
     }
 
     #[test]
     fn a_log_ends_with_zeros_while_it_is_open_and_after_a_crash_and_not_when_it_is_closed() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let identity = Identity {
             cluster: "test".to_owned(),
             cluster_id: ClusterId(1),
             node: NodeId(1),
             incarnation: Incarnation(1),
         };
-        RocksEngine::create(dir.path(), &identity).expect("an empty folder");
+        RocksEngine::create(dir.path(), &identity).expect("an empty directory");
         let open = |dir: &Path| RocksEngine::open(dir, &identity, JournalSettings::default()).expect("a journal");
         let engine = open(dir.path());
         let promise = |round| Ballot {
@@ -129,8 +129,8 @@ mod tests {
         lengths.drain(..500);
         lengths.dedup();
         assert!((2..9).contains(&lengths.len()), "the file grows seldom: {lengths:?}");
-        let crashed = tempfile::tempdir().expect("a folder");
-        for file in fs::read_dir(dir.path()).expect("a folder") {
+        let crashed = tempfile::tempdir().expect("a directory");
+        for file in fs::read_dir(dir.path()).expect("a directory") {
             let file = file.expect("a file");
             fs::copy(file.path(), crashed.path().join(file.file_name())).expect("a copy");
         }

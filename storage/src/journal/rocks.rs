@@ -447,14 +447,14 @@ mod tests {
 
     #[test]
     fn log_files_and_engine_agree_on_the_last_sequence_number() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let identity = Identity {
             cluster: "test".to_owned(),
             cluster_id: paxos::ClusterId(1),
             node: NodeId(1),
             incarnation: Incarnation(1),
         };
-        RocksEngine::create(dir.path(), &identity).expect("an empty folder");
+        RocksEngine::create(dir.path(), &identity).expect("an empty directory");
         // A single log file, so that none is removed while the test reads it.
         let settings = JournalSettings::default();
         let engine = RocksEngine::open(dir.path(), &identity, settings).expect("a fresh journal");

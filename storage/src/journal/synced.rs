@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use super::identity::Identity;
 
-/// The file's name in the journal's folder.
+/// The file's name in the journal's directory.
 pub(super) const FILE: &str = "SYNCED";
 
 const MAGIC: &[u8; 6] = b"SYNCED";
@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     fn number(dir: &Path) -> Option<u64> {
-        match read(&dir.join(FILE)).expect("a readable folder") {
+        match read(&dir.join(FILE)).expect("a readable directory") {
             MarkFile::Mark { number, owner: 7, .. } => Some(number),
             _ => None,
         }
@@ -223,18 +223,19 @@ mod tests {
 
     #[test]
     fn the_last_number_raised_is_found_again() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(
-            read(&dir.path().join(FILE)).expect("a readable folder"),
+            read(&dir.path().join(FILE)).expect("a readable directory"),
             MarkFile::Missing
         );
-        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 3).expect("a writable folder");
+        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 3).expect("a writable directory");
         assert_eq!(number(dir.path()), Some(3));
         for raised in [4, 4, 9, 100, u64::MAX] {
             mark.raise(raised).expect("a writable file");
             mark.sync_if_due(raised == 9).expect("a writable file");
             assert_eq!(number(dir.path()), Some(raised));
-            let MarkFile::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable folder") else {
+            let MarkFile::Mark { number, cell, .. } = read(&dir.path().join(FILE)).expect("a readable directory")
+            else {
                 panic!("it was there a moment ago")
             };
             mark = SyncedMark::open(&dir.path().join(FILE), 7, number, cell, number).expect("a writable file");
@@ -243,8 +244,8 @@ mod tests {
 
     #[test]
     fn one_damaged_cell_yields_the_previous_number_and_two_yield_none() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 1).expect("a writable folder");
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 1).expect("a writable directory");
         mark.raise(2).expect("a writable file");
         mark.raise(3).expect("a writable file");
         let whole = fs::read(dir.path().join(FILE)).expect("the file");
@@ -259,7 +260,7 @@ mod tests {
                 flipped[(at + CELL_OFFSET as usize) % (2 * CELL_OFFSET as usize)] ^= 1 << bit;
                 fs::write(dir.path().join(FILE), &flipped).expect("a writable file");
                 assert_eq!(
-                    read(&dir.path().join(FILE)).expect("a readable folder"),
+                    read(&dir.path().join(FILE)).expect("a readable directory"),
                     MarkFile::Unreadable
                 );
             }
@@ -289,8 +290,8 @@ mod tests {
     #[test]
     #[should_panic(expected = "A6")]
     fn the_mark_never_decreases() {
-        let dir = tempfile::tempdir().expect("a folder");
-        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 5).expect("a writable folder");
+        let dir = tempfile::tempdir().expect("a directory");
+        let mut mark = SyncedMark::create(&dir.path().join(FILE), 7, 5).expect("a writable directory");
         let _ = mark.raise(4);
     }
 }

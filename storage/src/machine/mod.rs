@@ -119,10 +119,4 @@ pub use state_row::{KeyVersion, StateRow, progress_row};
 pub use validate::{RequestLimits, validate, validate_range, validate_txn};
 pub use view::{KeyValueRef, StillWanted};
 
-//ALIAS pub use crate::deprecated::machine::*;
-
-// TEMPORARY
-#[doc(hidden)]
-pub mod slip {
-    pub use super::mutant::{StorageMutant as Slip, *};
-}
+pub use crate::deprecated::machine::*;

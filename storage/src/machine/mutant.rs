@@ -33,7 +33,7 @@ paxos::mutants! {
     /// A member of a keyspace starts on any disk of its node.
     DiskForgotten = "disk-forgotten", "S1";
     /// A member whose directory is lost starts again with an empty one.
-    DirectoryForgotten = "folder-forgotten", "S2";
+    FolderForgotten = "folder-forgotten", "S2";
     /// A node starts in a keyspace before it knows whether its disk is up to date.
     DiskUnproven = "disk-unproven", "S3";
     /// A keyspace follows an older configuration of the cluster than before.

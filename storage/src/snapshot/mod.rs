@@ -17,7 +17,7 @@
 //! | [`PieceSlicer`], [`PieceJoiner`] | cut a piece that is too long for a message between nodes, and join it again |
 //! | [`SnapshotHeader`], [`SnapshotSummary`] | the slot at the start of a snapshot, and the totals at its end |
 //! | [`SnapshotVerifier`] | checks the pieces in order: version, checksum, number, order, and the final totals |
-//! | [`SnapshotStager`] | verifies pieces and builds the new state from them, in memory or as a RocksDB folder (`rocks`) |
+//! | [`SnapshotStager`] | verifies pieces and builds the new state from them, in memory or as a RocksDB directory (`rocks`) |
 //! | [`installed()`] | the mark of an installed snapshot |
 //!
 //! The core handles the exchange of pieces between nodes. Backup files and threads are in the node's crates.
@@ -46,4 +46,4 @@ pub use source::{PIECE_BYTES, SnapshotSource};
 pub use staging::{MemorySink, Sink, SnapshotStager};
 pub use verifier::{AcceptedPiece, RowVisitor, SnapshotVerifier};
 
-//ALIAS pub use crate::deprecated::snapshot::*;
+pub use crate::deprecated::snapshot::*;

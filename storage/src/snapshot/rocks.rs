@@ -40,7 +40,7 @@ impl RocksSinkOptions {
     }
 }
 
-/// Writes rows to a state folder of this node, ready to be installed.
+/// Writes rows to a state directory of this node, ready to be installed.
 pub struct RocksSink<'o> {
     options: &'o RocksSinkOptions,
     owner: Identity,
@@ -55,10 +55,10 @@ pub struct RocksSink<'o> {
 }
 
 impl<'o> RocksSink<'o> {
-    /// Creates a sink in the data folder `dir`, and removes an earlier staged state.
+    /// Creates a sink in the data directory `dir`, and removes an earlier staged state.
     ///
     /// # Errors
-    /// Returns a [`TablesError`] if the folder cannot be written.
+    /// Returns a [`TablesError`] if the directory cannot be written.
     pub fn begin(dir: &Path, owner: &Identity, options: &'o RocksSinkOptions) -> Result<RocksSink<'o>, TablesError> {
         let place = incoming_dir(dir);
         remove(&place).map_err(|error| write_error(&place, &error))?;
@@ -118,7 +118,7 @@ impl<'o> RocksSink<'o> {
 }
 
 impl RocksSink<'_> {
-    /// Syncs the folder, and then renames it.
+    /// Syncs the directory, and then renames it.
     fn publish(&self, building: &Path) -> std::io::Result<()> {
         sync_files(building)?;
         fs::remove_dir_all(self.place.join("rows"))?;
@@ -174,7 +174,7 @@ impl Sink for RocksSink<'_> {
     }
 }
 
-/// Removes a staged state from the data folder `dir`.
+/// Removes a staged state from the data directory `dir`.
 ///
 /// # Errors
 /// Returns the I/O error.
@@ -190,7 +190,7 @@ fn write_error(place: &Path, error: &std::io::Error) -> TablesError {
     }
 }
 
-/// Removes a folder with everything in it, if it exists.
+/// Removes a directory with everything in it, if it exists.
 pub(crate) fn remove(dir: &Path) -> std::io::Result<()> {
     match fs::remove_dir_all(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -198,12 +198,12 @@ pub(crate) fn remove(dir: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Syncs a file, or the names in a folder.
+/// Syncs a file, or the names in a directory.
 pub(crate) fn sync(path: &Path) -> std::io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Makes a folder of files durable.
+/// Makes a directory of files durable.
 fn sync_files(dir: &Path) -> std::io::Result<()> {
     for file in fs::read_dir(dir)? {
         sync(&file?.path())?;

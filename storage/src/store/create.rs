@@ -1,4 +1,4 @@
-//! Creates a data folder atomically, even if the process is killed or the power fails.
+//! Creates a data directory atomically, even if the process is killed or the power fails.
 //!
 //! ```text
 //! making/{state,journal}   may be incomplete; no node has run on it, so it is removed and created again
@@ -32,9 +32,9 @@ pub enum DirectoryStatus {
     Nothing,
     /// The directory has files that do not belong to a node.
     Strangers,
-    /// A data folder whose creation was interrupted; no node has run on it.
+    /// A data directory whose creation was interrupted; no node has run on it.
     HalfMade,
-    /// A data folder for [`Store::open`](super::Store::open).
+    /// A data directory for [`Store::open`](super::Store::open).
     Something,
 }
 
@@ -49,7 +49,7 @@ pub(crate) const CREATION_DIR: &str = "making";
 /// The file with the first epoch of a restored node; written when its state is staged.
 const RESTORED_FILE: &str = "restored.toml";
 
-/// Files besides journal and state that only a node's folder has: each of them proves that there was a journal once (A6).
+/// Files besides journal and state that only a node's directory has: each of them proves that there was a journal once (A6).
 const NODE_FILES: [&str; 6] = [
     "incoming",
     DAMAGED_STATE_DIR,
@@ -62,7 +62,7 @@ const NODE_FILES: [&str; 6] = [
 /// Returns the error message for a [partly created](DirectoryStatus::HalfMade) directory.
 pub(crate) fn interrupted_message(dir: &Path) -> String {
     format!(
-        "the creation of the data folder {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
+        "the creation of the data directory {} was interrupted, and no node ever ran on it: if it was a restore, repeat \
          `synod snapshot restore`; otherwise start the node with --bootstrap, which creates it again",
         dir.display()
     )
@@ -155,7 +155,7 @@ pub(super) fn create_store(
     finish(dir).map_err(directory)
 }
 
-/// Creates a folder and its parents durably.
+/// Creates a directory and its parents durably.
 fn create_dir_durably(dir: &Path) -> std::io::Result<()> {
     let missing = dir.ancestors().take_while(|place| !place.exists()).count();
     fs::create_dir_all(dir)?;
@@ -186,7 +186,7 @@ fn build(
     Ok(Journal::create(&journal_dir(making), identity)?)
 }
 
-/// Creates a durable state without rows in the folder `making`.
+/// Creates a durable state without rows in the directory `making`.
 pub(super) fn build_empty(making: &Path, identity: &Identity) -> Result<(), StoreError> {
     let tables = RocksTables::open(&state_dir(making), true, StateSettings::default())?;
     let mut batch = tables.batch(128);

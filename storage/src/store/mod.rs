@@ -1,4 +1,4 @@
-//! A node's data folder: journal and state, opened together.
+//! A node's data directory: journal and state, opened together.
 
 mod create;
 mod state;
@@ -56,7 +56,7 @@ impl Default for StoreSettings {
     }
 }
 
-/// A data folder cannot be opened or created.
+/// A data directory cannot be opened or created.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum StoreError {
     /// The journal cannot be opened or created.
@@ -65,16 +65,16 @@ pub enum StoreError {
     /// The state cannot be opened or created.
     #[error(transparent)]
     State(#[from] TablesError),
-    /// The folder already has a node's data.
-    #[error("{} holds a node's data already: a new node needs an empty folder", dir.display())]
+    /// The directory already has a node's data.
+    #[error("{} holds a node's data already: a new node needs an empty directory", dir.display())]
     NotEmpty {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
-    /// The folder has other files.
-    #[error("{} is not empty, and its files do not belong to a node ({names}): a new node needs an empty folder. Move the files away, or choose another folder, such as {}", dir.display(), dir.join("synod").display())]
+    /// The directory has other files.
+    #[error("{} is not empty, and its files do not belong to a node ({names}): a new node needs an empty directory. Move the files away, or choose another directory, such as {}", dir.display(), dir.join("synod").display())]
     Strangers {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The names of some of those files.
         names: String,
@@ -82,13 +82,13 @@ pub enum StoreError {
     /// The creation of the directory was interrupted.
     #[error("{}", interrupted_message(dir))]
     HalfMade {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
     /// The journal was marked as unusable while the node ran, because it is damaged (A6) or an outdated copy (A10).
-    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the folder; `synod disk check {}` checks all of it, and docs/node-down.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.display())]
+    #[error("the journal in {} was marked as unusable while the node ran ({why}): it may have lost promises and votes, and the node must not vote any more. Keep the directory; `synod disk check {}` checks all of it, and docs/node-down.md, \"A node that must not vote\", explains how to replace the node", dir.display(), dir.display())]
     Condemned {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The recorded reason.
         why: String,
@@ -99,7 +99,7 @@ pub enum StoreError {
     /// The state belongs to a different node than the journal.
     #[error("the state in {} belongs to a different node than the journal: {what}. If the journal is this node's own, move that state away and start again: the node fetches a snapshot", dir.display())]
     Foreign {
-        /// The state's folder.
+        /// The state's directory.
         dir: PathBuf,
         /// Which fields differ.
         what: String,
@@ -107,15 +107,15 @@ pub enum StoreError {
     /// The state is unusable, and neither the journal nor a peer can restore it.
     #[error("the state in {} cannot be used ({why}), and this cluster has no other node to fetch it from. Nothing was changed: `synod disk check {}` lists all errors, and docs/restore.md, \"Restore into a new cluster\", explains how to restore a backup", dir.display(), dir.display())]
     OnlyCopy {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// What is wrong with the state.
         why: String,
     },
-    /// The folder cannot be used.
-    #[error("{} cannot be used as a data folder: {reason}", dir.display())]
+    /// The directory cannot be used.
+    #[error("{} cannot be used as a data directory: {reason}", dir.display())]
     Folder {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// The I/O error.
         reason: String,

@@ -262,7 +262,7 @@ mod tests {
     /// A test of the whole store covers a start after a crash between the two steps (`tests/stores/install.rs`).
     #[test]
     fn without_an_exchange_the_fetched_state_takes_the_place_of_the_present_one() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let dir = dir.path();
         for (directory, whose) in [(state_dir(dir), "old"), (incoming_dir(dir).join("state"), "new")] {
             fs::create_dir_all(&directory).expect("made");

@@ -8,13 +8,13 @@ use std::fs::{self, DirEntry};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The folder in which a file system check puts files without a name.
+/// The directory in which a file system check puts files without a name.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Names of folders that file systems create.
+/// Names of directories that file systems create.
 const FILE_SYSTEM_ENTRIES: [&str; 4] = [LOST_AND_FOUND, ".snapshot", ".snapshots", ".zfs"];
 
-/// Link count of a folder without subfolders.
+/// Link count of a directory without subfolders.
 const LEAF_LINK_COUNT: u64 = 2;
 
 /// Returns whether a file system creates this name.

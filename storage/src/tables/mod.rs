@@ -28,7 +28,7 @@ pub use memory::{MemorySnapshot, MemoryTables};
 #[cfg(feature = "rocks")]
 pub use rocks::{RocksBatch, RocksSnapshot, RocksTables, StateSettings};
 
-//ALIAS pub use crate::deprecated::tables::*;
+pub use crate::deprecated::tables::*;
 
 use bytes::Bytes;
 use paxos::Slot;

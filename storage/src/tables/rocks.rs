@@ -39,7 +39,7 @@ const BLOB_GC_START_PERCENT: u64 = 25;
 /// Garbage collection stops below this percentage of garbage in the blob files.
 const BLOB_GC_STOP_PERCENT: u64 = 12;
 
-/// Tables in a RocksDB folder: one column family, no write-ahead log.
+/// Tables in a RocksDB directory: one column family, no write-ahead log.
 ///
 /// A batch goes whole into one memtable, and memtables reach the disk in order; so after a crash the tables have the
 /// state after some batch, never a part of one.
@@ -67,7 +67,7 @@ impl RocksTables {
     ///
     /// # Errors
     /// Returns [`TablesError::Damaged`] if files are missing or damaged, [`TablesError::Engine`] for all other errors
-    /// of RocksDB, for example if the folder is in use.
+    /// of RocksDB, for example if the directory is in use.
     pub fn open(dir: &Path, create: bool, settings: StateSettings) -> Result<RocksTables, TablesError> {
         if !create {
             manifest::repair(dir).map_err(|fault| manifest_error(dir, fault))?;
@@ -79,7 +79,7 @@ impl RocksTables {
         RocksTables::from_db(db, dir, None, settings)
     }
 
-    /// Opens the tables in `dir` for reading only; nothing in the folder is changed.
+    /// Opens the tables in `dir` for reading only; nothing in the directory is changed.
     pub(crate) fn open_read_only(dir: &Path) -> Result<RocksTables, TablesError> {
         let shadow = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
         let options = options(StateSettings::default());

@@ -79,7 +79,7 @@ fn vote(slot: u64, round: u64) -> Record {
 }
 
 fn directory() -> TempDir {
-    tempfile::tempdir().expect("a folder")
+    tempfile::tempdir().expect("a directory")
 }
 
 fn change(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
@@ -101,7 +101,7 @@ fn rows(frozen: &impl TablesSnapshot) -> Result<Rows, TablesError> {
 impl TestNode {
     fn new() -> TestNode {
         let dir = directory();
-        Store::create(dir.path(), &identity()).expect("an empty folder");
+        Store::create(dir.path(), &identity()).expect("an empty directory");
         let node = TestNode::open(dir).expect("a fresh store");
         node.store.journal.allow_value_files();
         node
@@ -190,7 +190,7 @@ impl TestNode {
     }
 
     fn files(&self, part: &str) -> Vec<u64> {
-        let mut files = list(&self.dir.path().join(part)).expect("a folder");
+        let mut files = list(&self.dir.path().join(part)).expect("a directory");
         files.sort_unstable();
         files
     }
@@ -204,8 +204,8 @@ impl TestNode {
     fn killed(&self) -> TempDir {
         let copy = directory();
         for part in ["journal", "state"] {
-            fs::create_dir(copy.path().join(part)).expect("a folder");
-            for file in fs::read_dir(self.dir.path().join(part)).expect("a folder") {
+            fs::create_dir(copy.path().join(part)).expect("a directory");
+            for file in fs::read_dir(self.dir.path().join(part)).expect("a directory") {
                 let file = file.expect("a file");
                 // RocksDB removes files that it needs no more.
                 let _ = fs::copy(file.path(), copy.path().join(part).join(file.file_name()));
@@ -253,11 +253,11 @@ fn votes_without_rows_are_found_by_every_reader() {
     let dir = node.killed();
     // Simulate a power failure as well, by restoring the older mark.
     fs::write(dir.path().join("journal/VALUES-SYNCED"), mark).expect("it is writable");
-    let survivor = RecoveredDisk::open(dir.path(), &mut |_| {}).expect("an intact folder");
+    let survivor = RecoveredDisk::open(dir.path(), &mut |_| {}).expect("an intact directory");
     assert_eq!((survivor.chosen(), survivor.last()), (Slot(4), Slot(5)));
     assert!(survivor.is_journal_intact() && survivor.entry(Slot(5)).is_some());
     drop(survivor);
-    let mut node = TestNode::open(dir).expect("an intact folder");
+    let mut node = TestNode::open(dir).expect("an intact directory");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 1), (5, 1)]);
     assert_eq!(node.store.recovered.chosen, Slot(4));
     // A small vote replaces a large one, and a large vote replaces another.
@@ -265,7 +265,7 @@ fn votes_without_rows_are_found_by_every_reader() {
     node.commit(vec![Record::Voted { slot, ballot, value }]);
     node.commit(vec![vote(6, 2)]);
     node.commit(vec![vote(4, 2)]);
-    let node = TestNode::open(node.killed()).expect("an intact folder");
+    let node = TestNode::open(node.killed()).expect("an intact directory");
     assert_eq!(node.votes(), [(1, 1), (2, 1), (3, 1), (4, 2), (5, 2), (6, 2)]);
 }
 
@@ -275,7 +275,7 @@ fn a_vote_counts_only_with_the_promise_that_it_raises() {
     node.commit(vec![vote(6, 2)]);
     // Simulate a crash between the two syncs.
     fs::copy(first_file(&node.dir, "journal"), first_file(&before, "journal")).expect("a copy");
-    let node = TestNode::open(before).expect("an intact folder");
+    let node = TestNode::open(before).expect("an intact directory");
     assert_eq!(node.store.recovered.promised, ballot(1));
     assert_eq!(node.votes().last(), Some(&(5, 1)));
 }
@@ -318,7 +318,7 @@ fn a_crash_after_a_collection_loses_no_value() {
     node.compact();
     node.collect();
     assert_eq!(node.files("state"), [], "all were garbage, or nearly");
-    let crashed = TestNode::open(node.killed()).expect("an intact folder");
+    let crashed = TestNode::open(node.killed()).expect("an intact directory");
     assert!(
         !crashed.dir.path().join("state.damaged").exists(),
         "the state is damaged after the crash"
@@ -468,7 +468,7 @@ fn a_trimmed_file_is_deleted_when_it_is_half_garbage_or_old() {
     let file = File::open(node.dir.path().join("state").join(name(3))).expect("it is there");
     file.set_modified(SystemTime::now() - Duration::from_secs(7200))
         .expect("its own file");
-    let node = TestNode::open(node.stopped()).expect("an intact folder");
+    let node = TestNode::open(node.stopped()).expect("an intact directory");
     node.collect();
     assert_eq!(node.files("state"), [4, 5]);
     assert_eq!(node.rows(), before);
@@ -497,13 +497,13 @@ fn a_journal_stays_in_the_released_format_until_files_are_allowed_and_needed() {
         let found = Inspection::of(node.killed().path(), &mut |_| {});
         found.expect("it is readable").journal.format
     };
-    let mut node = TestNode::open(TestNode::new().stopped()).expect("an intact folder");
+    let mut node = TestNode::open(TestNode::new().stopped()).expect("an intact directory");
     node.fill(0..2);
     node.store.journal.allow_value_files();
     node.run(&Command::Compact(Compact { revision: 2 }));
     assert_eq!((format(&node), node.files("state")), (Some(3), vec![]));
     node.fill(0..2);
     assert_eq!((format(&node), node.files("state")), (Some(4), vec![1]));
-    let node = TestNode::open(node.stopped()).expect("an intact folder");
+    let node = TestNode::open(node.stopped()).expect("an intact directory");
     assert!(node.store.journal.allows_value_files());
 }

@@ -37,7 +37,7 @@ fn one_failed_background_write_closes_the_journal_permanently() {
         return;
     };
     let dir = disk.directory().join("journal");
-    Journal::create(&dir, &identity()).expect("an empty folder");
+    Journal::create(&dir, &identity()).expect("an empty directory");
     let (hooks, events) = hooks();
     let journal = Journal::open(&dir, &identity(), settings().journal, hooks, &Registry::new());
     // A failed node does not wait until RocksDB is closed, which may be recovering; neither does this test.
@@ -78,7 +78,7 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
         return;
     };
     let dir = disk.directory().join("store");
-    Store::create(&dir, &identity()).expect("an empty folder");
+    Store::create(&dir, &identity()).expect("an empty directory");
     let (hooks, _events) = hooks();
     let store = Store::open(&dir, &identity(), settings(), hooks, &Registry::new());
     let mut store = ManuallyDrop::new(store.expect("a fresh store"));
@@ -105,8 +105,8 @@ fn a_state_whose_file_could_not_be_written_once_is_not_flushed_any_more() {
 /// The databases of a process share RocksDB's threads.
 #[test]
 fn the_journal_can_compact_during_a_full_compaction_of_the_state() {
-    let dir = tempfile::tempdir().expect("a folder");
-    Store::create(dir.path(), &identity()).expect("an empty folder");
+    let dir = tempfile::tempdir().expect("a directory");
+    Store::create(dir.path(), &identity()).expect("an empty directory");
     let (hooks, _events) = hooks();
     let _store = Store::open(dir.path(), &identity(), settings(), hooks, &Registry::new()).expect("a fresh store");
     let threads = std::fs::read_dir("/proc/self/task").expect("Linux").flatten();

@@ -438,7 +438,7 @@ mod on_disk {
 
     fn files(dir: &std::path::Path) -> u64 {
         std::fs::read_dir(dir)
-            .expect("the folder")
+            .expect("the directory")
             .map(|file| file.expect("a file"))
             .filter(|file| {
                 let path = file.path();
@@ -472,13 +472,13 @@ mod on_disk {
     }
 
     fn give_space_back(large_value_bytes: usize) {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let settings = StateSettings {
             memtable_bytes: 1 << 20,
             block_cache_bytes: 1 << 20,
             large_value_bytes,
         };
-        let tables = RocksTables::open(dir.path(), true, settings).expect("a fresh folder");
+        let tables = RocksTables::open(dir.path(), true, settings).expect("a fresh directory");
         let mut store = TestStore::new(tables);
         let mut revision = 0;
         for number in 0..20_000u64 {

@@ -1,4 +1,4 @@
-//! Flips bits in every file of a real data folder, one at a time, opens it, reads everything, and checks the result.
+//! Flips bits in every file of a real data directory, one at a time, opens it, reads everything, and checks the result.
 //!
 //! * **detected**: an error was reported, or the state was set aside.
 //! * **harmless**: every promise, vote, chosen value and row is unchanged.
@@ -73,10 +73,10 @@ fn entry(slot: u64) -> Entry {
     entry_of(slot, format!("key {}", slot % 15), value)
 }
 
-/// Creates the data folder of a node that was killed under load.
+/// Creates the data directory of a node that was killed under load.
 fn create_crashed_store(dir: &Path) {
-    let live = tempfile::tempdir().expect("a folder");
-    Store::create(live.path(), &identity()).expect("an empty folder");
+    let live = tempfile::tempdir().expect("a directory");
+    Store::create(live.path(), &identity()).expect("an empty directory");
     let (mut store, mut heard) = directory::open(live.path(), settings()).expect("a fresh store");
     for slot in 1..=SLOTS {
         if slot == RESTART_SLOT {
@@ -124,7 +124,7 @@ fn create_crashed_store(dir: &Path) {
     copy(live.path(), dir);
 }
 
-/// Returns a folder in memory, if possible: each flip opens its own copy, which need not be durable.
+/// Returns a directory in memory, if possible: each flip opens its own copy, which need not be durable.
 fn scratch() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     let made = if memory.exists() {
@@ -132,7 +132,7 @@ fn scratch() -> tempfile::TempDir {
     } else {
         tempfile::tempdir()
     };
-    made.expect("a folder")
+    made.expect("a directory")
 }
 
 /// The data that is compared: the names and bytes of everything that a node could send to a peer or client.
@@ -183,7 +183,7 @@ fn read_state(dir: &Path) -> Result<ObservedData, String> {
     of_tables(&tables)
 }
 
-/// Returns the content of a node that starts on the folder and applies all chosen slots.
+/// Returns the content of a node that starts on the directory and applies all chosen slots.
 fn read_all(dir: &Path) -> Result<ObservedData, String> {
     let (hooks, _events) = hooks();
     let store =
@@ -222,7 +222,7 @@ enum FlipOutcome {
     Wrong,
 }
 
-/// The original folder, and its content.
+/// The original directory, and its content.
 struct Baseline {
     dir: PathBuf,
     journal: ObservedData,
@@ -243,7 +243,7 @@ impl Baseline {
         let fresh = |read: fn(&Path) -> Result<ObservedData, String>| {
             let scratch = scratch();
             copy(dir, scratch.path());
-            read(scratch.path()).expect("the folder is whole")
+            read(scratch.path()).expect("the directory is whole")
         };
         Baseline {
             dir: dir.to_owned(),
@@ -287,7 +287,7 @@ impl Baseline {
 fn files(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for part in ["journal", "state"] {
-        for file in std::fs::read_dir(dir.join(part)).expect("the folder") {
+        for file in std::fs::read_dir(dir.join(part)).expect("the directory") {
             let name = file.expect("a file").file_name().into_string().expect("a plain name");
             if !name.starts_with("LOG") && name != "LOCK" {
                 files.push(Path::new(part).join(name));
@@ -301,7 +301,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 /// Returns the kind of file, for the report.
 fn kind(file: &Path) -> String {
     let name = file.file_name().expect("a file").to_string_lossy();
-    let part = file.parent().expect("a folder").display();
+    let part = file.parent().expect("a directory").display();
     let name = match name.rsplit_once('.') {
         Some((_, extension)) => format!("*.{extension}"),
         None => name
@@ -354,7 +354,7 @@ fn no_flipped_bit_goes_undetected_and_changes_the_content() {
     let stride = std::env::var("SYNOD_FLIPS")
         .ok()
         .map(|stride| stride.parse().expect("a number of bytes"));
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     create_crashed_store(dir.path());
     let original = Baseline::read(dir.path());
     let mut random = 7;
@@ -391,7 +391,7 @@ fn no_flipped_bit_goes_undetected_and_changes_the_content() {
 /// Some of these flips would make RocksDB loop forever, because they change a record's type to one for recycled files.
 #[test]
 fn a_record_of_another_type_in_a_manifest_is_noticed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     create_crashed_store(dir.path());
     let original = Baseline::read(dir.path());
     for file in files(dir.path())

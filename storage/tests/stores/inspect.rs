@@ -14,9 +14,9 @@ fn open(dir: &Path) -> (Store, Receiver<JournalEvent>) {
     directory::open(dir, StoreSettings::default()).expect("an intact store")
 }
 
-/// A data folder with `slots` slots, all chosen and applied; the state has a file for the first `flushed`.
+/// A data directory with `slots` slots, all chosen and applied; the state has a file for the first `flushed`.
 fn directory(dir: &Path, slots: u64, flushed: u64) {
-    Store::create(dir, &identity()).expect("an empty folder");
+    Store::create(dir, &identity()).expect("an empty directory");
     let (mut store, events) = open(dir);
     run(&mut store, &events, 1..=flushed);
     assert_eq!(store.machine.flusher().flush(), Ok(Slot(flushed)));
@@ -28,7 +28,7 @@ fn everything(dir: &Path) -> Vec<(String, SystemTime, Vec<u8>)> {
     let mut all = Vec::new();
     let own = std::fs::metadata(dir).and_then(|metadata| metadata.modified());
     all.push((dir.display().to_string(), own.expect("a time"), Vec::new()));
-    for file in std::fs::read_dir(dir).expect("the folder") {
+    for file in std::fs::read_dir(dir).expect("the directory") {
         let path = file.expect("a file").path();
         let metadata = std::fs::metadata(&path).expect("a file");
         if metadata.is_dir() {
@@ -49,7 +49,7 @@ fn everything(dir: &Path) -> Vec<(String, SystemTime, Vec<u8>)> {
 fn inspect(dir: &Path) -> Inspection {
     let before = everything(dir);
     let mut looked = 0;
-    let inspection = Inspection::of(dir, &mut |_| looked += 1).expect("a folder that is not in use");
+    let inspection = Inspection::of(dir, &mut |_| looked += 1).expect("a directory that is not in use");
     assert!(looked >= 2, "progress is reported");
     let names = |all: &[(String, SystemTime, Vec<u8>)]| {
         let names = all
@@ -58,14 +58,14 @@ fn inspect(dir: &Path) -> Inspection {
         names.collect::<Vec<_>>()
     };
     let after = everything(dir);
-    assert_eq!(names(&after), names(&before), "the inspection changed the folder");
+    assert_eq!(names(&after), names(&before), "the inspection changed the directory");
     assert!(after == before, "the inspection changed a file");
     inspection
 }
 
 #[test]
 fn an_intact_directory_is_healthy_and_inspection_changes_nothing() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     directory(dir.path(), 200, 120);
     for _ in 0..2 {
         let inspection = inspect(dir.path());
@@ -86,14 +86,14 @@ fn an_intact_directory_is_healthy_and_inspection_changes_nothing() {
         let applied = inspection.state.progress.expect("it is there").applied;
         assert_eq!((applied, inspection.state.versions), (Slot(200), 200));
         assert!(inspection.free_bytes > 0 && inspection.bytes > 10_000);
-        // The folder is healthy after a start, too.
+        // The directory is healthy after a start, too.
         drop(open(dir.path()));
     }
 }
 
 #[test]
 fn the_directory_of_each_keyspace_is_checked_by_itself() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let keyspace = dir.path().join("keyspaces/1");
     directory(dir.path(), 10, 5);
     directory(&keyspace, 20, 5);
@@ -110,7 +110,7 @@ fn the_directory_of_each_keyspace_is_checked_by_itself() {
 
 #[test]
 fn a_directory_in_use_is_left_alone() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     assert!(matches!(
         Inspection::of(dir.path(), &mut |_| {}),
         Err(InspectError::Missing { .. })
@@ -139,7 +139,7 @@ fn a_directory_in_use_is_left_alone() {
     assert_eq!(inspect(dir.path()).verdict, DiskHealth::Healthy);
 }
 
-/// The variable with the folder for the child to lock; without it, the child's test does nothing.
+/// The variable with the directory for the child to lock; without it, the child's test does nothing.
 const DIRECTORY_VAR: &str = "SYNOD_TEST_HOLD";
 
 #[test]
@@ -154,7 +154,7 @@ fn child() {
 
 #[test]
 fn damage_is_reported_and_classified() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let whole = dir.path().join("whole");
     directory(&whole, 200, 120);
     let inspect_damaged = |name: &str, damage: &dyn Fn(&Path)| {
@@ -180,7 +180,8 @@ fn damage_is_reported_and_classified() {
         );
     };
     let remove = |path: &'static str| move |dir: &Path| std::fs::remove_file(dir.join(path)).expect("a file");
-    let remove_all = |path: &'static str| move |dir: &Path| std::fs::remove_dir_all(dir.join(path)).expect("a folder");
+    let remove_all =
+        |path: &'static str| move |dir: &Path| std::fs::remove_dir_all(dir.join(path)).expect("a directory");
     of_journal(
         &inspect_damaged("no mark", &remove("journal/SYNCED")),
         "SYNCED is missing",
@@ -213,7 +214,7 @@ fn damage_is_reported_and_classified() {
     };
     of_journal(&inspect_damaged("flipped", &flipped), "bad record");
     let rotten = |dir: &Path| {
-        let sorted = std::fs::read_dir(dir.join("state")).expect("the folder");
+        let sorted = std::fs::read_dir(dir.join("state")).expect("the directory");
         let sorted = sorted
             .map(|file| file.expect("a file").path())
             .filter(|path| path.extension().is_some_and(|extension| extension == "sst"))
@@ -233,9 +234,9 @@ fn damage_is_reported_and_classified() {
         node: NodeId(9),
         ..identity()
     };
-    Store::create(&theirs, &other).expect("an empty folder");
+    Store::create(&theirs, &other).expect("an empty directory");
     let foreign = |dir: &Path| {
-        std::fs::rename(dir.join("state"), dir.join("state.damaged")).expect("a folder");
+        std::fs::rename(dir.join("state"), dir.join("state.damaged")).expect("a directory");
         copy(&theirs.join("state"), &dir.join("state"));
     };
     let inspection = inspect_damaged("foreign", &foreign);

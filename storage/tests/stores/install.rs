@@ -66,7 +66,7 @@ fn stage(dir: &Path, peer: &StateMachine<MemoryTables>, pieces: Option<u64>) {
 /// Creates the lagging node that all tests use. It has applied 20 slots, promised ballot 3.1, and voted in slots 30 and
 /// 130.
 fn create_lagging_node(dir: &Path) {
-    Store::create(dir, &identity()).expect("an empty folder");
+    Store::create(dir, &identity()).expect("an empty directory");
     let (mut store, events) = open_with_events(dir).expect("a fresh store");
     run(&mut store, &events, 1..=20);
     let records = vec![voted(30, 2), voted(130, 2), Record::Promised(ballot(3))];
@@ -127,7 +127,7 @@ fn staged(dir: &Path) {
 
 #[test]
 fn a_snapshot_is_installed_and_promises_are_kept() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     staged(&live);
     assert_installed(&live);
@@ -136,7 +136,7 @@ fn a_snapshot_is_installed_and_promises_are_kept() {
 /// As in a running node, only the state is closed and opened again.
 #[test]
 fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
     let (store, events) = open_with_events(&live).expect("an intact store");
@@ -174,7 +174,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
 
 #[test]
 fn what_was_not_staged_to_its_end_is_removed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
     for pieces in [0, 1, 5] {
@@ -182,9 +182,9 @@ fn what_was_not_staged_to_its_end_is_removed() {
         assert!(live.join("incoming").exists());
         assert_old(&live);
     }
-    // All files exist, but the folder is not renamed yet.
+    // All files exist, but the directory is not renamed yet.
     stage(&live, &peer(100), None);
-    fs::rename(live.join("incoming/state"), live.join("incoming/building")).expect("a folder");
+    fs::rename(live.join("incoming/state"), live.join("incoming/building")).expect("a directory");
     assert_old(&live);
     // The remains of an earlier attempt do not affect a later one.
     stage(&live, &peer(50), Some(3));
@@ -194,7 +194,7 @@ fn what_was_not_staged_to_its_end_is_removed() {
 
 #[test]
 fn a_crash_after_the_exchange_leaves_the_new_state() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let exchanged = dir.path().join("exchanged");
     staged(&exchanged);
     let (state, fetched, between) = (
@@ -202,12 +202,12 @@ fn a_crash_after_the_exchange_leaves_the_new_state() {
         exchanged.join("incoming/state"),
         exchanged.join("between"),
     );
-    fs::rename(&state, &between).expect("a folder");
-    fs::rename(&fetched, &state).expect("a folder");
-    fs::rename(&between, &fetched).expect("a folder");
+    fs::rename(&state, &between).expect("a directory");
+    fs::rename(&fetched, &state).expect("a directory");
+    fs::rename(&between, &fetched).expect("a directory");
     // The old state is removed file by file, in any order.
     let files: Vec<_> = fs::read_dir(&fetched)
-        .expect("a folder")
+        .expect("a directory")
         .map(|file| file.expect("a file").file_name())
         .collect();
     for file in &files {
@@ -215,7 +215,7 @@ fn a_crash_after_the_exchange_leaves_the_new_state() {
         copy(&exchanged, &crashed);
         fs::remove_file(crashed.join("incoming/state").join(file)).expect("a file");
         assert_installed(&crashed);
-        fs::remove_dir_all(&crashed).expect("a folder");
+        fs::remove_dir_all(&crashed).expect("a directory");
     }
     assert_installed(&exchanged);
 }
@@ -223,16 +223,16 @@ fn a_crash_after_the_exchange_leaves_the_new_state() {
 /// On file systems without atomic exchange, the old state is moved aside first.
 #[test]
 fn a_crash_between_two_renames_leaves_the_new_state() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     staged(&live);
-    fs::rename(live.join("state"), live.join("incoming/replaced")).expect("a folder");
+    fs::rename(live.join("state"), live.join("incoming/replaced")).expect("a directory");
     assert_installed(&live);
 }
 
 #[test]
 fn an_old_snapshot_is_not_installed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
     for slots in [5, 20] {
@@ -242,7 +242,7 @@ fn an_old_snapshot_is_not_installed() {
     stage(&live, &peer(100), None);
     drop(open(&live).expect("an intact store"));
     // Older than the journal's beginning, although the state is gone.
-    fs::remove_dir_all(live.join("state")).expect("a folder");
+    fs::remove_dir_all(live.join("state")).expect("a directory");
     stage(&live, &peer(99), None);
     let store = open(&live).expect("an intact journal");
     assert_eq!((store.recovered.applied, store.recovered.trimmed), (Slot(0), Slot(100)));
@@ -254,15 +254,15 @@ fn an_old_snapshot_is_not_installed() {
 
 #[test]
 fn another_nodes_staged_state_is_removed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (live, other) = (dir.path().join("live"), dir.path().join("other"));
     staged(&live);
     let theirs = storage::journal::Identity {
         node: NodeId(9),
         ..identity()
     };
-    Store::create(&other, &theirs).expect("an empty folder");
-    fs::remove_dir_all(live.join("incoming/state")).expect("a folder");
+    Store::create(&other, &theirs).expect("an empty directory");
+    fs::remove_dir_all(live.join("incoming/state")).expect("a directory");
     copy(&other.join("state"), &live.join("incoming/state"));
     assert_old(&live);
 }
@@ -270,7 +270,7 @@ fn another_nodes_staged_state_is_removed() {
 /// A6: the state that is being replaced shows how far the journal must reach.
 #[test]
 fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (live, old) = (dir.path().join("live"), dir.path().join("old"));
     create_lagging_node(&live);
     copy(&live.join("journal"), &old);
@@ -291,7 +291,7 @@ fn a_fetched_state_does_not_cover_up_that_the_journal_lost_its_end() {
         .expect("a healthy disk");
     store.machine.flusher().flush().expect("a healthy disk");
     drop(store);
-    fs::remove_dir_all(live.join("journal")).expect("a folder");
+    fs::remove_dir_all(live.join("journal")).expect("a directory");
     copy(&old, &live.join("journal"));
     stage(&live, &peer(100), None);
     let Err(error) = open(&live) else {
@@ -321,7 +321,7 @@ fn assert_reset(dir: &Path, kept: bool) {
 
 #[test]
 fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
     type DamageFn = fn(&Path);
@@ -335,12 +335,12 @@ fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote()
                 .and_then(|()| tables.flush())
                 .expect("a healthy disk");
         }),
-        ("no folder", false, |dir| {
-            fs::remove_dir_all(dir.join("state")).expect("a folder")
+        ("no directory", false, |dir| {
+            fs::remove_dir_all(dir.join("state")).expect("a directory")
         }),
-        ("an empty folder", true, |dir| {
-            fs::remove_dir_all(dir.join("state")).expect("a folder");
-            fs::create_dir(dir.join("state")).expect("a folder");
+        ("an empty directory", true, |dir| {
+            fs::remove_dir_all(dir.join("state")).expect("a directory");
+            fs::create_dir(dir.join("state")).expect("a directory");
         }),
         ("no CURRENT", true, |dir| {
             fs::remove_file(dir.join("state/CURRENT")).expect("a file")
@@ -372,13 +372,13 @@ fn a_state_that_is_missing_or_damaged_is_set_aside_and_the_node_keeps_its_vote()
         copy(&live, &harmed);
         harm(&harmed);
         assert_reset(&harmed, kept);
-        fs::remove_dir_all(&harmed).expect("a folder");
+        fs::remove_dir_all(&harmed).expect("a directory");
     }
 }
 
 fn each_file(dir: &Path, part: &str, harm: impl Fn(&Path)) {
     let mut harmed = 0;
-    for file in fs::read_dir(dir.join("state")).expect("the folder") {
+    for file in fs::read_dir(dir.join("state")).expect("the directory") {
         let path = file.expect("a file").path();
         if path
             .file_name()
@@ -393,21 +393,21 @@ fn each_file(dir: &Path, part: &str, harm: impl Fn(&Path)) {
 
 #[test]
 fn a_state_marked_as_damaged_is_replaced_at_the_next_start() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
     Store::mark_state_damaged(&live, "a block's checksum is wrong").expect("a healthy disk");
     assert_reset(&live, true);
     // The damage marker does not apply to a snapshot that was fetched in the meantime.
     Store::mark_state_damaged(&live, "a block's checksum is wrong").expect("a healthy disk");
-    fs::remove_dir_all(live.join("state.damaged")).expect("a folder");
+    fs::remove_dir_all(live.join("state.damaged")).expect("a directory");
     stage(&live, &peer(100), None);
     assert_installed(&live);
 }
 
 #[test]
 fn the_only_copy_of_a_state_stays_in_its_place() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);
     let open_as = |alone: bool| {

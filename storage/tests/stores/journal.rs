@@ -8,7 +8,7 @@ use storage::journal::{Identity, Journal, JournalError, JournalSettings, LoadErr
 
 #[test]
 fn what_was_written_is_recovered() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     assert_eq!(journal.recover(Slot(0)), Ok(RecoveredState::default()));
     let learned = Record::Learned {
@@ -77,7 +77,7 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
     };
     let entries = |first| vec![(Slot(1), configuration(1, 3)), (Slot(first), configuration(2, 4))];
     let known = |first| Configurations::from_entries(entries(first)).expect("they follow each other");
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     let votes = (1..=9).map(|slot| voted(slot, 1)).chain([Record::Chosen(Slot(9))]);
     let writes = vec![
@@ -97,8 +97,8 @@ fn the_last_configurations_are_recovered_when_their_slots_are_trimmed() {
 
 #[test]
 fn a_write_without_records_waits_for_those_before_it_and_costs_no_sync() {
-    let dir = tempfile::tempdir().expect("a folder");
-    Journal::create(dir.path(), &identity()).expect("an empty folder");
+    let dir = tempfile::tempdir().expect("a directory");
+    Journal::create(dir.path(), &identity()).expect("an empty directory");
     let registry = prometheus::Registry::new();
     let (hooks, events) = hooks();
     let journal =
@@ -125,8 +125,8 @@ fn a_write_without_records_waits_for_those_before_it_and_costs_no_sync() {
 
 #[test]
 fn a_full_queue_gives_the_writes_back() {
-    let dir = tempfile::tempdir().expect("a folder");
-    Journal::create(dir.path(), &identity()).expect("an empty folder");
+    let dir = tempfile::tempdir().expect("a directory");
+    Journal::create(dir.path(), &identity()).expect("an empty directory");
     let settings = JournalSettings {
         max_queued_writes: 2,
         sync_delay: std::time::Duration::from_millis(20),
@@ -159,7 +159,7 @@ fn a_full_queue_gives_the_writes_back() {
 
 #[test]
 fn dropping_completes_what_is_queued() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     for id in 1..=100 {
         journal
@@ -175,7 +175,7 @@ fn dropping_completes_what_is_queued() {
 
 #[test]
 fn the_first_failure_is_fatal() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     journal
         .submit(vec![write(2, vec![voted(1, 1)])])
@@ -196,7 +196,7 @@ fn the_first_failure_is_fatal() {
 
 #[test]
 fn chosen_values_are_loaded_and_a_gap_is_named() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     let slots = (1..=20).filter(|slot| *slot != 15);
     journal
@@ -225,7 +225,7 @@ fn chosen_values_are_loaded_and_a_gap_is_named() {
 
 #[test]
 fn trimmed_slots_are_gone_and_stay_gone() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     let mut id = 0;
     for from in (1..=50_000).step_by(500) {
@@ -267,7 +267,7 @@ fn trimmed_slots_are_gone_and_stay_gone() {
 #[test]
 fn trimmed_entries_of_any_size_leave_the_disk() {
     for bytes in [1 << 10, 64 << 10] {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (journal, events) = fresh(dir.path());
         let slots = (4 << 20) / bytes as u64;
         for id in 1..=60 {
@@ -284,7 +284,7 @@ fn trimmed_entries_of_any_size_leave_the_disk() {
             journal.trim(Slot(last));
         }
         drop(journal);
-        let files = std::fs::read_dir(dir.path()).expect("the folder");
+        let files = std::fs::read_dir(dir.path()).expect("the directory");
         let left: u64 = files
             .map(|file| file.expect("a file").metadata().expect("its size").len())
             .sum();
@@ -297,7 +297,7 @@ fn trimmed_entries_of_any_size_leave_the_disk() {
 
 #[test]
 fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     journal
         .submit(vec![write(1, vec![voted(1, 1), voted(2, 1), voted(4, 1)])])
@@ -327,7 +327,7 @@ fn recovery_refuses_a_journal_with_a_hole_or_without_its_end() {
 
 #[test]
 fn open_errors_name_their_cause() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("journal");
     assert_eq!(open(&path).err(), Some(OpenError::Missing { dir: path.clone() }));
     let (journal, _events) = fresh(&path);
@@ -363,7 +363,7 @@ fn open_errors_name_their_cause() {
 /// Makes many small writes, and copies the journal to `dir` as a crash would leave it. Unless `acknowledged` is set,
 /// the last write is on the disk but not in the synced mark.
 fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
-    let original = tempfile::tempdir().expect("a folder");
+    let original = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(original.path());
     let mut mark = Vec::new();
     for id in 1..=writes {
@@ -382,7 +382,7 @@ fn crashed(dir: &std::path::Path, writes: u64, acknowledged: bool) {
 
 /// Returns a copy whose log file has lost its last `cut` bytes. With `zeros`, the file is then extended with zeros.
 fn shortened(dir: &std::path::Path, cut: usize, zeros: bool) -> tempfile::TempDir {
-    let shorter = tempfile::tempdir().expect("a folder");
+    let shorter = tempfile::tempdir().expect("a directory");
     copy(dir, shorter.path());
     let log = log_file(shorter.path());
     let mut bytes = std::fs::read(&log).expect("the log file");
@@ -396,7 +396,7 @@ fn shortened(dir: &std::path::Path, cut: usize, zeros: bool) -> tempfile::TempDi
 
 #[test]
 fn a_torn_end_is_tolerated() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     crashed(dir.path(), 300, false);
     let bytes = std::fs::read(log_file(dir.path())).expect("the log file");
     assert!(bytes.len() > 40_000, "the log file has two blocks");
@@ -426,7 +426,7 @@ fn reformat(dir: &std::path::Path, format: u32) {
 
 #[test]
 fn an_end_that_was_acknowledged_and_is_missing_is_noticed_even_at_a_border_of_records() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     crashed(dir.path(), 100, true);
     let bytes = std::fs::read(log_file(dir.path())).expect("the log file").len();
     let mut lost = std::collections::BTreeSet::new();
@@ -457,7 +457,7 @@ fn an_end_that_was_acknowledged_and_is_missing_is_noticed_even_at_a_border_of_re
 
 #[test]
 fn a_journal_in_format_1_is_upgraded_and_gets_a_synced_mark() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     crashed(dir.path(), 20, true);
     reformat(dir.path(), 1);
     for _ in 0..2 {
@@ -478,7 +478,7 @@ fn a_journal_in_format_1_is_upgraded_and_gets_a_synced_mark() {
 
 #[test]
 fn a_journal_of_a_newer_build_is_refused() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     crashed(dir.path(), 20, true);
     reformat(dir.path(), storage::journal::FORMAT + 1);
     for mark in ["SYNCED", "elsewhere"] {
@@ -495,7 +495,7 @@ fn a_journal_of_a_newer_build_is_refused() {
 
 #[test]
 fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     crashed(dir.path(), 20, true);
     let mark = dir.path().join("SYNCED");
     let whole = std::fs::read(&mark).expect("the mark");
@@ -507,12 +507,12 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
     std::fs::write(&mark, []).expect("a writable file");
     assert!(refused(dir.path()).contains("SYNCED is damaged"));
 
-    let theirs = tempfile::tempdir().expect("a folder");
+    let theirs = tempfile::tempdir().expect("a directory");
     let other = Identity {
         node: NodeId(3),
         ..identity()
     };
-    Journal::create(theirs.path(), &other).expect("an empty folder");
+    Journal::create(theirs.path(), &other).expect("an empty directory");
     std::fs::copy(theirs.path().join("SYNCED"), &mark).expect("a copy");
     assert!(refused(dir.path()).contains("another node's journal"));
 
@@ -520,7 +520,7 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
     for cell in [0, 4096] {
         let mut flipped = whole.clone();
         flipped[cell + 12] ^= 1;
-        let copied = tempfile::tempdir().expect("a folder");
+        let copied = tempfile::tempdir().expect("a directory");
         copy(dir.path(), copied.path());
         std::fs::write(copied.path().join("SYNCED"), flipped).expect("a writable file");
         let (journal, events) = open(copied.path()).expect("the other cell is whole");
@@ -535,7 +535,7 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
 
 #[test]
 fn damage_is_refused_and_left_as_it_is() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     crashed(dir.path(), 300, true);
     let log = log_file(dir.path());
     let bytes = std::fs::read(&log).expect("the log file");
@@ -569,7 +569,7 @@ fn damage_is_refused_and_left_as_it_is() {
 
 #[test]
 fn missing_and_damaged_files_are_refused() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     {
         let (journal, events) = fresh(dir.path());
         // Enough to fill memtables, so that there are sorted files.
@@ -589,7 +589,7 @@ fn missing_and_damaged_files_are_refused() {
     let sorted: Vec<&(String, Vec<u8>)> = files.iter().filter(|(name, _)| name.ends_with(".sst")).collect();
     assert!(!sorted.is_empty(), "there are sorted files");
     let copy = |without: &str| {
-        let copy = tempfile::tempdir().expect("a folder");
+        let copy = tempfile::tempdir().expect("a directory");
         for (name, content) in files.iter().filter(|(name, _)| name != without) {
             std::fs::write(copy.path().join(name), content).expect("a copy");
         }
@@ -616,8 +616,8 @@ fn missing_and_damaged_files_are_refused() {
 
 #[test]
 fn a_slow_disk_is_emulated() {
-    let dir = tempfile::tempdir().expect("a folder");
-    Journal::create(dir.path(), &identity()).expect("an empty folder");
+    let dir = tempfile::tempdir().expect("a directory");
+    Journal::create(dir.path(), &identity()).expect("an empty directory");
     let delay = std::time::Duration::from_millis(30);
     let settings = JournalSettings {
         sync_delay: delay,
@@ -634,7 +634,7 @@ fn a_slow_disk_is_emulated() {
 
 #[test]
 fn the_applied_mark_counts_only_for_the_last_process_and_for_slots_that_are_there() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     let process = journal.begin_process(1).expect("written");
     let votes = vec![voted(1, 4), voted(2, 4), voted(3, 4), voted(5, 4)];

@@ -1,4 +1,4 @@
-//! The journal, the state machine and whole data folders, on real disks and in memory.
+//! The journal, the state machine and whole data directories, on real disks and in memory.
 //!
 //! All tests are in one binary, because each binary links RocksDB again.
 //! `cargo test --release -p synod -p storage --test stores NAME` runs the tests with NAME in their path.
@@ -16,7 +16,7 @@ mod flips;
 mod inspect;
 mod install;
 mod journal;
-//ALIAS mod old_names;
+mod old_names;
 mod power;
 mod semantics;
 mod snapshot;

@@ -24,7 +24,7 @@ fn large(slot: u64) -> Record {
 /// Copies a journal in which five small writes and a large one are synced; returns the large write's offset in the log file, and the
 /// mark of the sync before it.
 fn written(dir: &Path) -> (usize, Vec<u8>) {
-    let original = tempfile::tempdir().expect("a folder");
+    let original = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(original.path());
     for id in 1..=5 {
         journal
@@ -45,7 +45,7 @@ fn written(dir: &Path) -> (usize, Vec<u8>) {
 
 #[test]
 fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (begin, mark) = written(dir.path());
     let whole = fs::read(log_file(dir.path())).expect("the log file");
     let first = begin / PAGE_SIZE;
@@ -61,7 +61,7 @@ fn a_last_write_of_which_pages_are_missing_is_dropped_unless_it_was_synced() {
             let from = (first + page) * PAGE_SIZE;
             torn[from.max(begin)..(from + PAGE_SIZE).min(whole.len())].fill(0);
         }
-        let crashed = tempfile::tempdir().expect("a folder");
+        let crashed = tempfile::tempdir().expect("a directory");
         copy(dir.path(), crashed.path());
         fs::write(log_file(crashed.path()), &torn).expect("a writable file");
         let before = content(crashed.path());
@@ -91,7 +91,7 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
     let mut lost = 0;
     for seed in 0..40 {
         let dir = disk.directory().join(format!("journal-{seed}"));
-        Journal::create(&dir, &identity()).expect("an empty folder");
+        Journal::create(&dir, &identity()).expect("an empty directory");
         let (journal, events) = open(&dir).expect("a fresh journal");
         for id in 1..=3 {
             journal
@@ -116,8 +116,8 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
 
 #[test]
 fn a_state_with_a_torn_manifest_reverts_to_the_previous_flush() {
-    let original = tempfile::tempdir().expect("a folder");
-    storage::Store::create(original.path(), &identity()).expect("an empty folder");
+    let original = tempfile::tempdir().expect("a directory");
+    storage::Store::create(original.path(), &identity()).expect("an empty directory");
     let (mut store, events) = open_store(original.path(), StoreSettings::default()).expect("a fresh store");
     let manifest = |dir: &Path| {
         let current = fs::read_to_string(dir.join("state/CURRENT")).expect("the file");
@@ -128,7 +128,7 @@ fn a_state_with_a_torn_manifest_reverts_to_the_previous_flush() {
     let begin = fs::read(manifest(original.path())).expect("the list").len();
     run(&mut store, &events, 11..=20);
     store.machine.flusher().flush().expect("a healthy disk");
-    let crashed = tempfile::tempdir().expect("a folder");
+    let crashed = tempfile::tempdir().expect("a directory");
     copy(original.path(), crashed.path());
     let manifest = manifest(crashed.path());
     let mut torn = fs::read(&manifest).expect("the list");
@@ -139,7 +139,7 @@ fn a_state_with_a_torn_manifest_reverts_to_the_previous_flush() {
     torn[from..].fill(0);
     fs::write(&manifest, &torn).expect("a writable file");
 
-    let inspection = Inspection::of(crashed.path(), &mut |_| {}).expect("a data folder");
+    let inspection = Inspection::of(crashed.path(), &mut |_| {}).expect("a data directory");
     assert_eq!(inspection.verdict, DiskHealth::Healthy, "{:?}", inspection.state.faults);
     assert_eq!(fs::read(&manifest).ok(), Some(torn), "an inspection changes nothing");
     let (store, _events) = open_store(crashed.path(), StoreSettings::default()).expect("an intact store");

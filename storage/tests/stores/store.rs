@@ -36,10 +36,10 @@ fn replay(store: &mut Store) -> ApplyProgress {
 
 #[test]
 fn the_journal_replays_what_the_state_missed() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let (live, crashed) = (dir.path().join("live"), dir.path().join("crashed"));
     assert_eq!(Store::directory_status(&live), DirectoryStatus::Nothing);
-    Store::create(&live, &identity()).expect("an empty folder");
+    Store::create(&live, &identity()).expect("an empty directory");
     assert_eq!(Store::directory_status(&live), DirectoryStatus::Something);
     let (mut store, events) = open_store(&live).expect("a fresh store");
     run(&mut store, &events, 1..=50);
@@ -54,9 +54,9 @@ fn the_journal_replays_what_the_state_missed() {
 
 #[test]
 fn a_journal_and_a_state_that_do_not_fit_are_refused() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
-    Store::create(&live, &identity()).expect("an empty folder");
+    Store::create(&live, &identity()).expect("an empty directory");
     let (mut store, events) = open_store(&live).expect("a fresh store");
     run(&mut store, &events, 1..=20);
     drop(store);
@@ -83,7 +83,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
         node: NodeId(9),
         ..identity()
     };
-    Store::create(&other, &theirs).expect("an empty folder");
+    Store::create(&other, &theirs).expect("an empty directory");
     let foreign = dir.path().join("foreign");
     copy(&other.join("state"), &foreign.join("state"));
     copy(&live.join("journal"), &foreign.join("journal"));
@@ -96,7 +96,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
         Store::create(&live, &identity()),
         Err(StoreError::NotEmpty { .. })
     ));
-    std::fs::remove_dir_all(mixed.join("journal")).expect("the folder");
+    std::fs::remove_dir_all(mixed.join("journal")).expect("the directory");
     assert!(matches!(
         open_store(&mixed).map(|_| ()),
         Err(StoreError::Journal(OpenError::Missing { .. }))
@@ -105,13 +105,13 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
 
 #[test]
 fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let whole = dir.path().join("whole");
-    Store::create(&whole, &identity()).expect("an empty folder");
+    Store::create(&whole, &identity()).expect("an empty directory");
     assert!(!whole.join("making").exists());
     let half = |name: &str, made: &[&str], named: &[&str]| {
         let half = dir.path().join(name);
-        std::fs::create_dir_all(half.join("making")).expect("a folder");
+        std::fs::create_dir_all(half.join("making")).expect("a directory");
         for part in made {
             copy(&whole.join(part), &half.join("making").join(part));
         }
@@ -147,7 +147,7 @@ fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() 
     open_store(&half).expect("a fresh store");
     assert!(!half.join("making").exists());
     // A6: a node that has lost its journal must not create another.
-    std::fs::remove_dir_all(half.join("journal")).expect("a folder");
+    std::fs::remove_dir_all(half.join("journal")).expect("a directory");
     assert_eq!(Store::directory_status(&half), DirectoryStatus::Something);
     assert!(matches!(
         Store::create(&half, &identity()),
@@ -158,9 +158,9 @@ fn a_partly_created_directory_is_distinguished_from_one_that_lost_its_journal() 
 /// Detected damage must stay recorded, even if the next start does not read the damaged part.
 #[test]
 fn a_journal_that_was_found_damaged_is_not_opened_again() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
-    Store::create(dir, &identity()).expect("an empty folder");
+    Store::create(dir, &identity()).expect("an empty directory");
     let (mut store, events) = open_store(dir).expect("a fresh store");
     run(&mut store, &events, 1..=20);
     Store::mark_journal_unusable(dir, "slot 7 of the journal is damaged").expect("a healthy disk");
@@ -174,7 +174,7 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
     ] {
         assert!(refused.contains(part), "{part}: {refused}");
     }
-    let inspection = Inspection::of(dir, &mut |_| {}).expect("a data folder");
+    let inspection = Inspection::of(dir, &mut |_| {}).expect("a data directory");
     assert_eq!(inspection.verdict, storage::DiskHealth::MustNotVote);
     assert!(
         inspection.journal.faults.len() == 1 && inspection.journal.faults[0].contains("no other journal error"),
@@ -190,7 +190,7 @@ fn a_journal_that_was_found_damaged_is_not_opened_again() {
 /// A first state is created together with the journal, or not at all.
 #[test]
 fn a_store_that_cannot_be_given_its_state_is_not_made() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let dir = &dir.path().join("data");
     let refused = Store::create_with(dir, &identity(), |making| {
         std::fs::write(making.join("half"), "of it").expect("a healthy disk");
@@ -198,29 +198,29 @@ fn a_store_that_cannot_be_given_its_state_is_not_made() {
     });
     assert_eq!(refused, Err(StoreError::Staging("the file ends early".to_owned())));
     assert_eq!(Store::directory_status(dir), DirectoryStatus::Nothing);
-    Store::create(dir, &identity()).expect("the folder is free");
+    Store::create(dir, &identity()).expect("the directory is free");
 }
 
 /// A new volume is not empty: ext4 puts `lost+found` there, and others show their snapshots.
 #[test]
 fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let volume = dir.path().join("volume");
     for own in ["lost+found", ".snapshot"] {
-        std::fs::create_dir_all(volume.join(own)).expect("a folder");
+        std::fs::create_dir_all(volume.join(own)).expect("a directory");
     }
     assert_eq!(Store::directory_status(&volume), DirectoryStatus::Nothing);
-    Store::create(&volume, &identity()).expect("the folder is empty");
+    Store::create(&volume, &identity()).expect("the directory is empty");
     open_store(&volume).expect("a fresh store");
-    let inspection = Inspection::of(&volume, &mut |_| {}).expect("a data folder");
+    let inspection = Inspection::of(&volume, &mut |_| {}).expect("a data directory");
     assert_eq!(inspection.verdict, storage::DiskHealth::Healthy);
     assert_eq!(inspection.leftovers[1].what, "created by the file system");
 
-    // A file system check may have put the lost journal of this folder there.
+    // A file system check may have put the lost journal of this directory there.
     let checked = dir.path().join("checked");
     copy(&volume.join("journal"), &checked.join("lost+found/#131073"));
     let strange = dir.path().join("strange");
-    std::fs::create_dir(&strange).expect("a folder");
+    std::fs::create_dir(&strange).expect("a directory");
     std::fs::write(strange.join("holiday.jpg"), "x").expect("written");
     for (directory, named) in [(&checked, "lost+found"), (&strange, "holiday.jpg")] {
         assert_eq!(Store::directory_status(directory), DirectoryStatus::Strangers);
@@ -230,7 +230,7 @@ fn a_store_is_created_on_a_new_volume_but_not_among_unrelated_files() {
             "{refused}"
         );
     }
-    // Files that only a data folder has prove that there was a journal.
+    // Files that only a data directory has prove that there was a journal.
     std::fs::write(strange.join("join.toml"), "x").expect("written");
     assert_eq!(Store::directory_status(&strange), DirectoryStatus::Something);
 }

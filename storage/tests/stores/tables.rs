@@ -15,13 +15,13 @@ fn rocks(dir: &std::path::Path) -> RocksTables {
         block_cache_bytes: 1 << 20,
         ..StateSettings::default()
     };
-    RocksTables::open(dir, !dir.join("CURRENT").exists(), settings).expect("a fresh folder")
+    RocksTables::open(dir, !dir.join("CURRENT").exists(), settings).expect("a fresh directory")
 }
 
 /// Runs a check over each kind of tables.
 fn each(check: impl Fn(&dyn TablesUnderTest)) {
     check(&MemoryTables::new());
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     check(&rocks(dir.path()));
 }
 
@@ -232,7 +232,7 @@ fn a_scan_stops_seeks_and_ends_where_it_is_told() {
 
 #[test]
 fn a_scan_sees_one_state_while_others_write() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let tables = rocks(dir.path());
     for version in 0..1000 {
         tables.apply(&[(key("a", version), Some(vec![0]))]);
@@ -252,7 +252,7 @@ fn a_scan_sees_one_state_while_others_write() {
 #[test]
 fn what_was_flushed_survives_and_what_was_not_may_not() {
     let memory = MemoryTables::new();
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let on_disk = rocks(dir.path());
     for tables in [&memory as &dyn TablesUnderTest, &on_disk] {
         tables.apply(&[(key("a", 1), Some(b"flushed".into()))]);
@@ -262,8 +262,8 @@ fn what_was_flushed_survives_and_what_was_not_may_not() {
     memory.lose_unflushed();
     assert_eq!(memory.value(&key("a", 1)), Some(b"flushed".into()));
     assert_eq!(memory.value(&key("a", 2)), None);
-    // A copy of the folder simulates a crash.
-    let crashed = tempfile::tempdir().expect("a folder");
+    // A copy of the directory simulates a crash.
+    let crashed = tempfile::tempdir().expect("a directory");
     copy(dir.path(), crashed.path());
     let after = rocks(crashed.path());
     assert_eq!(after.value(&key("a", 1)), Some(b"flushed".into()));
@@ -272,7 +272,7 @@ fn what_was_flushed_survives_and_what_was_not_may_not() {
 
 #[test]
 fn what_was_written_is_there_after_tables_are_closed_in_order() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     for (version, interrupted) in [(1, false), (2, true)] {
         let tables = rocks(dir.path());
         tables.apply(&[(key("a", version), Some(vec![1]))]);
@@ -286,7 +286,7 @@ fn what_was_written_is_there_after_tables_are_closed_in_order() {
 
 #[test]
 fn the_size_is_that_of_the_rows_wherever_they_are() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let tables = rocks(dir.path());
     assert!(tables.size() < 10_000, "{} bytes of nothing", tables.size());
     for version in 0..100 {
@@ -314,11 +314,11 @@ fn the_size_is_that_of_the_rows_wherever_they_are() {
 
 #[test]
 fn a_directory_is_opened_once_and_made_once() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     let missing = dir.path().join("missing");
     let settings = StateSettings::default();
     assert!(RocksTables::open(&missing, false, settings).is_err());
-    let open = RocksTables::open(&missing, true, settings).expect("a fresh folder");
+    let open = RocksTables::open(&missing, true, settings).expect("a fresh directory");
     assert!(
         RocksTables::open(&missing, false, settings).is_err(),
         "it is open already"
@@ -331,7 +331,7 @@ fn a_directory_is_opened_once_and_made_once() {
 /// This build's RocksDB uses the CPU's CRC instruction. Without it, checksums take a fifth of the total time.
 #[test]
 fn checksums_use_the_cpu_instruction() {
-    let dir = tempfile::tempdir().expect("a folder");
+    let dir = tempfile::tempdir().expect("a directory");
     drop(rocks(dir.path()));
     let log = std::fs::read_to_string(dir.path().join("LOG")).expect("RocksDB's log");
     let line = log

@@ -209,7 +209,7 @@ fn rocks(dir: &std::path::Path, create: bool) -> RocksTables {
         block_cache_bytes: 1 << 20,
         ..StateSettings::default()
     };
-    RocksTables::open(dir, create, settings).expect("the folder opens")
+    RocksTables::open(dir, create, settings).expect("the directory opens")
 }
 
 /// Applies the entries in batches of `step`, and returns all results. After each batch, the garbage collector runs one
@@ -315,19 +315,19 @@ proptest! {
         cut in any::<prop::sample::Index>(),
     ) {
         let entries = entries(&commands, &sizes);
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let machine = StateMachine::open(rocks(dir.path(), true), 150).expect("empty tables");
         let progress = check(machine, &commands, &entries, step, &queries)?;
 
         // The same entries with a restart in between: flushed entries stay, others are applied again.
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let (before, after) = entries.split_at(cut.index(entries.len()));
         let mut machine = StateMachine::open(rocks(dir.path(), true), HEAD_CACHE_BYTES).expect("empty tables");
         apply(&mut machine, before, step);
         prop_assert_eq!(machine.flusher().flush().expect("a healthy disk"), Slot(before.len() as u64));
         let flushed = machine.progress();
         apply(&mut machine, after, step);
-        let crashed = tempfile::tempdir().expect("a folder");
+        let crashed = tempfile::tempdir().expect("a directory");
         copy(dir.path(), crashed.path());
         let mut machine = StateMachine::open(rocks(crashed.path(), false), HEAD_CACHE_BYTES).expect("what was flushed");
         prop_assert_eq!(machine.progress(), flushed);

@@ -31,7 +31,7 @@ use quorum::{Configuration, NodeId, Phase};
 use storage::journal::Identity;
 use storage::{InspectError, InspectionProgress, RecoveredDisk, RecoveredDiskError};
 
-use crate::{ArchiveError, RecoverError, SnapshotSummary};
+use crate::{ArchiveError, BackupSummary, RecoverError};
 use history::ConfigurationHistory;
 pub use report::RecoveryReport;
 
@@ -47,7 +47,7 @@ pub struct LostCluster<'w> {
     pub cluster_id: u64,
     /// The initial members and quorum system. Later changes are read from the disks.
     pub genesis: &'w Configuration,
-    /// The remaining data folders.
+    /// The remaining data directories.
     pub directories: &'w [PathBuf],
     /// The keyspace that the directories belong to; `None` for `default`.
     pub keyspace: Option<&'w str>,
@@ -56,7 +56,7 @@ pub struct LostCluster<'w> {
 /// The result of a recovery.
 pub struct RecoveryResult {
     /// The summary of the output file.
-    pub facts: SnapshotSummary,
+    pub facts: BackupSummary,
     /// Certain, guessed and lost slots.
     pub report: RecoveryReport,
 }

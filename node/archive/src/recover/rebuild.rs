@@ -14,7 +14,7 @@ use storage::tables::{RocksTables, StateSettings, Tables};
 use super::decide::{ContradictionError, SlotOutcome, decide};
 use super::{ConfigurationHistory, LostCluster, RecoveryReport, disk_entries};
 use crate::partial_file::{PartialFile, PartialFileWriter, directory};
-use crate::{ArchiveError, Encoder, RecoverError, SnapshotSummary, read, seal};
+use crate::{ArchiveError, BackupSummary, Encoder, RecoverError, read, seal};
 
 /// The number of slots that are applied in one batch.
 const APPLY_BATCH_SLOTS: usize = 64;
@@ -26,7 +26,7 @@ pub(super) fn rebuild(
     governing: &mut ConfigurationHistory,
     to: &Path,
     report: &mut RecoveryReport,
-) -> Result<SnapshotSummary, RecoverError> {
+) -> Result<BackupSummary, RecoverError> {
     let building = with_suffix(to, ".recovering");
     let named = ArchiveError::io(&building);
     if building.exists() {
@@ -160,7 +160,7 @@ fn save(
     tables: &RocksTables,
     part: PartialFile,
     mut file: BufWriter<PartialFileWriter>,
-) -> Result<SnapshotSummary, RecoverError> {
+) -> Result<BackupSummary, RecoverError> {
     let named = |error: std::io::Error| part.write_error(error);
     let source = SnapshotSource::new(tables.freeze(), origin, tables.rows(), PIECE_BYTES)?;
     let mut source = source.for_backup(seal);

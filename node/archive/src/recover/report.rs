@@ -11,7 +11,7 @@ use storage::machine::{Command, Op};
 
 use super::decide::SlotOutcome;
 use super::{ConfigurationHistory, LostCluster, format_nodes, member_index};
-use crate::SnapshotSummary;
+use crate::BackupSummary;
 
 /// Maximum number of keys listed for a slot.
 const MAX_LISTED_KEYS: usize = 8;
@@ -166,7 +166,7 @@ impl RecoveryReport {
 
     /// Completes the report. `quorum` is whether the disks with undamaged journals form a phase-1 quorum of all
     /// relevant configurations.
-    pub(super) fn end(&mut self, facts: &SnapshotSummary, quorum: bool, to: &Path) {
+    pub(super) fn end(&mut self, facts: &BackupSummary, quorum: bool, to: &Path) {
         let (certain, adopted, lost, unknown) = (self.certain, self.adopted, self.lost, self.unknown);
         // Without a state, trimmed slots are lost.
         let exact = quorum && lost == 0;

@@ -89,7 +89,7 @@ impl Administrator {
         }
         for keyspace in missing.into_iter().flatten() {
             let arguments = ["member", "replace", &format!("n{node}"), "--keyspace", &keyspace].map(str::to_owned);
-            self.reconfigure("a lost folder replaced", arguments.to_vec()).await;
+            self.reconfigure("a lost directory replaced", arguments.to_vec()).await;
         }
         Ok(self.lost_directories.is_some())
     }

@@ -38,7 +38,7 @@ pub enum CertsError {
     MissingCa {
         /// The missing file.
         path: PathBuf,
-        /// The folder that was searched.
+        /// The directory that was searched.
         dir: PathBuf,
         /// The requested cluster.
         cluster: String,

@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn issued_files_load_and_carry_the_identity() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         certs(dir.path(), "ca --cluster orders").expect("a CA");
         certs(
             dir.path(),
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn nothing_is_replaced_without_force() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         certs(dir.path(), "ca --cluster orders").expect("a CA");
         let before = fs::read(dir.path().join("ca.pem")).expect("written");
         assert!(matches!(
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_certificate_needs_the_ca_of_its_cluster() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let node = "node --cluster orders --node 1 --region eu-west-1";
         let error = certs(dir.path(), node).expect_err("no CA");
         assert!(error.to_string().contains("synod certs ca --dir"), "{error}");
@@ -236,8 +236,8 @@ mod tests {
     #[test]
     fn the_ca_that_matches_the_key_is_chosen_from_a_bundle() {
         let (old, new) = (
-            tempfile::tempdir().expect("a folder"),
-            tempfile::tempdir().expect("a folder"),
+            tempfile::tempdir().expect("a directory"),
+            tempfile::tempdir().expect("a directory"),
         );
         certs(old.path(), "ca --cluster billing").expect("a CA");
         certs(new.path(), "ca --cluster orders").expect("a CA");
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn invalid_names_are_rejected() {
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         assert!(matches!(
             certs(dir.path(), "ca --cluster Or/ders"),
             Err(CertsError::InvalidName(_))

@@ -82,10 +82,10 @@ pub struct Args {
     /// Disables the simulated network delay
     #[arg(long, conflicts_with = "rtt")]
     no_wan: bool,
-    /// Keeps settings, logs and data in this folder, which must be new or empty [default: a temporary one]
+    /// Keeps settings, logs and data in this directory, which must be new or empty [default: a temporary one]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// Keeps the temporary folder
+    /// Keeps the temporary directory
     #[arg(long, conflicts_with = "dir")]
     keep: bool,
     /// The first port to listen on; each node uses ten [default: any free ports]
@@ -243,7 +243,7 @@ impl DemoDirectory {
     fn open(args: &Args) -> Result<Self> {
         let Some(path) = &args.dir else {
             let dir = tempfile::Builder::new().prefix("synod-demo-").tempdir();
-            let dir = dir.context("cannot create a temporary folder")?;
+            let dir = dir.context("cannot create a temporary directory")?;
             return Ok(Self::Temporary { dir, keep: args.keep });
         };
         let context = || format!("cannot use the directory {}", path.display());
@@ -251,7 +251,7 @@ impl DemoDirectory {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => {
                 if Store::directory_status(path) != DirectoryStatus::Nothing {
                     bail!(
-                        "the folder {} is not empty; empty it or choose another --dir",
+                        "the directory {} is not empty; empty it or choose another --dir",
                         path.display()
                     );
                 }

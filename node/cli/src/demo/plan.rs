@@ -453,7 +453,7 @@ mod tests {
     fn invalid_arguments_are_rejected_before_anything_starts() {
         let taken = TcpListener::bind("127.0.0.1:0").expect("binds");
         let base = taken.local_addr().expect("bound").port().min(65_000).to_string();
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let table = directory.path().join("none.csv").display().to_string();
         for (line, expected) in [
             (&["--regions", "us-east-1,mars-1"][..], "there is no region \"mars-1\""),

@@ -43,7 +43,7 @@ pub(super) fn check(
                     // The node never started this keyspace.
                     continue;
                 }
-                let fault = format!("its folder {} is missing, or empty", dir.display());
+                let fault = format!("its directory {} is missing, or empty", dir.display());
                 (DiskHealth::MustNotVote, vec![fault])
             }
             Err(error) => return Err(error),

@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn a_node_is_found_by_its_settings_unless_an_endpoint_is_named() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let (file, token) = (directory.path().join("synod.toml"), directory.path().join("token"));
         let text = "cluster = \"c\"\nnode = 1\ndata_dir = \"data\"\nsystem = \"majority\"\n\
             listen = { http = \"0.0.0.0:9480\" }\noperators = { token_file = \"token\" }\n\

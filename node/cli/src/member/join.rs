@@ -133,7 +133,9 @@ pub(super) fn reissue(join: &JoinArgs) -> Result<()> {
     if !join.has_data && activity::has_run(&live, member) {
         let kept = match keyspace(&join.admin) {
             Some(_) => String::new(),
-            None => format!(". If it has lost only join.toml of its data folder: synod member join {name} --has-data"),
+            None => {
+                format!(". If it has lost only join.toml of its data directory: synod member join {name} --has-data")
+            }
         };
         bail!(
             "{name} has run, or is an initial member: on an empty disk it would vote without its promises. If its disk is lost: {}{kept}",
@@ -197,7 +199,7 @@ fn write(live: &ClusterStatus, member: &str, disk: DiskState, out: Option<&Path>
     })?;
     let disk = match disk {
         DiskState::Empty => "on an empty disk",
-        DiskState::Kept => "on its data folder, never on an empty one,",
+        DiskState::Kept => "on its data directory, never on an empty one,",
     };
     match output {
         Format::Table => println!(

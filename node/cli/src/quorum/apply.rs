@@ -15,7 +15,7 @@ use settings::{parse_duration, text};
 use super::availability::Availability;
 use super::cluster_status::ClusterStatus;
 use super::comparison::ConfigComparison;
-use super::risk::{ChangeRisk, RiskKind, UnacceptedRisksError};
+use super::risk::{AddedRisk, RiskKind, UnacceptedRisksError};
 use super::show::activation_status;
 use super::steps::Reconfiguration;
 use super::target::target;
@@ -147,7 +147,7 @@ pub(crate) fn check_risks(change: &ConfigComparison<'_>, accept: &[RiskKind], dr
         }
     }
     let open = change.dangers().into_iter();
-    let open: Vec<ChangeRisk> = open.filter(|danger| !danger.is_accepted(accept)).collect();
+    let open: Vec<AddedRisk> = open.filter(|danger| !danger.is_accepted(accept)).collect();
     if open.is_empty() || dry_run {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use tabled::settings::Style;
 
 use super::describe;
 use super::estimate::predict;
-use super::risk::{ChangeRisk, added_risks};
+use super::risk::{AddedRisk, added_risks};
 
 /// The configurations before and after a change.
 pub(crate) struct ConfigComparison<'a> {
@@ -86,7 +86,7 @@ impl ConfigComparison<'_> {
         for refusal in self.hard_obstacles() {
             writeln!(out, "REFUSED: {refusal}")?;
         }
-        for ChangeRisk {
+        for AddedRisk {
             description: sentence,
             kind: name,
         } in self.dangers()
@@ -106,7 +106,7 @@ impl ConfigComparison<'_> {
     }
 
     /// Returns the risks that must be accepted with `--accept-risk`.
-    pub(crate) fn dangers(&self) -> Vec<ChangeRisk> {
+    pub(crate) fn dangers(&self) -> Vec<AddedRisk> {
         added_risks(self.before, self.after, self.down)
     }
 

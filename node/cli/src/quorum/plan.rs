@@ -420,7 +420,7 @@ mod tests {
                 "[[member]]\nnode = {node}\nname = \"n{node}\"\nregion = \"{region}\"\nzone = \"z{node}\"\naddress = \"h:{node}\"\n"
             );
         }
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let file = directory.path().join("cluster.toml");
         std::fs::write(&file, text).expect("written");
         let file = file.to_str().expect("a plain name");

@@ -103,14 +103,14 @@ impl UnacceptedRisksError {
 
 /// A risk that a change adds, and that the administrator must accept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ChangeRisk {
+pub(crate) struct AddedRisk {
     /// The description of the risk.
     pub(crate) description: String,
     /// The `--accept-risk` value that accepts it.
     pub(crate) kind: RiskKind,
 }
 
-impl ChangeRisk {
+impl AddedRisk {
     /// Returns whether any of `accepted` covers this risk.
     pub(crate) fn is_accepted(&self, accepted: &[RiskKind]) -> bool {
         accepted.iter().any(|accepted| accepted.covers(self.kind))
@@ -118,18 +118,18 @@ impl ChangeRisk {
 }
 
 /// Returns the risks that the change adds. `down` lists the nodes that are unreachable or do not vote.
-pub(crate) fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<ChangeRisk> {
+pub(crate) fn added_risks(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Vec<AddedRisk> {
     let mut added_risks = Vec::new();
     for obstacle in after.obstacles(before) {
         if let ChangeObstacle::Risk { domain, .. } = &obstacle {
-            added_risks.push(ChangeRisk {
+            added_risks.push(AddedRisk {
                 description: obstacle.to_string(),
                 kind: RiskKind::data_loss(*domain),
             });
         }
     }
     if let Some(description) = new_region_risk(before, after) {
-        added_risks.push(ChangeRisk {
+        added_risks.push(AddedRisk {
             description,
             kind: RiskKind::OneRegion,
         });
@@ -140,7 +140,7 @@ pub(crate) fn added_risks(before: &Configuration, after: &Configuration, down: &
 
 /// Returns the risk for the smallest failure domain whose loss would stop the cluster after the change, but not before
 /// it.
-fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<ChangeRisk> {
+fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<AddedRisk> {
     // Removing a failed member does not reduce the present availability.
     let leaves = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
     let there = before
@@ -162,7 +162,7 @@ fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -
         (!worse.is_empty()).then(|| (domain, worse.join(" and ")))
     };
     let (domain, what) = FailureDomain::ALL.into_iter().find_map(stops)?;
-    Some(ChangeRisk {
+    Some(AddedRisk {
         description: format!(
             "the loss of one {domain}{} would stop {what}; now it would not",
             critical_units(after, domain)

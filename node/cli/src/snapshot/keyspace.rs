@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow};
-use archive::{RestoreSteps, SnapshotSummary};
+use archive::{BackupSummary, RestoreSteps};
 use clap::Args;
 use client::survey::admin::split_keyspace;
 use engine::capacity::{CapacityError, KEYSPACE_BYTES, LogCapacity};
@@ -39,7 +39,7 @@ pub(super) struct RestoreTarget {
 
 impl RestoreTarget {
     /// Restores `file` into the keyspace `name`, with its revision raised by `bump`.
-    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<SnapshotSummary> {
+    pub(super) fn restore(&self, name: &str, file: &Path, bump: u64) -> Result<BackupSummary> {
         let nodes = &self.admin.nodes;
         nodes.trust.install();
         if name != DEFAULT {

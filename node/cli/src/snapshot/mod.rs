@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupDirectory, SnapshotSummary};
+use archive::{BackupDirectory, BackupSummary};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use settings::{Settings, SettingsLayers, permissions, restored};
@@ -103,7 +103,7 @@ struct RestoreArgs {
 }
 
 pub(super) fn run(arguments: &Arguments) -> ExitCode {
-    let shown = |output| move |facts: SnapshotSummary| format_summary(&facts, output);
+    let shown = |output| move |facts: BackupSummary| format_summary(&facts, output);
     let done = match &arguments.command {
         Command::Save(args) => args.run(),
         Command::Status(args) => resolve_backup(&args.file)
@@ -135,7 +135,7 @@ pub(super) fn progress_bar(template: &str) -> ProgressBar {
     progress_bar.with_style(style.expect("the template is a constant that is valid"))
 }
 
-fn restore(args: &RestoreArgs) -> Result<SnapshotSummary> {
+fn restore(args: &RestoreArgs) -> Result<BackupSummary> {
     // etcd has the same rule. Without a compaction, a client that resumes from an earlier revision would silently miss
     // changes.
     if args.mark_compacted != (args.bump_revision > 0) {
@@ -152,7 +152,7 @@ fn restore(args: &RestoreArgs) -> Result<SnapshotSummary> {
     }
 }
 
-fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> {
+fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<BackupSummary> {
     // Apply the environment as the node does, because a pod's settings may come from variables.
     let mut layers = SettingsLayers::new()
         .with_file(settings)?
@@ -178,7 +178,7 @@ fn restore_node(args: &RestoreArgs, settings: &Path) -> Result<SnapshotSummary> 
     Ok(archive::restore(&args.file, &settings, args.bump_revision, identity)?)
 }
 
-pub(super) fn format_summary(facts: &SnapshotSummary, output: Format) -> String {
+pub(super) fn format_summary(facts: &BackupSummary, output: Format) -> String {
     match output {
         Format::Json => format!(
             "{:#}\n",

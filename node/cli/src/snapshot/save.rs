@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
-use archive::{BackupDirectory, SnapshotSummary};
+use archive::{BackupDirectory, BackupSummary};
 use clap::{ArgGroup, Args};
 use client::connection::{LoginOptions, TlsOptions};
 use client::survey::admin::{AdminCredentials, download, get, in_keyspace, split_keyspace};
@@ -58,7 +58,7 @@ pub(super) struct SaveArgs {
 }
 
 /// A function that downloads a backup into the given file.
-type FetchBackup<'f> = dyn Fn(&Path) -> Result<SnapshotSummary> + 'f;
+type FetchBackup<'f> = dyn Fn(&Path) -> Result<BackupSummary> + 'f;
 
 impl SaveArgs {
     /// Saves the backups, and returns the summary to print.
@@ -71,13 +71,13 @@ impl SaveArgs {
         let facts = match (&self.into, &self.file) {
             (Some(dir), _) if self.all_keyspaces => return self.save_all(dir),
             (Some(dir), _) => self.add_to(dir, &fetch)?.1,
-            (None, file) => fetch(file.as_deref().context("give a file, or a folder with --into")?)?,
+            (None, file) => fetch(file.as_deref().context("give a file, or a directory with --into")?)?,
         };
         Ok(format_summary(&facts, self.output))
     }
 
     /// Adds a backup to a directory, and removes the oldest ones beyond `--keep`.
-    fn add_to(&self, dir: &Path, fetch: &FetchBackup<'_>) -> Result<(PathBuf, SnapshotSummary)> {
+    fn add_to(&self, dir: &Path, fetch: &FetchBackup<'_>) -> Result<(PathBuf, BackupSummary)> {
         let backups = BackupDirectory::open(dir)?;
         let file = backups.next_path(OffsetDateTime::now_utc())?;
         let facts = fetch(&file)?;
@@ -90,7 +90,7 @@ impl SaveArgs {
         Ok((file, facts))
     }
 
-    fn save_via_client_port(&self, file: &Path) -> Result<SnapshotSummary> {
+    fn save_via_client_port(&self, file: &Path) -> Result<BackupSummary> {
         self.login.install()?;
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -124,7 +124,7 @@ impl SaveArgs {
 
     /// Saves a keyspace through the admin port. The backup is linearizable if any node has a quorum; otherwise it is
     /// the local state of the first node that has one.
-    fn save_via_admin_port(&self, name: &str, file: &Path) -> Result<SnapshotSummary> {
+    fn save_via_admin_port(&self, name: &str, file: &Path) -> Result<BackupSummary> {
         if name != DEFAULT {
             check_name(name)?;
         }
@@ -204,16 +204,16 @@ impl SaveArgs {
         Ok(names)
     }
 
-    fn summary(&self, saved: &[(String, PathBuf, SnapshotSummary)]) -> String {
+    fn summary(&self, saved: &[(String, PathBuf, BackupSummary)]) -> String {
         if self.output == Format::Json {
-            let one = |(name, file, facts): &(String, PathBuf, SnapshotSummary)| {
+            let one = |(name, file, facts): &(String, PathBuf, BackupSummary)| {
                 let mut one = json!(facts);
                 (one["keyspace"], one["file"]) = (json!(name), json!(file.display().to_string()));
                 one
             };
             return format!("{:#}\n", json!(saved.iter().map(one).collect::<Vec<_>>()));
         }
-        let line = |(name, _, facts): &(String, PathBuf, SnapshotSummary)| {
+        let line = |(name, _, facts): &(String, PathBuf, BackupSummary)| {
             format!(
                 "{name}: revision {}, {} keys, {} bytes\n",
                 facts.revision, facts.keys, facts.bytes
@@ -223,10 +223,7 @@ impl SaveArgs {
     }
 }
 
-fn try_endpoints(
-    endpoints: &[impl AsRef<str>],
-    save: impl Fn(&str) -> Result<SnapshotSummary>,
-) -> Result<SnapshotSummary> {
+fn try_endpoints(endpoints: &[impl AsRef<str>], save: impl Fn(&str) -> Result<BackupSummary>) -> Result<BackupSummary> {
     let mut reasons = Vec::new();
     for endpoint in endpoints {
         match save(endpoint.as_ref()) {

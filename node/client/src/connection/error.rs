@@ -148,24 +148,3 @@ pub enum ChannelError {
         status: Box<tonic::Status>,
     },
 }
-
-// TEMPORARY
-impl From<ConnectError> for String {
-    fn from(error: ConnectError) -> String {
-        error.to_string()
-    }
-}
-
-// TEMPORARY
-impl From<EndpointError> for String {
-    fn from(error: EndpointError) -> String {
-        error.to_string()
-    }
-}
-
-// TEMPORARY
-impl From<ChannelError> for String {
-    fn from(error: ChannelError) -> String {
-        error.to_string()
-    }
-}

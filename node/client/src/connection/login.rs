@@ -68,13 +68,6 @@ pub enum PasswordError {
     Prompt(std::io::Error),
 }
 
-// TEMPORARY
-impl From<PasswordError> for String {
-    fn from(error: PasswordError) -> String {
-        error.to_string()
-    }
-}
-
 impl LoginOptions {
     /// Sets the credentials of this process. Call it before the first connection.
     pub fn install(&self) -> Result<(), PasswordError> {

@@ -82,20 +82,6 @@ pub struct KeyspaceConflictError {
     endpoint: String,
 }
 
-// TEMPORARY
-impl From<RequestError> for String {
-    fn from(error: RequestError) -> String {
-        error.to_string()
-    }
-}
-
-// TEMPORARY
-impl From<KeyspaceConflictError> for String {
-    fn from(error: KeyspaceConflictError) -> String {
-        error.to_string()
-    }
-}
-
 /// The credentials for the admin port.
 #[derive(Clone, Debug, Default, Args)]
 pub struct AdminCredentials {

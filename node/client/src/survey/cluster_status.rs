@@ -104,13 +104,6 @@ pub enum SurveyError {
     },
 }
 
-// TEMPORARY
-impl From<SurveyError> for String {
-    fn from(error: SurveyError) -> String {
-        error.to_string()
-    }
-}
-
 impl ClusterStatus {
     /// Queries the given endpoints in parallel.
     pub fn fetch(endpoints: &Endpoints) -> Result<ClusterStatus, SurveyError> {

@@ -61,7 +61,7 @@ pub(crate) fn open(
                 rejoin_instructions(me.node)
             )));
         }
-        // `Store::open` refuses an unfinished folder with a clear error.
+        // `Store::open` refuses an unfinished directory with a clear error.
         (DirectoryStatus::Something, _) | (DirectoryStatus::HalfMade, false) => {}
     }
     let mut store_settings = StoreSettings::default();
@@ -121,7 +121,7 @@ fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
             settings.data_dir.display(),
             keyspace_rejoin_instructions(settings.node, name)
         ),
-        _ => format!("cannot open the data folder: {error}"),
+        _ => format!("cannot open the data directory: {error}"),
     })
 }
 

@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn the_disk_is_checked_at_the_start() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         for (reserve, enough) in [(1, true), (1 << 60, false)] {
             let (sender, space) = watch::channel(DiskStatus::default());
             let said = Arc::new(AtomicU64::new(0));

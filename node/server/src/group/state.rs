@@ -29,7 +29,7 @@ pub(super) struct LocalState {
     pub(super) restored: watch::Receiver<bool>,
     /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
-    /// The data folder.
+    /// The data directory.
     pub(super) dir: PathBuf,
     /// Handles failed reads.
     pub(super) guard: StateErrorHandler,

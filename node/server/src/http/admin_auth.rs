@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn with_a_token_every_request_needs_it_and_it_may_be_renewed() {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
         let write = |word: &str| std::fs::write(&path, word).expect("written");
         let check_admin = |peer: &str, authorization: Option<&str>| {

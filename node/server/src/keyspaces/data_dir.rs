@@ -44,7 +44,7 @@ pub(super) fn find(
             Err(_) if enrolled.is_some() => None,
             Err(error) => {
                 return Err(UnservedReason::Failed(format!(
-                    "the folder {} has no readable owner ({error}). Run {}, and only then remove that folder",
+                    "the directory {} has no readable owner ({error}). Run {}, and only then remove that directory",
                     dir.display(),
                     rejoin_command(node, name)
                 )));
@@ -89,7 +89,7 @@ pub(super) fn find(
 /// S2: returns the error message for a missing directory, which the node must not recreate empty.
 pub(super) fn missing_directory_message(dir: &Path, node: NodeId, name: &str) -> String {
     format!(
-        "its folder {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the folder is \
+        "its directory {} is missing, and with it what this node has promised. If a volume is not mounted, mount it. If the directory is \
          lost, rejoin the node under a new incarnation: {}",
         dir.display(),
         rejoin_command(node, name)
@@ -177,7 +177,7 @@ mod tests {
 
     impl TestNode {
         fn new() -> TestNode {
-            let dir = tempfile::tempdir().expect("a folder");
+            let dir = tempfile::tempdir().expect("a directory");
             let layers = SettingsLayers::new().with_text("synod.toml", dir.path().to_owned(), MINIMAL.to_owned());
             let settings = Settings::resolve(&layers).unwrap_or_else(|faults| panic!("{faults}"));
             let mut node = TestNode {

@@ -26,6 +26,6 @@ mod roster;
 mod serving;
 mod supervisor;
 
-pub use names::KeyspaceResolver;
+pub use names::HostResolver;
 pub use roster::KeyspaceRoster;
 pub use supervisor::KeyspaceSupervisor;

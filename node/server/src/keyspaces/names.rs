@@ -11,7 +11,7 @@ use settings::Settings;
 use crate::http::{KeyspaceDirectory, UnservedReason, has_host_name};
 
 /// Resolves names using the keyspaces and nodes that this node knows.
-pub struct KeyspaceResolver {
+pub struct HostResolver {
     domain: Option<String>,
     ports: Vec<(String, u16)>,
     directory: KeyspaceDirectory,
@@ -21,7 +21,7 @@ pub struct KeyspaceResolver {
     requests: RequestHandle,
 }
 
-impl KeyspaceResolver {
+impl HostResolver {
     /// Creates the resolver. `present` and `requests` belong to `default`.
     #[must_use]
     pub fn new(
@@ -29,9 +29,9 @@ impl KeyspaceResolver {
         directory: KeyspaceDirectory,
         present: Arc<CurrentState>,
         requests: RequestHandle,
-    ) -> KeyspaceResolver {
+    ) -> HostResolver {
         let ports = settings.keyspace_ports.iter();
-        KeyspaceResolver {
+        HostResolver {
             domain: settings.domain.clone(),
             ports: ports.map(|(name, at)| (name.clone(), at.port())).collect(),
             directory,
@@ -48,7 +48,7 @@ impl KeyspaceResolver {
     }
 }
 
-impl KeyspaceResolver for KeyspaceResolver {
+impl KeyspaceResolver for HostResolver {
     fn domain(&self) -> Option<&str> {
         self.domain.as_deref()
     }

@@ -29,7 +29,7 @@ const FILE: &str = "KEYSPACES";
 /// The incarnation of this node in each keyspace, by its number.
 type Incarnations = BTreeMap<u64, Incarnation>;
 
-/// The roster of a data folder.
+/// The roster of a data directory.
 pub struct KeyspaceRoster {
     directory: PathBuf,
     node: NodeId,

@@ -128,7 +128,7 @@ async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<b
 
 impl KeyspaceContext {
     /// Disconnects the current clients once this node is removed from the cluster;
-    /// [`KeyspaceResolver`](super::KeyspaceResolver) rejects new ones. Never resolves.
+    /// [`HostResolver`](super::HostResolver) rejects new ones. Never resolves.
     async fn disconnect_clients_once_removed(&self, shut: watch::Sender<bool>) {
         while self.default.requests.status().may_stop.is_none() {
             sleep(REMOVAL_CHECK_INTERVAL).await;

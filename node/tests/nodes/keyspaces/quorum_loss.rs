@@ -104,7 +104,10 @@ async fn a_keyspace_without_most_of_its_directories_is_deleted_only_with_the_ris
 
     run_ok(&cluster, &delete).await;
     let told = run_failing(&cluster, &recover("n2.toml", "data-2")).await;
-    assert!(told.contains("has lost the folder of orders: leave it out"), "{told}");
+    assert!(
+        told.contains("has lost the directory of orders: leave it out"),
+        "{told}"
+    );
     recover_from_node(&cluster, 1).await;
     assert_eq!(get_with_retry(&cluster, ports[1], "k").await, "v");
     put_with_retry(&cluster, ports[1], put("k", "anew")).await;

@@ -23,7 +23,7 @@ const RESERVE_BYTES: u64 = 64 << 20;
 /// Starts `count` nodes, of which the last has its data on `disk`.
 async fn start(count: u64, disk: &FaultyDisk, settings: &str) -> Cluster {
     let mut cluster = Cluster::prepare_with(count, "majority", &[], settings);
-    let data = disk.folder().join("data").display().to_string();
+    let data = disk.directory().join("data").display().to_string();
     let reserve = format!("storage.reserve_bytes={RESERVE_BYTES}");
     let last = cluster.members.last_mut().expect("there are members");
     last.arguments = ["--data-dir", &data, "--set", &reserve].map(str::to_owned).into();

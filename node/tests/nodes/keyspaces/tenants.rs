@@ -80,7 +80,7 @@ async fn start() -> TenantFixture {
     let (certs, tenants) = (directory.join("certs"), directory.join("tenants"));
     let tenant = CertificateAuthority::create("tenant", 30).expect("a CA");
     let files = tenant.write(&directory.join("tenant"), false).expect("written");
-    fs::create_dir(&tenants).expect("a folder");
+    fs::create_dir(&tenants).expect("a directory");
     for name in ["orders.pem", "linked.pem", "lifted.pem"] {
         fs::copy(&files.certificate, tenants.join(name)).expect("copied");
     }

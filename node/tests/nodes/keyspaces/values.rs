@@ -98,7 +98,7 @@ async fn large_values_survive_an_upgrade_kills_snapshots_and_compactions() {
     // The journals are trimmed now, so a lost state is restored from a snapshot.
     cluster.members[1].kill();
     for log in &logs {
-        std::fs::remove_dir_all(log.part(&cluster, 1, "state")).expect("the folder");
+        std::fs::remove_dir_all(log.part(&cluster, 1, "state")).expect("the directory");
     }
     cluster.members[1].start(false);
     let all = ["mixed", "once", "missed", "replaced"];

@@ -26,7 +26,7 @@ impl EtcdProcess {
         if !Path::new(BINARY).exists() {
             return None;
         }
-        let directory = tempfile::tempdir().expect("a temporary folder");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let mut etcd = EtcdProcess::start_in(directory.path()).await;
         etcd._directory = Some(directory);
         Some(etcd)

@@ -43,11 +43,11 @@ struct AuthSteps<'s> {
 /// Runs a step and records only its header or its error.
 macro_rules! step {
     ($users:expr, $name:expr, $call:ident, $message:expr) => {{
-        let request = from(&$users.token, $message);
+        let request = with_token(&$users.token, $message);
         let answer = $users.auth.$call(request).await;
         $users
             .script
-            .note($name, answer.map(|answer| show_header(&answer.into_inner().header)));
+            .record($name, answer.map(|answer| show_header(&answer.into_inner().header)));
     }};
 }
 

@@ -77,7 +77,7 @@ impl Cluster {
 
     fn prepare_all(name: &str, count: u64, system: &str, learners: &[u64], settings: &str) -> Cluster {
         let more = settings;
-        let directory = tempfile::tempdir().expect("a temporary folder");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let ca = CertificateAuthority::create(name, 30).expect("a CA");
         let certificates = directory.path().join("certs");
         let files = ca.write(&certificates, false).expect("written");

@@ -126,8 +126,8 @@ pub(crate) type CheckResult = Result<(), Violation>;
 macro_rules! ensure {
     ($holds:expr, $property:ident, $($words:tt)+) => {
         if !$holds {
-            return Err($crate::judge::checker::Violation {
-                property: $crate::judge::checker::Property::$property,
+            return Err($crate::verification::checker::Violation {
+                property: $crate::verification::checker::Property::$property,
                 detail: format!($($words)+),
             });
         }

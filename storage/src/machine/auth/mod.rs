@@ -23,7 +23,7 @@ pub use permission::{Access, KeyRange};
 pub use seal::SecretHasher;
 pub(crate) use seal::seal_row;
 
-//ALIAS pub use crate::deprecated::auth::*;
+pub use crate::deprecated::auth::*;
 
 use super::apply::StateMachine;
 use super::error::KvError;

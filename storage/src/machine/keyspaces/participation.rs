@@ -56,7 +56,7 @@ impl Keyspace {
             if found.folder {
                 return Participation::Continues;
             }
-            if !mutated(StorageMutant::DirectoryForgotten) {
+            if !mutated(StorageMutant::FolderForgotten) {
                 return Participation::FolderLost;
             }
         }

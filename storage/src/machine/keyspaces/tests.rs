@@ -160,7 +160,7 @@ fn keyspace_mutants_are_killed() {
             "left: Begins(2)\n right: DiskReplaced",
         ),
         (
-            StorageMutant::DirectoryForgotten,
+            StorageMutant::FolderForgotten,
             a_member_that_has_begun_does_not_begin_again,
             "left: Begins(2)\n right: FolderLost",
         ),

@@ -37,7 +37,7 @@ pub use hub::{WatchHub, WatchLimits, WatchSpec, WatchStats};
 pub use mailbox::{CloseReason, Mailbox, MailboxDelivery, WatchError, WatchMessage, WatchPayload};
 pub use transfer::OpenWatches;
 
-//ALIAS pub use crate::deprecated::watch::*;
+pub use crate::deprecated::watch::*;
 
 #[cfg(test)]
 mod model;

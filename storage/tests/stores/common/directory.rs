@@ -75,8 +75,8 @@ pub(crate) fn apply(store: &mut Store, slot: u64) {
 /// Copies a directory recursively, as a crash would leave it. The store may be open, and may delete obsolete files
 /// during the copy.
 pub(crate) fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).expect("a folder");
-    for file in fs::read_dir(from).expect("the folder") {
+    fs::create_dir_all(to).expect("a directory");
+    for file in fs::read_dir(from).expect("the directory") {
         let file = file.expect("a file");
         let target = to.join(file.file_name());
         if file.file_type().expect("a type").is_dir() {

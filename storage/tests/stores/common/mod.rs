@@ -64,7 +64,7 @@ pub(crate) fn open_with(dir: &Path, settings: JournalSettings) -> Result<(Journa
 
 /// Returns a fresh journal.
 pub(crate) fn fresh(dir: &Path) -> (Journal, Receiver<JournalEvent>) {
-    Journal::create(dir, &identity()).expect("an empty folder");
+    Journal::create(dir, &identity()).expect("an empty directory");
     open(dir).expect("a fresh journal")
 }
 
@@ -137,7 +137,7 @@ pub(crate) fn await_write(events: &Receiver<JournalEvent>, id: u64) -> Vec<Envel
 /// Returns the content of every file except those that opening always changes: RocksDB's info log and lock.
 pub(crate) fn content(dir: &Path) -> Vec<(String, Vec<u8>)> {
     let mut files: Vec<_> = std::fs::read_dir(dir)
-        .expect("the folder")
+        .expect("the directory")
         .map(|file| file.expect("a file"))
         .map(|file| (file.file_name().into_string().expect("a plain name"), file.path()))
         .filter(|(name, _)| !name.starts_with("LOG") && name != "LOCK")
@@ -158,7 +158,7 @@ pub(crate) fn without_zeros(dir: &Path) {
 /// Returns the largest log file.
 pub(crate) fn log_file(dir: &Path) -> std::path::PathBuf {
     std::fs::read_dir(dir)
-        .expect("the folder")
+        .expect("the directory")
         .map(|file| file.expect("a file").path())
         .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
         .max_by_key(|path| std::fs::metadata(path).map_or(0, |file| file.len()))

@@ -19,7 +19,7 @@ use crate::faulty_disk::FaultyDisk;
 
 /// Where the child keeps its data.
 pub(crate) enum DataLocation {
-    /// A normal folder, which keeps all writes of a killed process, synced or not.
+    /// A normal directory, which keeps all writes of a killed process, synced or not.
     Directory(PathBuf),
     /// A disk that drops unsynced data whenever the child exits.
     Disk(FaultyDisk),
@@ -403,7 +403,7 @@ impl CrashRunner {
     fn start(&mut self, step: Option<String>, stage: bool) -> ChildProcess {
         let boot = self.boot();
         let directory = self.directory();
-        std::fs::create_dir_all(&directory).expect("a folder");
+        std::fs::create_dir_all(&directory).expect("a directory");
         let stderr = tempfile::tempfile().expect("a file");
         let mut command = Command::new(std::env::current_exe().expect("this test"));
         command

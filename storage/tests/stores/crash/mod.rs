@@ -78,9 +78,9 @@ fn child() {
 
 #[test]
 fn what_was_acknowledged_survives_kill_9_at_every_step() {
-    let directory = tempfile::tempdir().expect("a folder");
+    let directory = tempfile::tempdir().expect("a directory");
     let place = |store: u64| Some(DataLocation::Directory(directory.path().join(store.to_string())));
-    let report = run(&[KillMode::AtMoment, KillMode::AtStep], place).expect("there is a folder");
+    let report = run(&[KillMode::AtMoment, KillMode::AtStep], place).expect("there is a directory");
     // A few cycles may miss this event.
     assert!(
         report.installed > 0 || cycles() <= DEFAULT_CYCLES,
@@ -92,7 +92,7 @@ fn what_was_acknowledged_survives_kill_9_at_every_step() {
 #[test]
 fn a_store_that_crashed_during_creation_starts() {
     for step in [CrashPoint::Made, CrashPoint::StateNamed, CrashPoint::JournalNamed] {
-        let directory = tempfile::tempdir().expect("a folder");
+        let directory = tempfile::tempdir().expect("a directory");
         let place = DataLocation::Directory(directory.path().join("data"));
         let mut cycles = CrashRunner::new(place, seed(), vec![KillMode::AtMoment]);
         assert_eq!(cycles.crash_at(step, 1), Ok(format!("{step:?}")));

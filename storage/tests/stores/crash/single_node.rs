@@ -26,7 +26,7 @@ use storage::step::{self, CrashPoint};
 use storage::tables::{RocksTables, StateSettings, Tables as _};
 use storage::{DirectoryStatus, Store, StoreSettings};
 
-/// The child's data folder; without this variable the child does nothing.
+/// The child's data directory; without this variable the child does nothing.
 pub(crate) const DIRECTORY_VAR: &str = "SYNOD_TEST_CRASH_FOLDER";
 /// A number that no other child of the run has.
 pub(crate) const BOOT_VAR: &str = "SYNOD_TEST_CRASH_BOOT";

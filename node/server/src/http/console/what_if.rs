@@ -156,7 +156,7 @@ struct PlannerInput {
 
 /// The reason why the planner has no recommendation.
 #[derive(Debug, thiserror::Error)]
-enum PlanError {
+enum NoPlanError {
     #[error("no reachable node has measured the round-trip time between {0} and {1}")]
     UnknownRoundTrip(String, String),
     #[error("planning for more than {MAX_PLANNED_VOTERS} voters takes too long here: run `synod quorum plan`")]
@@ -218,15 +218,15 @@ impl PlannerInput {
     }
 
     /// Returns the best quorum systems and leaders for the cluster.
-    fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, PlanError> {
+    fn plan(&self) -> Result<Vec<(SystemSpec, NodeId)>, NoPlanError> {
         if let Some((from, to)) = &self.unknown {
-            return Err(PlanError::UnknownRoundTrip(from.clone(), to.clone()));
+            return Err(NoPlanError::UnknownRoundTrip(from.clone(), to.clone()));
         }
         let voters = self.least.members.iter().filter(|member| member.role.votes());
         if voters.count() > MAX_PLANNED_VOTERS {
-            return Err(PlanError::TooManyVoters);
+            return Err(NoPlanError::TooManyVoters);
         }
-        let planned = plan(&self.least).map_err(PlanError::Impossible)?;
+        let planned = plan(&self.least).map_err(NoPlanError::Impossible)?;
         let choices = planned.choices.into_iter();
         Ok(choices.map(|choice| (choice.system, choice.leader)).collect())
     }
