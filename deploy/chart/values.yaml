@@ -86,7 +86,7 @@ monitoring:
   # The namespace of Prometheus, for the NetworkPolicy.
   namespace: ""
 
-# Whether the operator (docs/operator.md) manages the pods.
+# Whether the operator (docs/operating/operator.md) manages the pods.
 # The nodes then get an admin token, and upgrades of the chart keep the replica count and image that the operator has set.
 operator: false
 

@@ -1,4 +1,4 @@
-# Restores a backup onto the empty volume of one pod, while the StatefulSet is scaled to zero. The commands in docs/restore.md
+# Restores a backup onto the empty volume of one pod, while the StatefulSet is scaled to zero. The commands in docs/operating/restore.md
 # fill in the pod's INDEX and the StatefulSet's IMAGE.
 apiVersion: v1
 kind: Pod

@@ -85,20 +85,20 @@ found() {
     follow deploy/README.md 'synod quorum check'
     follow deploy/README.md SYNOD_BOOTSTRAP
     follow deploy/README.md 'etcdctl put'
-    follow docs/operations.md 'export SYNOD_ENDPOINTS'
+    follow docs/operating/administration.md 'export SYNOD_ENDPOINTS'
     for name in "${keyspaces[@]:0:4}"; do
-        follow docs/keyspaces.md 'keyspace create' -e "s/orders --home eu-west-1/${name/=/ --home }/" -e 2q
+        follow docs/operating/managing-keyspaces.md 'keyspace create' -e "s/orders --home eu-west-1/${name/=/ --home }/" -e 2q
     done
     for name in "${keyspaces[@]:4}"; do
-        follow docs/keyspaces.md 'keyspace create' -e "s/orders --home .*/${name/=/ --home }/" -e 2q
+        follow docs/operating/managing-keyspaces.md 'keyspace create' -e "s/orders --home .*/${name/=/ --home }/" -e 2q
     done
 }
 
 replace_a_machine() {
     lose 10.3.0.2
-    follow docs/join.md 'start_with_document()'
-    follow docs/replace-node.md 'replace apne1-b --address'
-    follow docs/replace-node.md 'rm certs/node-6'
+    follow docs/operating/join.md 'start_with_document()'
+    follow docs/operating/replace-node.md 'replace apne1-b --address'
+    follow docs/operating/replace-node.md 'rm certs/node-6'
     names+=(-e 's/10\.3\.0\.2/10.3.0.3/')
 }
 
@@ -107,15 +107,15 @@ expiry() { curl --silent --fail http://10.3.0.3:7480/metrics | grep '^synod_tls_
 renew_certificates() {
     local old
     old=$(expiry)
-    follow docs/certificates.md 'rm certs/node-'
-    follow docs/certificates.md 'synod_tls_certificate_expiry' -e s/https:/http:/
+    follow docs/operating/certificates.md 'rm certs/node-'
+    follow docs/operating/certificates.md 'synod_tls_certificate_expiry' -e s/https:/http:/
     [[ $(expiry) > $old ]]
 }
 
 restore_a_tenant() {
-    follow docs/backup.md --all-keyspaces
+    follow docs/operating/backup.md --all-keyspaces
     client orders del --prefix day/
-    follow docs/keyspaces.md 'snapshot status backups/orders'
+    follow docs/operating/managing-keyspaces.md 'snapshot status backups/orders'
 }
 
 lose_a_region() {
@@ -123,15 +123,15 @@ lose_a_region() {
     lose 10.2.0.1
     lose 10.2.0.2
     until client default put elected yes; do sleep 1; done
-    for name in orders carts; do follow docs/keyspaces.md 'recover --unsafe' -e "s/orders/$name/g"; done
-    follow docs/recovery.md 'quorum apply' -e 's/mail bills/mail bills jobs locks maps news/'
-    follow docs/recovery.md 'member remove'
-    for name in orders carts; do follow docs/keyspaces.md 'restore orders.snap' -e "s/orders/$name/g"; done
+    for name in orders carts; do follow docs/operating/disaster-recovery.md 'recover --unsafe' -e "s/orders/$name/g"; done
+    follow docs/operating/disaster-recovery.md 'quorum apply' -e 's/mail bills/mail bills jobs locks maps news/'
+    follow docs/operating/disaster-recovery.md 'member remove'
+    for name in orders carts; do follow docs/operating/disaster-recovery.md 'restore orders.snap' -e "s/orders/$name/g"; done
 }
 
 found
 check founding
-while_clients_write follow docs/restart.md 'dpkg --install'
+while_clients_write follow docs/operating/rolling-upgrades.md 'dpkg --install'
 check upgrade
 while_clients_write replace_a_machine
 check dead-machine

@@ -17,7 +17,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parent.parent.parent
 # A file without blocks is read whole, as comments with commands.
 PAGES = ["README.md", "deploy/README.md", "deploy/chart/README.md", "deploy/compose/compose.yaml"]
-PAGES += [f"docs/{page.name}" for page in sorted((ROOT / "docs").glob("*.md")) if "```" in page.read_text()]
+PAGES += [str(page.relative_to(ROOT)) for page in sorted((ROOT / "docs").rglob("*.md")) if "```" in page.read_text()]
 # What kubectl takes everywhere.
 EVERYWHERE = {"--context", "-n", "--namespace", "--help", "-o", "-f", "-w", "-k"}
 

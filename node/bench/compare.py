@@ -7,7 +7,7 @@ per request, because on few cores they compete for processors.
 
 Examples:
   node/bench/compare.py --synod target/release/synod --rounds 3 --duration 5 --clients 64,256
-  node/bench/compare.py --synod target/release/synod --table        every row of docs/performance.md, in about ten minutes a round
+  node/bench/compare.py --synod target/release/synod --table        every row of docs/reference/performance.md, in about ten minutes a round
 
 Exit codes: 0 measured; 1 a cluster did not start or the generator failed; 2 wrong arguments.
 """

@@ -6,7 +6,7 @@ number of answers, the longest time without any answer, the bytes of each node's
 summary; the plot shows whether disk use stays flat.
 
 Examples:
-  node/bench/endure.py --synod target/release/synod --minutes 60 --csv docs/endurance.csv --svg docs/endurance.svg
+  node/bench/endure.py --synod target/release/synod --minutes 60 --csv docs/reference/endurance.csv --svg docs/reference/endurance.svg
   node/bench/endure.py --minutes 2 --set storage.reserve_bytes=1GiB
 
 Exit codes: 0 measured; 1 the cluster or the generator failed; 2 wrong arguments.

@@ -1,6 +1,6 @@
 //! # The `synod` binary
 //!
-//! All code that uses sockets, clocks, signals or a terminal is in the crates under `node/`; docs/architecture.md lists
+//! All code that uses sockets, clocks, signals or a terminal is in the crates under `node/`; docs/internals/architecture.md lists
 //! them. This crate only prepares the process and calls [`cli`].
 
 /// Small writes spend most of their time allocating, and this allocator raises the measured throughput by an eighth.

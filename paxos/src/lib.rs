@@ -5,7 +5,7 @@
 //! randomness are arguments. The crate uses no clock, socket, disk, thread or `async`, which `no_std` enforces. So the
 //! simulator runs exactly this code, and a seed determines a run.
 //!
-//! The safety rules are numbered in `docs/protocol.md` (A1, L3, C1 …), and each number is cited at the line that
+//! The safety rules are numbered in `docs/internals/protocol.md` (A1, L3, C1 …), and each number is cited at the line that
 //! implements the rule.
 //!
 //! | module | content |

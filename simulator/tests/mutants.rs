@@ -34,13 +34,13 @@ fn every_mutant_has_its_expected_result() {
 
 #[test]
 fn the_generated_page_is_up_to_date() {
-    let written = std::fs::read_to_string(book_file()).expect("docs/paxos-made-wrong.md");
+    let written = std::fs::read_to_string(book_file()).expect("docs/internals/paxos-made-wrong.md");
     let told = book().expect("every scenario plays");
     let differing = written.lines().zip(told.lines()).position(|(old, new)| old != new);
     assert!(
         written == told,
-        "docs/paxos-made-wrong.md differs from line {:?} on; regenerate it with\n\
-         cargo run --release -p simulator --features mutants -- explain --book > docs/paxos-made-wrong.md",
+        "docs/internals/paxos-made-wrong.md differs from line {:?} on; regenerate it with\n\
+         cargo run --release -p simulator --features mutants -- explain --book > docs/internals/paxos-made-wrong.md",
         differing.map(|line| line + 1)
     );
 }

@@ -1,5 +1,5 @@
 # A volume is retained when its claim is deleted, because it holds promises that other nodes rely on. Kubernetes does not reuse
-# it; docs/replace-node.md shows how to replace it. Create one PersistentVolume per machine, on an ext4 file system:
+# it; docs/operating/replace-node.md shows how to replace it. Create one PersistentVolume per machine, on an ext4 file system:
 #
 #     apiVersion: v1
 #     kind: PersistentVolume

@@ -1,4 +1,4 @@
-# Install this chart into the nodes' namespace. docs/operator.md is the manual.
+# Install this chart into the nodes' namespace. docs/operating/operator.md is the manual.
 
 # Needs a tag or a digest.
 image: registry.example.com/synod-operator:0.2.0

@@ -1,4 +1,4 @@
-//! The Kubernetes operator for Synod. One instance runs in each Kubernetes cluster; docs/operator.md is the manual.
+//! The Kubernetes operator for Synod. One instance runs in each Kubernetes cluster; docs/operating/operator.md is the manual.
 //!
 //! The Helm chart creates the objects, and Synod decides which nodes may be down, so the operator only decides when
 //! each change happens. It runs in the nodes' namespace, and talks only to their pods and to its own API server. The

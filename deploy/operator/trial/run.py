@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows docs/operator.md in three real Kubernetes clusters on this machine, while clients write. No acknowledged write may be lost.
+"""Follows docs/operating/operator.md in three real Kubernetes clusters on this machine, while clients write. No acknowledged write may be lost.
 
 deploy/test/kubernetes/README.md describes the clusters and what they require. Exits with 0, and says so, on a machine that cannot run them.
 """

@@ -16,7 +16,7 @@ from writers import Writers
 
 ROOT = Path(__file__).resolve().parents[3]
 RIG = ROOT / "deploy/test/kubernetes/cluster"
-MANUAL = "docs/operator.md"
+MANUAL = "docs/operating/operator.md"
 REGIONS = ["us-east-1", "eu-west-1", "ap-northeast-1"]
 MACHINES = ["machine-1", "machine-2", "machine-3"]
 # The image of the adopted manifests, that of the manual's installation, and that of its upgrade.

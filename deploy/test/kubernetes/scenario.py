@@ -22,7 +22,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 from harness import CLUSTER, NODES, ROOT, Harness, manual, wait_for
 from last_release import released_deploy
 
-CHART_MANUAL, RESTORE_MANUAL = "deploy/chart/README.md", "docs/restore.md"
+CHART_MANUAL, RESTORE_MANUAL = "deploy/chart/README.md", "docs/operating/restore.md"
 IMAGE, OLD_IMAGE = "registry.example.com/synod:0.2.0", "registry.example.com/synod:released"
 UPGRADE = "helm -n synod upgrade synod deploy/chart --reuse-values"
 ROLLOUT = "kubectl -n synod rollout status statefulset synod"
@@ -105,7 +105,7 @@ def lose_machine(harness: Harness) -> None:
 
 def lose_claim(harness: Harness) -> None:
     before = harness.members()["local-1"]["incarnation"]
-    commands = manual("docs/replace-node.md", "delete pvc data-synod-1").replace("eu-west-1", "local")
+    commands = manual("docs/operating/replace-node.md", "delete pvc data-synod-1").replace("eu-west-1", "local")
     harness.shell(commands)
     wait_for("local-1 has a new identity", lambda: harness.members()["local-1"]["incarnation"] > before)
 
@@ -123,7 +123,7 @@ def scale(harness: Harness) -> None:
 def restore(harness: Harness) -> None:
     """The check of the writes after this step reads the restored cluster."""
     harness.pause_writer(True)
-    harness.shell(manual("docs/backup.md", "create job").replace("ap-northeast-1", "local"))
+    harness.shell(manual("docs/operating/backup.md", "create job").replace("ap-northeast-1", "local"))
     harness.shell(manual(RESTORE_MANUAL, "restore.yesterday") + manual(RESTORE_MANUAL, "restore/job.yaml"))
     keyspaces = harness.shell("kubectl -n synod exec synod-0 -- /usr/bin/synod keyspace list")
     assert "yesterday" in keyspaces and "copy" in keyspaces, keyspaces

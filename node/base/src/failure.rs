@@ -7,7 +7,7 @@ use std::fmt;
 const REMEDIES: [(&[&str], &str); 9] = [
     (
         &["No space left on device", "Disk quota exceeded"],
-        "Free space or inodes on that file system, or enlarge it (docs/full-disk.md), then start the node again",
+        "Free space or inodes on that file system, or enlarge it (docs/operating/full-disk.md), then start the node again",
     ),
     (
         &["Read-only file system"],
@@ -27,7 +27,7 @@ const REMEDIES: [(&[&str], &str); 9] = [
     ),
     (
         &["Input/output error"],
-        "Repair the disk (see dmesg), then start the node again; if the disk is lost, see docs/replace-node.md",
+        "Repair the disk (see dmesg), then start the node again; if the disk is lost, see docs/operating/replace-node.md",
     ),
     (
         &["File too large"],

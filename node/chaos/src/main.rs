@@ -2,7 +2,7 @@
 //!
 //! The simulator tests the core; this tests the *binary* that users run. It uses real processes, real disks, real
 //! sockets through a relay that cuts, drops and delays, and real administrative commands. Clients use the etcd v3 API.
-//! All their responses are recorded and checked for contradictions. See `docs/chaos.md`.
+//! All their responses are recorded and checked for contradictions. See `docs/internals/chaos.md`.
 //!
 //! | module | content |
 //! |---|---|

@@ -70,7 +70,7 @@ impl StateErrorHandler {
         if !(self.has_peers)() {
             return format!(
                 "{what}: the state in {dir} is damaged, and there is no peer to fetch it from: {damage}. `synod disk check \
-                 {dir}` lists all damage; restore a backup as docs/restore.md describes"
+                 {dir}` lists all damage; restore a backup as docs/operating/restore.md describes"
             );
         }
         let restart = if self.is_keyspace {
@@ -136,7 +136,7 @@ impl JournalErrorHandler {
             Err(error) => format!(" (this could not be recorded for the next start: {error})"),
         };
         let remedy = self.keyspace_remedy().unwrap_or_else(|| {
-            "Leave it stopped and keep the directory; docs/node-down.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
+            "Leave it stopped and keep the directory; docs/operating/troubleshooting.md, \"A node that must not vote\", explains how to rejoin it".to_owned()
         });
         self.stop_node(format!(
             "{what}: the journal in {dir} is damaged, so this node must not vote any more: {damage}{kept}. {remedy}"

@@ -30,7 +30,7 @@ pub enum TransportError {
     },
     /// The certificate, key and CA certificate do not form a usable TLS configuration.
     #[error(
-        "cannot use the peer certificate: {0}. Check the files under [certificates]; docs/certificates.md explains how to issue them"
+        "cannot use the peer certificate: {0}. Check the files under [certificates]; docs/operating/certificates.md explains how to issue them"
     )]
     Tls(CredentialsError),
     /// The certificate is valid, but belongs to another node.

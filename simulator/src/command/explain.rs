@@ -16,7 +16,7 @@ pub(super) struct Arguments {
     /// Print a Mermaid sequence diagram.
     #[arg(long)]
     mermaid: bool,
-    /// Explain all mutants: prints docs/paxos-made-wrong.md.
+    /// Explain all mutants: prints docs/internals/paxos-made-wrong.md.
     #[arg(long, conflicts_with_all = ["mutant", "mermaid"])]
     book: bool,
 }

@@ -1,4 +1,4 @@
-//! Generates `docs/paxos-made-wrong.md` from the catalogue, with a diagram of each scenario.
+//! Generates `docs/internals/paxos-made-wrong.md` from the catalogue, with a diagram of each scenario.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -105,7 +105,7 @@ fn rule(protocol: &str, name: &str) -> Option<String> {
 /// mutants.
 pub fn book() -> Result<String, CatalogueError> {
     let mut protocol = String::new();
-    for name in ["docs/protocol.md", "docs/watches.md"] {
+    for name in ["docs/internals/protocol.md", "docs/concepts/watches.md"] {
         protocol += &std::fs::read_to_string(file(name)).map_err(CatalogueError::io(name))?;
     }
     let mut page = format!(
@@ -357,5 +357,5 @@ fn missing() -> String {
 /// Returns the path of the generated page.
 #[must_use]
 pub fn book_file() -> PathBuf {
-    file("docs/paxos-made-wrong.md")
+    file("docs/internals/paxos-made-wrong.md")
 }

@@ -1,7 +1,7 @@
 //! Repeatedly migrates an etcd with authentication into a keyspace and rolls the migration back, during all other
 //! faults.
 //!
-//! One client writes new keys to both stores. The administrator follows `docs/from-etcd.md`, retries each command until
+//! One client writes new keys to both stores. The administrator follows `docs/operating/migrate-from-etcd.md`, retries each command until
 //! it succeeds, and kills some switches midway. Whichever store is serving must have every acknowledged write, and must
 //! reject clients without a password.
 
