@@ -91,7 +91,7 @@ pub struct Api {
     /// The number of slots that the node may lag behind and still be ready.
     ready_lag: u64,
     /// For `default` only: the other keyspaces that must be open before the node is ready.
-    awaited: Option<StartingKeyspaces>,
+    starting_keyspaces: Option<StartingKeyspaces>,
     /// The origins that may make cross-origin requests.
     origins: Arc<AllowedOrigins>,
     /// How clients address this keyspace; `None` for `default`.
@@ -197,7 +197,7 @@ impl Api {
             share: KeyspaceThrottle::new(&Registry::new()),
             slow_requests: None,
             ready_lag: u64::MAX,
-            awaited: None,
+            starting_keyspaces: None,
             origins: Arc::new(AllowedOrigins::none()),
             keyspace_urls: None,
             auth_revision: None,
@@ -236,8 +236,11 @@ impl Api {
 
     /// Sets the other keyspaces for which `/readyz` waits.
     #[must_use]
-    pub fn with_awaited(self, awaited: Option<StartingKeyspaces>) -> Api {
-        Api { awaited, ..self }
+    pub fn with_awaited(self, starting_keyspaces: Option<StartingKeyspaces>) -> Api {
+        Api {
+            starting_keyspaces,
+            ..self
+        }
     }
 
     /// Sets the origins that may make cross-origin requests.

@@ -1,6 +1,6 @@
 //! Fuzzes quorum expressions, from parsing to a validated configuration.
 
-use quorum::planner::Losses;
+use quorum::planner::FailureCounts;
 use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, NodeSet, Proposal, QuorumSystem, Role, SystemSpec};
 
 /// The name, region and zone of each voter. The names match those in the seed corpus.
@@ -19,8 +19,8 @@ const VOTERS: [(&str, &str, &str); 6] = [
 /// If an accepted expression does not round-trip through its text form, or has two quorums that do not intersect.
 pub fn run(input: &[u8]) {
     let Ok(text) = str::from_utf8(input) else { return };
-    if let Ok(losses) = text.parse::<Losses>() {
-        assert_eq!(losses.to_string().parse(), Ok(losses));
+    if let Ok(counts) = text.parse::<FailureCounts>() {
+        assert_eq!(counts.to_string().parse(), Ok(counts));
     }
     let _ = text.parse::<SystemSpec>();
     let members = members();
@@ -40,7 +40,7 @@ pub fn run(input: &[u8]) {
             assert_eq!(written.parse().as_ref(), Ok(configuration.spec()), "{written}");
             check_intersection(&configuration);
         }
-        Err(faults) => assert!(!faults.to_string().is_empty()),
+        Err(errors) => assert!(!errors.to_string().is_empty()),
     }
 }
 

@@ -10,18 +10,18 @@
 
 #[path = "semantics/alarms.rs"]
 mod alarms;
-#[path = "semantics/alone.rs"]
-mod alone;
 #[path = "semantics/answers.rs"]
 mod answers;
-#[path = "semantics/behind.rs"]
-mod behind;
+#[path = "semantics/auth_enabled.rs"]
+pub(crate) mod auth_enabled;
 #[path = "semantics/compaction.rs"]
 mod compaction;
 #[path = "semantics/etcd.rs"]
 pub(crate) mod etcd;
 #[path = "semantics/gzip.rs"]
 mod gzip;
+#[path = "semantics/lagging.rs"]
+mod lagging;
 #[path = "semantics/leases.rs"]
 mod leases;
 #[path = "semantics/long_reads.rs"]
@@ -34,12 +34,12 @@ mod range_stream;
 mod ranges;
 #[path = "semantics/requests.rs"]
 mod requests;
+#[path = "semantics/standalone.rs"]
+mod standalone;
 #[path = "semantics/steps.rs"]
 mod steps;
 #[path = "semantics/streams.rs"]
 mod streams;
-#[path = "semantics/switched_on.rs"]
-pub(crate) mod switched_on;
 #[path = "semantics/transactions.rs"]
 mod transactions;
 #[path = "semantics/users.rs"]
@@ -89,7 +89,7 @@ const CLUSTER_DIFFERENCES: [(&str, &str); 2] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn synod_answers_as_etcd_does() {
-    let node = alone::StandaloneNode::start().await;
+    let node = standalone::StandaloneNode::start().await;
     let answers = steps::run(&node.endpoint).await;
     node.stop().await;
     compare(

@@ -14,7 +14,7 @@ use proto::etcdserverpb::{
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::etcd_semantics::switched_on::enable_auth;
+use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::{move_leader, run_ok};
 use crate::support::{Cluster, TIMEOUT, free_port, put};
 use crate::watches::script::Watcher;

@@ -12,7 +12,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request};
 
 use crate::backup::{json_output, keys, output_text, synod};
-use crate::etcd_semantics::switched_on::enable_auth;
+use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::{Cluster, Member, put};
 use crate::watches::script::Watcher;
 

@@ -1,7 +1,7 @@
 //! Tests that watch clients miss no event and receive none twice when nodes fail.
 
-#[path = "watches/follower.rs"]
-mod follower;
+#[path = "watches/resuming.rs"]
+mod resuming;
 #[path = "watches/script.rs"]
 pub(crate) mod script;
 
@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 
 use crate::support::writer::Writers;
 use crate::support::{Cluster, TIMEOUT};
-use follower::ResumingWatcher;
+use resuming::ResumingWatcher;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watch_may_begin_at_a_compacted_deletion() {

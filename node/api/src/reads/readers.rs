@@ -85,7 +85,7 @@ impl ReaderPool {
                 None
             };
             drop(place);
-            // The receiver may be gone.
+            // The caller may have stopped waiting.
             let _ = sender.send(found);
         }))?;
         let answer = match until {

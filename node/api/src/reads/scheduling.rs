@@ -174,19 +174,19 @@ impl Api {
         }
     }
 
-    /// Waits for `room` until the deadline `until`.
+    /// Waits for `future` until the deadline `until`.
     async fn wait_with_deadline<T>(
         &self,
         until: Option<Instant>,
-        room: impl Future<Output = Result<T, QueueFullError>>,
+        future: impl Future<Output = Result<T, QueueFullError>>,
     ) -> Result<T, Status> {
-        let room = match until {
-            Some(until) => timeout_at(until.into(), room)
+        let result = match until {
+            Some(until) => timeout_at(until.into(), future)
                 .await
                 .map_err(|_elapsed| self.timeout_error())?,
-            None => room.await,
+            None => future.await,
         };
-        room.map_err(|QueueFullError| self.overloaded_error())
+        result.map_err(|QueueFullError| self.overloaded_error())
     }
 
     fn state_error(&self, state_error: StateReadError) -> Status {

@@ -97,9 +97,9 @@ impl ShortReadScheduler {
 /// Reads are also slow when the CPU is busy, but offloading them would not help in that case.
 fn has_read_from_disk() -> bool {
     thread_local! {
-        static KNOWN: Cell<u64> = const { Cell::new(0) };
+        static LAST_READ_BYTES: Cell<u64> = const { Cell::new(0) };
     }
-    bytes_from_disk().is_none_or(|bytes| KNOWN.replace(bytes) != bytes)
+    bytes_from_disk().is_none_or(|bytes| LAST_READ_BYTES.replace(bytes) != bytes)
 }
 
 /// Returns the number of bytes that the OS has read from disk for this thread.

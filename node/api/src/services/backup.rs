@@ -39,7 +39,7 @@ impl Api {
             None => Ok(()),
         });
         if let Err(status) = sent {
-            // The client may be gone.
+            // Sending fails only if the client has disconnected.
             let _ = sender.blocking_send(Err(status));
         }
     }

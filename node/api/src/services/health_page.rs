@@ -81,7 +81,7 @@ async fn readyz(State(api): State<Api>, only: CheckNameParam, query: UrlQuery) -
     let status = api.status();
     let mut checks = live_checks(&status);
     checks.extend(ready_checks(&status, api.ready_lag));
-    checks.extend(api.awaited.as_ref().map(StartingKeyspaces::check));
+    checks.extend(api.starting_keyspaces.as_ref().map(StartingKeyspaces::check));
     let corrupt = !api.alarms_of(AlarmType::Corrupt).is_empty();
     let undamaged = if corrupt { Err(ProbeError::Corrupt) } else { Ok(()) };
     checks.push((CORRUPTION_CHECK, undamaged));

@@ -298,7 +298,7 @@ impl Api {
         match read {
             Ok(()) if wanted => _ = send(at, encoder.finish(), true),
             Ok(()) => {}
-            // The client may be gone.
+            // Sending fails only if the client has disconnected.
             Err(unread) => _ = sender.blocking_send(Err(from_state_error(unread, &status))),
         }
     }

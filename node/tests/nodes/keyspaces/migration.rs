@@ -28,8 +28,8 @@ use tonic::{Code, Status};
 use super::restore::{channel, keys_for_root, range_all, refused, start, words};
 use super::{prepare, retry_until_ok};
 use crate::backup::{ETCDCTL, output_text};
+use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::etcd_semantics::etcd::EtcdProcess;
-use crate::etcd_semantics::switched_on::enable_auth;
 use crate::support::admin::{run_ok, synod};
 use crate::support::{Cluster, Member, put};
 

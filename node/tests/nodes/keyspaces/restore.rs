@@ -20,7 +20,7 @@ use tonic::{Request, Status};
 
 use super::{keyspace_status, retry_until_ok};
 use crate::backup::{self, json_output, output_text};
-use crate::etcd_semantics::switched_on::enable_auth;
+use crate::etcd_semantics::auth_enabled::enable_auth;
 use crate::support::admin::{run_ok, synod};
 use crate::support::{Cluster, Member, put};
 

@@ -5,8 +5,8 @@ use tonic::Code;
 use tonic::codec::CompressionEncoding::Gzip;
 use tonic::transport::Endpoint;
 
-use super::alone::StandaloneNode;
 use super::requests::{key, put};
+use super::standalone::StandaloneNode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_compressed_request_is_served_and_has_the_usual_size_limit() {

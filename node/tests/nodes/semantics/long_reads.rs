@@ -4,8 +4,8 @@ use proto::etcdserverpb::RangeRequest;
 use proto::etcdserverpb::kv_client::KvClient;
 use tonic::transport::Endpoint;
 
-use super::alone::{BLOCKING_PREFIX, StandaloneNode};
 use super::requests::{key, put};
+use super::standalone::{BLOCKING_PREFIX, StandaloneNode};
 
 /// Twice the number of reader threads, and more than the number of runtime threads.
 const READS: usize = 16;

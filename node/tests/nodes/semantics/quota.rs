@@ -12,9 +12,9 @@ use proto::v3lockpb::lock_client::LockClient;
 use status::NodeStatus;
 use tonic::{Code, Response, Status};
 
-use super::alone::StandaloneNode;
+use super::auth_enabled::{channel, enable_auth};
 use super::requests::{delete, key, op, put, txn};
-use super::switched_on::{channel, enable_auth};
+use super::standalone::StandaloneNode;
 use super::users::with_token;
 
 fn assert_no_space<T: Debug>(what: &str, answer: Result<Response<T>, Status>) {

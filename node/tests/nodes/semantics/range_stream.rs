@@ -5,8 +5,8 @@ use proto::etcdserverpb::{RangeRequest, RangeResponse};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
-use super::alone::StandaloneNode;
 use super::requests::{key, put, span};
+use super::standalone::StandaloneNode;
 
 /// Reads a whole stream, and returns the number of chunks and their combined content.
 async fn read_all(kv: &mut KvClient<Channel>, range: RangeRequest) -> Result<(usize, RangeResponse), Status> {

@@ -13,10 +13,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-use super::alone::StandaloneNode;
-use super::behind::{AuthFixture, LEASE, refused};
+use super::auth_enabled::{channel, enable_auth};
+use super::lagging::{AuthFixture, LEASE, refused};
 use super::requests::{key, put, span};
-use super::switched_on::{channel, enable_auth};
+use super::standalone::StandaloneNode;
 use super::users::with_token;
 
 /// A client's keep-alive stream.

@@ -1,7 +1,7 @@
 //! Wraps the services while authentication is enabled: checks the user's permissions, and then calls the service.
 //!
 //! A revoked permission must take effect even on a node that is lagging. A read is therefore checked again after it has
-//! run, and a write carries the auth revision at which it was authorized ([`Guarded`]). Other calls, such as membership
+//! run, and a write carries the auth revision at which it was authorized ([`GuardedCommand`]). Other calls, such as membership
 //! changes, are checked again once this node has applied everything that was chosen before them
 //! ([`Api::check_auth_unchanged`]).
 //!

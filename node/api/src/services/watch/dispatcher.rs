@@ -205,7 +205,7 @@ impl WatchHandle {
 
 impl WatchDispatcher {
     /// Stops the thread and releases the state. Clients stay connected, and a new hub can [resume their
-    /// watches](WatchHub::take_over).
+    /// watches](WatchHub::attach).
     #[must_use]
     pub fn detach(mut self) -> OpenWatches {
         self.inbox.pending().detach = true;

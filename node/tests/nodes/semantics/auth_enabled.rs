@@ -13,8 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
 
-use super::alone::{BLOCKING_PREFIX, StandaloneNode};
 use super::requests::{put, span};
+use super::standalone::{BLOCKING_PREFIX, StandaloneNode};
 use super::users::with_token;
 use crate::support::TIMEOUT;
 

@@ -19,9 +19,9 @@ use storage::machine::{Command, Put};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use super::alone::StandaloneNode;
+use super::auth_enabled::{channel, enable_auth};
 use super::requests::{key, op, put, span, txn};
-use super::switched_on::{channel, enable_auth};
+use super::standalone::StandaloneNode;
 use super::users::with_token;
 
 /// A lease that only Ann may use while one of her keys is attached to it.
