@@ -20,18 +20,48 @@ const CRATE_PREFIX: &str = "node";
 
 /// Maps short module paths in directives, such as `synod::driver` and `synod::api::watch`, to the real ones. Each entry
 /// holds the parent as written, the real parent, and the modules below it.
-const MODULE_ALIASES: [(&str, &str, &str); 7] = [
+const MODULE_ALIASES: [(&str, &str, &str); 6] = [
     ("", "base::", "clock renewed worker"),
     (
         "",
         "engine::",
-        "builds drain driver guard leases metrics present requests scrub shares snapshots",
+        "builds current_state drain driver guard leases metrics peer_versions present requests scrub shares snapshots throttle",
     ),
     ("", "archive::", "recover"),
-    ("", "server::", "absence group http keyspaces self_join"),
-    ("api::edge::", "api::", "serve"),
+    ("", "server::", "absence group http keyspaces maintenance self_join"),
     ("api::", "api::services::", "cluster"),
     ("api::", "api::reads::", "readers"),
+];
+
+/// The old and the current path of renamed modules, so that existing filters keep working. The first match is used, so a
+/// submodule is listed before its parent.
+const RENAMED_MODULES: [(&str, &str); 20] = [
+    ("node_api::edge::serve", "node_api::serve"),
+    ("node_engine::builds", "node_engine::peer_versions"),
+    ("node_engine::driver::old", "node_engine::driver::old_slots"),
+    ("node_engine::present", "node_engine::current_state"),
+    ("node_engine::shares", "node_engine::throttle"),
+    ("node_server::absence::upkeep", "node_server::maintenance::expiry"),
+    ("node_server::absence", "node_server::maintenance"),
+    ("node_server::edges", "node_server::listeners"),
+    ("node_server::group::compacting", "node_server::group::auto_compaction"),
+    ("node_server::group::lending", "node_server::group::local_reads"),
+    ("node_server::group::moving", "node_server::group::home_region"),
+    ("node_server::group::sweeping", "node_server::group::gc"),
+    ("node_server::group::switch", "node_server::group::frame_router"),
+    ("node_server::http::copy", "node_server::http::import"),
+    (
+        "node_server::http::keyspaces::refused",
+        "node_server::http::keyspaces::error",
+    ),
+    ("node_server::http::operators", "node_server::http::admin_auth"),
+    ("node_server::keyspaces::folder", "node_server::keyspaces::data_dir"),
+    ("node_server::keyspaces::keeper", "node_server::keyspaces::supervisor"),
+    ("node_server::self_join::applicant", "node_server::self_join::joiner"),
+    (
+        "node_server::self_join::sponsor",
+        "node_server::self_join::join_handler",
+    ),
 ];
 
 /// A string is not a valid log filter. The message continues a sentence that begins with the name of the setting.
@@ -76,7 +106,7 @@ fn is_level(text: &str) -> bool {
 }
 
 fn directive(given: &str) -> Result<String, LogLevelError> {
-    let directive = expand_module_path(given);
+    let directive = update_renamed_module(expand_module_path(given));
     if is_level(given)
         || directive.split('_').next() == Some(CRATE_PREFIX)
         || given.contains("::")
@@ -112,6 +142,15 @@ fn expand_module_path(given: &str) -> String {
     }
 }
 
+/// Replaces the old path of a renamed module at the start of `directive`.
+fn update_renamed_module(directive: String) -> String {
+    let updated = RENAMED_MODULES.iter().find_map(|&(old, new)| {
+        let rest = directive.strip_prefix(old)?;
+        (rest.is_empty() || rest.starts_with([':', '=', '['])).then(|| format!("{new}{rest}"))
+    });
+    updated.unwrap_or(directive)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -130,6 +169,11 @@ mod tests {
             ("node::driver::applier=trace", "info,node_engine::driver::applier=trace"),
             ("synod::api::cluster=debug", "info,node_api::services::cluster=debug"),
             ("node_server::group=debug", "info,node_server::group=debug"),
+            ("synod::absence=debug", "info,node_server::maintenance=debug"),
+            ("synod::maintenance=debug", "info,node_server::maintenance=debug"),
+            ("node_server::absence::upkeep", "info,node_server::maintenance::expiry"),
+            ("synod::api::edge::serve=debug", "info,node_api::serve=debug"),
+            ("node_engine::driver::old_slots", "info,node_engine::driver::old_slots"),
         ] {
             assert_eq!(parse(text).as_deref(), Ok(filter), "{text}");
         }
