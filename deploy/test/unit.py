@@ -172,7 +172,7 @@ def play(packages: Path, certificates: Path, case: str, folder: Path) -> str:
     machines.run("/usr/bin/systemctl", "stop", "synod")
     said = log.read_text()
     # A node that was not drained drains itself as it stops, in 4 s.
-    drained = said.count("timeout=20s") == said.count('reason="SIGTERM"') > 0 and "clients are left" not in said
+    drained = said.count("timeout=20s") == said.count('reason="SIGTERM"') > 0 and "clients still connected" not in said
     return "" if drained else f"it was not drained: {said[-600:]}"
 
 
