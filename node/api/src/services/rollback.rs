@@ -1,4 +1,4 @@
-//! Checks for a keyspace whose migration was rolled back, so that its clients return to etcd (`synod migrate --back`).
+//! Checks for a keyspace whose migration was rolled back, so that its clients return to etcd (`synod migrate --rollback`).
 //!
 //! An alarm in the log blocks writes, and [`admission`](super::admission) rejects new calls on each node that has
 //! applied the alarm. The checks here cover calls that were admitted earlier, or by a lagging node.
