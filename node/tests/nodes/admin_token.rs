@@ -36,15 +36,15 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
     let file = |path: &std::path::Path| path.to_str().expect("a plain path").to_owned();
     let (token, wrong) = (file(&token), file(&wrong));
     // Reads need no token.
-    let shown = synod(&["quorum", "show", "--endpoint", &endpoint]);
+    let shown = synod(&["quorum", "show", "--endpoints", &endpoint]);
     assert!(shown.status.success(), "{}", output_text(&shown));
-    let drain = ["drain", "--endpoint", &endpoint, "--linger", "0s"];
+    let drain = ["drain", "--endpoints", &endpoint, "--linger", "0s"];
     let demote = [
         "quorum",
         "apply",
         "--system",
         "counts 1/1",
-        "--endpoint",
+        "--endpoints",
         &endpoint,
         "--accept-risk",
         "one-disk",
@@ -54,7 +54,7 @@ async fn changes_need_the_admin_token_and_reads_do_not() {
             let refused = synod(&[change, more].concat());
             assert_eq!(refused.status.code(), Some(1), "{}", output_text(&refused));
             assert!(
-                output_text(&refused).contains("only with its operators' token"),
+                output_text(&refused).contains("only with its admin token"),
                 "{}",
                 output_text(&refused)
             );

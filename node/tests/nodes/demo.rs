@@ -134,7 +134,7 @@ fn leader(address: &str) -> Option<u64> {
 /// Returns the output of `synod status` for one endpoint.
 fn overview(address: &str) -> Vec<String> {
     let asked = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["status", "--endpoint", address])
+        .args(["status", "--endpoints", address])
         .output();
     let said = String::from_utf8(asked.expect("the binary runs").stdout).expect("text");
     said.lines().map(str::to_owned).collect()
@@ -190,8 +190,7 @@ fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
     let status_hint = printed.iter().find(|line| line.contains("synod status"));
     let pages: Vec<&str> = status_hint
         .expect("the demo says how to ask for the status")
-        .split("--endpoint ")
-        .skip(1)
+        .split("--endpoints ").skip(1).flat_map(|list| list.split(','))
         .map(str::trim)
         .collect();
     assert_eq!(pages.len(), 5, "two nodes, two nodes and one");
@@ -233,7 +232,7 @@ fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
     }
     signal("-KILL", node_process(&demo, first));
     let ended = demo.read_to(&format!("node {first} "));
-    assert!(ended.last().expect("it was read").contains("has ended"), "{ended:?}");
+    assert!(ended.last().expect("it was read").contains("has exited"), "{ended:?}");
     // The nodes of the first region come first, and the demo's leader is one of them.
     assert_eq!(etcdctl(&clients[2], &["put", "greeting", "still here"]), "OK\n");
     assert_eq!(etcdctl(&clients[1], &["get", "greeting"]), "greeting\nstill here\n");

@@ -12,7 +12,7 @@ use crate::support::{Cluster, Member, TIMEOUT, put};
 
 fn drain(member: &Member) -> (bool, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["drain", "--linger", "0", "--timeout", "30s", "--endpoint"])
+        .args(["drain", "--linger", "0", "--timeout", "30s", "--endpoints"])
         .arg(format!("127.0.0.1:{}", member.http))
         .output()
         .expect("the binary runs");

@@ -227,7 +227,7 @@ async fn clients_of_a_named_keyspace_get_its_urls_and_are_drained() {
     let [named, other] = [0, 1].map(|index| format!("127.0.0.1:{}", cluster.members[index].http));
     // That node has no domain, so the members get no client URL with the keyspace's name.
     let create = ["keyspace", "create", "orders", "--home", "region-2"];
-    run_ok(&cluster, &[&create[..], &["--endpoint", &other]].concat()).await;
+    run_ok(&cluster, &[&create[..], &["--endpoints", &other]].concat()).await;
     put_with_retry(&cluster, port, put("k", "v")).await;
 
     let clients = cluster.members[0].clients;
@@ -249,7 +249,7 @@ async fn clients_of_a_named_keyspace_get_its_urls_and_are_drained() {
         watcher.watch("k", "").await;
         assert!(watcher.next().await.expect("it begins").created);
     }
-    run_ok(&cluster, &["drain", "--linger", "0s", "--endpoint", &named]).await;
+    run_ok(&cluster, &["drain", "--linger", "0s", "--endpoints", &named]).await;
     for watcher in &mut watchers {
         let told = watcher.next().await.expect_err("the node serves no more clients");
         assert_eq!(told.code(), Code::Unavailable, "{told}");
@@ -271,11 +271,11 @@ async fn members_of_a_keyspace_follow_those_of_the_cluster() {
     let addition = ["member", "add", "n4", "--region", "region-4", "--address", &address];
     run_ok(&cluster, &[&addition[..], &["--out", "n4.join.toml"]].concat()).await;
     cluster.members[3].join("n4.join.toml");
-    run_ok(&cluster, &["member", "promote", "n4", "--patience", "60s"]).await;
+    run_ok(&cluster, &["member", "promote", "n4", "--wait", "60s"]).await;
     assert_eq!(get_with_retry(&cluster, ports[3], "k").await, "v");
 
     // Remove the keyspace's leader.
-    let told = run_ok(&cluster, &["member", "remove", "n1", "--patience", "60s"]).await;
+    let told = run_ok(&cluster, &["member", "remove", "n1", "--wait", "60s"]).await;
     assert!(told.contains("node 1 (n1) may be switched off"), "{told}");
     cluster.members.remove(0).kill();
     put_with_retry(&cluster, ports[3], put("k", "without the first")).await;

@@ -164,7 +164,7 @@ async fn no_write_is_refused_while_leadership_moves() {
     assert!(!done && said.contains("bad leader transferee"), "{said}");
     let (done, said) = synod(&["move-leader", "--to", "n9", "--endpoints", strip_scheme(&endpoint)]);
     assert!(
-        !done && said.contains("n9 is no member; the members are n1 (1), n2 (2), n3 (3)"),
+        !done && said.contains("n9 is not a member; the members are n1 (1), n2 (2), n3 (3)"),
         "{said}"
     );
 }

@@ -28,10 +28,10 @@ async fn nodes_stop_only_while_every_keyspace_keeps_its_quorums() {
     check_failed_node_counts_as_unavailable(&mut cluster).await;
 }
 
-/// Returns a closure that runs `synod drain --leave`, as a service manager does before it stops a node.
+/// Returns a closure that runs `synod drain --wait`, as a service manager does before it stops a node.
 fn drain(member: &Member, longest: &str) -> impl FnOnce() -> Output + use<> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(["drain", "--linger=0s", "--leave", longest, "--settings"]);
+    command.args(["drain", "--linger=0s", "--wait", longest, "--settings"]);
     command.arg(member.settings());
     move || command.output().expect("the binary runs")
 }
@@ -41,15 +41,15 @@ fn stderr_text(output: &Output) -> String {
 }
 
 async fn check_cli_decides_in_mixed_version_cluster(cluster: &mut Cluster) {
-    run_until(cluster, &["absence", "ask", "n1"], "n5 speaks wire version 9").await;
+    run_until(cluster, &["maintenance", "request", "n1"], "n5 speaks wire version 9").await;
     let said = stderr_text(&drain(&cluster.members[4], "1m")());
-    assert!(!said.contains("without leave"), "{said}");
+    assert!(!said.contains("without a maintenance permit"), "{said}");
     cluster.members[4].stop();
-    let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[3].http);
+    let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[3].http);
     run_until(cluster, &["status", "--keyspace=orders", &endpoint], "down: n5").await;
     let said = stderr_text(&drain(&cluster.members[3], "3s")());
     assert!(
-        said.contains("without leave: orders has no quorum of phase 1 without it while n5"),
+        said.contains("without a maintenance permit: orders has no quorum of phase 1 without it while n5"),
         "{said}"
     );
     cluster.members[4].arguments.pop();
@@ -73,24 +73,24 @@ async fn await_rejection(ask: impl AsyncFn() -> String, reason: &str) {
 }
 
 async fn check_request_and_release(cluster: &Cluster) {
-    run_until(cluster, &["absence", "ask", "n1"], "n1 may be away for 10 min").await;
-    let ask = async || run_failing(cluster, &["absence", "ask", "2"]).await;
+    run_until(cluster, &["maintenance", "request", "n1"], "n1 is in maintenance for 10 min").await;
+    let ask = async || run_failing(cluster, &["maintenance", "request", "2"]).await;
     await_rejection(
         ask,
         "default has no node to spare for phase 2 without it while n1 is away",
     )
     .await;
-    run_until(cluster, &["status"], "on leave: n1").await;
+    run_until(cluster, &["status"], "in maintenance: n1").await;
 
     // V6: a leadership transfer skips the node in maintenance, which would otherwise be the first choice.
     let leader = cluster.members[cluster.leader().await].node;
     move_leader(cluster, if leader == 2 { 3 } else { 2 }).await;
     let endpoint = format!("127.0.0.1:{}", cluster.members[1].clients);
     let said = run_ok(cluster, &["move-leader", "--endpoints", &endpoint]).await;
-    assert!(!said.contains("node 1 leads"), "{said}");
+    assert!(!said.contains("to node 1"), "{said}");
 
-    run_ok(cluster, &["absence", "ask", "n2", "--anyway"]).await;
-    let listed: serde_json::Value = serde_json::from_str(&run_ok(cluster, &["absence", "--json"]).await).expect("JSON");
+    run_ok(cluster, &["maintenance", "request", "n2", "--force"]).await;
+    let listed: serde_json::Value = serde_json::from_str(&run_ok(cluster, &["maintenance", "-o", "json"]).await).expect("JSON");
     let kinds = [0, 1].map(|at| listed["leaves"][at]["kind"].as_str());
     assert_eq!(
         kinds,
@@ -106,18 +106,18 @@ async fn check_request_and_release(cluster: &Cluster) {
             .unwrap_or_default()
     };
     await_rejection(ask, "while n2 is away").await;
-    run_ok(cluster, &["absence", "end", "n2"]).await;
-    assert_eq!(run_ok(cluster, &["absence"]).await, "no node is on leave\n");
+    run_ok(cluster, &["maintenance", "end", "n2"]).await;
+    assert_eq!(run_ok(cluster, &["maintenance"]).await, "no node is in maintenance\n");
 
     for (wrong, words) in [
-        (["n9", "--for=1m"], "n9 is no member"),
-        (["n1", "--for=2d"], "a leave lasts"),
+        (["n9", "--for=1m"], "n9 is not a member"),
+        (["n1", "--for=2d"], "a maintenance permit lasts"),
     ] {
-        let said = run_failing(cluster, &[&["absence", "ask"], &wrong[..]].concat()).await;
+        let said = run_failing(cluster, &[&["maintenance", "request"], &wrong[..]].concat()).await;
         assert!(said.contains(words), "{said}");
     }
-    run_until(cluster, &["absence", "ask", "n3", "--for=1s"], "may be away").await;
-    run_until(cluster, &["absence"], "no node is on leave").await;
+    run_until(cluster, &["maintenance", "request", "n3", "--for=1s"], "is in maintenance").await;
+    run_until(cluster, &["maintenance"], "no node is in maintenance").await;
 }
 
 async fn check_concurrent_drains(cluster: &mut Cluster) {
@@ -129,10 +129,10 @@ async fn check_concurrent_drains(cluster: &mut Cluster) {
     }
     while let Some(drained) = drains.join_next().await {
         let (index, output) = drained.expect("no panic");
-        assert!(!stderr_text(&output).contains("without leave"), "{output:?}");
+        assert!(!stderr_text(&output).contains("without a maintenance permit"), "{output:?}");
         cluster.members[index].stop();
         writers.wait_for(cluster, 20).await;
-        let listed = run_ok(cluster, &["absence"]).await;
+        let listed = run_ok(cluster, &["maintenance"]).await;
         let rows: Vec<&str> = listed.lines().filter(|line| line.contains(" min")).collect();
         let own = format!("n{}", index + 1);
         assert!(
@@ -141,7 +141,7 @@ async fn check_concurrent_drains(cluster: &mut Cluster) {
         );
         cluster.members[index].start(false);
     }
-    run_until(cluster, &["absence"], "no node is on leave").await;
+    run_until(cluster, &["maintenance"], "no node is in maintenance").await;
     writers.stop_and_compare(cluster).await;
 }
 
@@ -149,20 +149,20 @@ async fn check_failed_node_counts_as_unavailable(cluster: &mut Cluster) {
     cluster.members[4].stop();
     // V3: `default` would tolerate the loss of n1, but `orders` would not.
     let needed = "orders has no quorum of phase 1 without it while n5 is away";
-    run_until(cluster, &["absence", "ask", "n1"], needed).await;
+    run_until(cluster, &["maintenance", "request", "n1"], needed).await;
     let said = stderr_text(&drain(&cluster.members[0], "1s")());
     assert!(said.contains("WARNING") && said.contains(needed), "{said}");
     let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
     assert!(metrics.contains("synod_leaves{kind=\"forced\"} 1"), "{metrics}");
-    run_ok(cluster, &["absence", "end", "n1"]).await;
-    run_ok(cluster, &["absence", "ask", "n5"]).await;
+    run_ok(cluster, &["maintenance", "end", "n1"]).await;
+    run_ok(cluster, &["maintenance", "request", "n5"]).await;
 
     cluster.members[1..4].iter_mut().for_each(Member::kill);
-    let output = synod(cluster, &["absence", "ask", "n1", "--anyway"]).await;
+    let output = synod(cluster, &["maintenance", "request", "n1", "--force"]).await;
     assert!(
-        stderr_text(&output).contains("the list of leaves, does not answer"),
+        stderr_text(&output).contains("stores the maintenance permits, is unavailable"),
         "{output:?}"
     );
     let output = drain(&cluster.members[1], "5m")();
-    assert!(stderr_text(&output).contains("continues without leave"), "{output:?}");
+    assert!(stderr_text(&output).contains("continuing without a maintenance permit"), "{output:?}");
 }

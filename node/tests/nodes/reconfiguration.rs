@@ -107,7 +107,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     watch.end_phase("steady state, before anything is changed");
 
     for system in ["counts 4/2", "majority"] {
-        let told = run_ok(&cluster, &["quorum", "apply", "--system", system, "--patience", "60s"]).await;
+        let told = run_ok(&cluster, &["quorum", "apply", "--system", system, "--wait", "60s"]).await;
         for step in ["is chosen in slot", "is in force since slot", "is retired"] {
             assert!(told.contains(step), "{system}: {step} is missing in\n{told}");
         }
@@ -121,7 +121,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     run_ok(&cluster, &add_command(&address)).await;
     let six = index(&cluster, 6);
     cluster.members[six].join("n6.join.toml");
-    let promoted = run_ok(&cluster, &["member", "promote", "n6", "--patience", "60s"]).await;
+    let promoted = run_ok(&cluster, &["member", "promote", "n6", "--wait", "60s"]).await;
     assert!(promoted.contains("n6 (node 6) becomes a voter"), "{promoted}");
     watch.end_phase("a sixth node added and promoted");
     // The node needs its join document only once: afterwards, its disk identifies the cluster.
@@ -132,7 +132,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     writers.wait_for(&cluster, 100).await;
     watch.end_phase("the sixth restarted without its document");
     for system in ["grid 2x3 columns/rows", "majority"] {
-        run_ok(&cluster, &["quorum", "apply", "--system", system, "--patience", "60s"]).await;
+        run_ok(&cluster, &["quorum", "apply", "--system", system, "--wait", "60s"]).await;
         writers.wait_for(&cluster, 100).await;
         watch.end_phase(format!("to {system}"));
     }
@@ -149,11 +149,11 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     );
     let replaced = run_ok(
         &cluster,
-        &["member", "replace", "n2", "--out", "n2.join.toml", "--patience", "60s"],
+        &["member", "replace", "n2", "--out", "n2.join.toml", "--wait", "60s"],
     )
     .await;
     assert!(
-        replaced.contains("the earlier life (incarnation 1) of node 2 (n2) may be switched off"),
+        replaced.contains("the old incarnation 1 of node 2 (n2) may be switched off"),
         "{replaced}"
     );
     cluster.members[two].join("n2.join.toml");
@@ -165,7 +165,7 @@ async fn quorums_and_members_change_under_load_and_nothing_acknowledged_is_lost(
     watch.end_phase("leadership transferred");
     let four = index(&cluster, 4);
     let streams = Streams::open(&cluster.members[four]).await;
-    let removed = run_ok(&cluster, &["member", "remove", "n4", "--patience", "60s"]).await;
+    let removed = run_ok(&cluster, &["member", "remove", "n4", "--wait", "60s"]).await;
     assert!(removed.contains("node 4 (n4) may be switched off"), "{removed}");
     let mut gone = cluster.members.remove(four);
     assert_rejects_clients(&gone).await;
@@ -415,7 +415,7 @@ async fn a_change_is_completed_although_the_leader_is_killed_in_the_middle_of_it
 async fn change_and_kill_leader(cluster: &mut Cluster, change: &[&str], round: usize) {
     let leader = cluster.leader().await;
     let next = newest(cluster).await.epoch.0 + 1;
-    let change: Vec<&str> = change.iter().copied().chain(["--patience", "60s"]).collect();
+    let change: Vec<&str> = change.iter().copied().chain(["--wait", "60s"]).collect();
     let (output, ()) = tokio::join!(synod(cluster, &change), async {
         if round > 0 {
             wait_for_change(cluster, next).await;

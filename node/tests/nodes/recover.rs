@@ -198,7 +198,7 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
     // Phase 1 needs one of three nodes, and phase 2 all three.
     let changed = Command::new(env!("CARGO_BIN_EXE_synod"))
-        .args(["quorum", "apply", "--system", "counts 1/3", "--patience", "60s"])
+        .args(["quorum", "apply", "--system", "counts 1/3", "--wait", "60s"])
         .args(["--accept-risk", "one-node-stops"])
         .current_dir(cluster.directory.path())
         .env("SYNOD_ENDPOINTS", endpoint)
@@ -230,7 +230,7 @@ async fn recovery_uses_the_quorums_recorded_on_disk() {
         let done = synod(&arguments);
         assert!(done.status.success(), "{}", output_text(&done));
         for part in [
-            "Configurations, as the disks have them",
+            "Configurations found on the disks",
             "epoch 2",
             "They hold a phase-1 quorum",
         ] {

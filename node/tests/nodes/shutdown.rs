@@ -1,4 +1,4 @@
-//! Stopping a whole cluster with `synod drain --leave`, as the systemd unit does. A script stands in for
+//! Stopping a whole cluster with `synod drain --wait`, as the systemd unit does. A script stands in for
 //! `systemctl list-jobs`.
 
 use std::os::unix::fs::PermissionsExt;
@@ -11,9 +11,9 @@ use crate::support::admin::{run_ok, run_until};
 
 /// Drains a node while systemd has a job of type `job` for its unit. Resolves to whether the command timed out waiting
 /// for a maintenance permit.
-fn exec_stop(cluster: &Cluster, index: usize, job: &str, leave: &str) -> JoinHandle<bool> {
+fn exec_stop(cluster: &Cluster, index: usize, job: &str, wait: &str) -> JoinHandle<bool> {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
-    command.args(["drain", "--linger=0s", "--cluster-stop-after=1s", "--leave", leave]);
+    command.args(["drain", "--linger=0s", "--cluster-stop-after=1s", "--wait", wait]);
     command.arg("--settings").arg(cluster.members[index].settings());
     command.env("PATH", cluster.directory.path());
     command.envs([("SERVICE_RESULT", "success"), ("JOB", job)]);
@@ -30,7 +30,7 @@ async fn cluster_without_a_spare_node() -> Cluster {
     std::fs::write(&systemctl, "#!/bin/sh\necho 7 synod.service $JOB running\n").expect("written");
     std::fs::set_permissions(&systemctl, PermissionsExt::from_mode(0o755)).expect("executable");
     cluster.members.iter_mut().for_each(|member| member.start(true));
-    run_until(&cluster, &["absence", "ask", "n1"], "may be away").await;
+    run_until(&cluster, &["maintenance", "request", "n1"], "is in maintenance").await;
     cluster.members[0].stop();
     cluster
 }
@@ -52,7 +52,7 @@ async fn a_node_waits_while_another_only_restarts_unless_it_is_forced() {
     assert!(!restart.is_finished());
 
     // There is no quorum now, so no permit can be recorded.
-    let endpoint = format!("--endpoint=127.0.0.1:{}", cluster.members[2].http);
+    let endpoint = format!("--endpoints=127.0.0.1:{}", cluster.members[2].http);
     let force = ["drain", "--force", "--linger=0s", &endpoint];
     run_ok(&cluster, &force).await;
     assert!(!restart.await.expect("no panic"));

@@ -14,7 +14,7 @@ use tonic::Status;
 
 use crate::Api;
 
-const TOKEN_REQUIRED_MESSAGE: &str = "the keyspace has authentication enabled, and this node has no admin token. Set operators.token_file and pass --token-file, \
+const TOKEN_REQUIRED_MESSAGE: &str = "the keyspace has authentication enabled, and this node has no admin token. Set admin.token_file and pass --token-file, \
                       or save the keyspace through its client endpoint with --user\n";
 
 #[derive(Deserialize)]

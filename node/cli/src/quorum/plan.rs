@@ -465,7 +465,7 @@ mod tests {
                 "--nodes lists 2 counts for 3 regions",
             ),
             (&["--regions", three, "--nodes", "0"], "no member is a voter"),
-            (&["--regions", three, "--nodes", "99"], "the most is 64"),
+            (&["--regions", three, "--nodes", "99"], "the maximum is 64"),
             (
                 &["--regions", three, "--clients", "mars=1"],
                 "there is no region \"mars\"",
@@ -474,7 +474,7 @@ mod tests {
                 &["--regions", three, "--clients", "eu-west-1=x"],
                 "is not of the form REGION=PART",
             ),
-            (&["--regions", three, "--survive", "planet"], "is no loss"),
+            (&["--regions", three, "--survive", "planet"], "is not a valid failure count"),
             (
                 &["--regions", three, "--survive", "2 regions"],
                 "takes 5 regions with voters, and there are 3",

@@ -41,7 +41,7 @@ async fn commands_work_during_an_outage_and_each_refusal_names_the_next_step() {
         "delete old",
         "delete old",
     ] {
-        run_ok(&cluster, &words(&format!("keyspace {command} --endpoint {first}"))).await;
+        run_ok(&cluster, &words(&format!("keyspace {command} --endpoints {first}"))).await;
     }
     put_with_retry(&cluster, ports[0], put("k", "v")).await;
     assert_eq!(keyspace_status(&cluster, "orders").await.home, "region-2");
@@ -110,7 +110,7 @@ async fn urls_and_home_of_a_keyspace_follow_the_cluster() {
     assert!(told.contains("synod quorum apply --keyspace orders --system"), "{told}");
     run_ok(
         &cluster,
-        &words("quorum apply --keyspace orders --system majority --patience 60s"),
+        &words("quorum apply --keyspace orders --system majority --wait 60s"),
     )
     .await;
     retry_until_ok(&cluster, async || {

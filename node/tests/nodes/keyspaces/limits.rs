@@ -63,7 +63,7 @@ async fn a_limit_holds_at_every_node_over_a_restart_until_it_is_lifted() {
     }
     assert_eq!(keyspace_status(&cluster, "orders").await.write_limit, Some(2));
     let list = run_ok(&cluster, &["keyspace", "list"]).await;
-    assert!(list.contains("at most 2 writes a second"), "{list}");
+    assert!(list.contains("at most 2 writes per second"), "{list}");
     run_ok(&cluster, &["keyspace", "limit", "orders", "--none"]).await;
     run_ok(&cluster, &["keyspace", "limit", "default", "--writes", "2"]).await;
     await_limit(&cluster, ports[2], false).await;

@@ -123,8 +123,8 @@ async fn await_status(cluster: &Cluster, part: &str) {
 async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
     for index in 0..cluster.members.len() {
         if index == READER {
-            let create = ["keyspace", "create", "flags", "--home", "region-1", "--read-everywhere"];
-            for command in [&create[..], &["keyspace", "reads", "default", "--everywhere"]] {
+            let create = ["keyspace", "create", "flags", "--home", "region-1", "--local-reads"];
+            for command in [&create[..], &["keyspace", "reads", "default", "--local"]] {
                 let told = run_failing(cluster, command).await;
                 assert!(told.contains("n3 speaks wire version 9"), "{told}");
             }
@@ -144,7 +144,7 @@ async fn upgrade(cluster: &mut Cluster, counters: &mut [CheckedCounter]) {
 
 async fn enable_local_reads(cluster: &Cluster) {
     let accepted = async || {
-        let asked = synod(cluster, &["keyspace", "reads", "default", "--everywhere"]).await;
+        let asked = synod(cluster, &["keyspace", "reads", "default", "--local"]).await;
         let told = String::from_utf8_lossy(&[asked.stdout, asked.stderr].concat()).into_owned();
         if asked.status.success() {
             Ok(told)
@@ -163,14 +163,14 @@ async fn enable_local_reads(cluster: &Cluster) {
         "orders",
         "--home",
         "region-1",
-        "--read-everywhere",
-        "--write-within",
+        "--local-reads",
+        "--max-write-delay",
     ];
     let told = run_failing(cluster, &[&create[..], &["1m"]].concat()).await;
     assert!(told.contains("writes would time out"), "{told}");
     let told = run_ok(cluster, &[&create[..], &["200ms"]].concat()).await;
     assert!(told.contains("orders is read at every node"), "{told}");
-    let told = run_failing(cluster, &["keyspace", "reads", "odrers", "--everywhere"]).await;
+    let told = run_failing(cluster, &["keyspace", "reads", "odrers", "--local"]).await;
     assert!(told.contains("there is no keyspace \"odrers\""), "{told}");
 }
 
@@ -252,7 +252,7 @@ async fn a_node_with_a_wrong_clock_asks_the_leader_after_a_restart_and_a_leader_
     cluster.members.iter_mut().for_each(|member| member.start(true));
     cluster.leader().await;
     move_leader(&cluster, 1).await;
-    run_ok(&cluster, &["keyspace", "reads", "default", "--everywhere"]).await;
+    run_ok(&cluster, &["keyspace", "reads", "default", "--local"]).await;
     let finding = cluster.members[READER].data().join("CLOCK");
     retry_until_ok(&cluster, async || Ok(std::fs::metadata(&finding).map(drop)?)).await;
 

@@ -88,7 +88,7 @@ async fn a_node_whose_keyspace_lost_its_directory_votes_there_only_as_another_me
     let advised = reason.split_once("synod ").expect("a command").1;
     run_ok(
         &cluster,
-        &advised.split(' ').chain(["--patience", "60s"]).collect::<Vec<_>>(),
+        &advised.split(' ').chain(["--wait", "60s"]).collect::<Vec<_>>(),
     )
     .await;
     assert_eq!(get_with_retry(&cluster, ports[2], "k").await, "v");

@@ -46,7 +46,7 @@ impl BackgroundProcess {
         let mut command = Command::new(env!("CARGO_BIN_EXE_synod"));
         let command = command
             .args(words(line))
-            .arg(format!("--endpoint=127.0.0.1:{}", member.http));
+            .arg(format!("--endpoints=127.0.0.1:{}", member.http));
         BackgroundProcess(command.stdout(Stdio::null()).spawn().expect("the binary runs"))
     }
 }
@@ -180,7 +180,7 @@ async fn a_migration_under_load_survives_killed_commands() {
     fill(&old, "a", 7).await;
     fill(&old, "b", -8).await;
     cluster.leader().await;
-    let line = format!("take-over {} --keyspace orders", etcd.endpoint);
+    let line = format!("migrate {} --keyspace orders", etcd.endpoint);
     let switch = format!("{line} --switch");
     refused(&cluster, &switch, "no client has called").await;
 
@@ -241,8 +241,8 @@ async fn a_migration_under_load_survives_killed_commands() {
         let lease = lease.expect("a lease").into_inner();
         assert_eq!((lease.granted_ttl, lease.keys.len()), (3600, keys));
     }
-    refused(&cluster, &format!("{line} --give-up"), "leave that fenced").await;
-    refused(&cluster, &line.replace("orders", "twin"), "moved into another keyspace").await;
+    refused(&cluster, &format!("{line} --abort"), "keep the old etcd fenced").await;
+    refused(&cluster, &line.replace("orders", "twin"), "migrated into another keyspace").await;
     drop(etcd);
     assert!(
         run_ok(&cluster, &words(&switch))
@@ -252,13 +252,13 @@ async fn a_migration_under_load_survives_killed_commands() {
     assert_rolled_back(&cluster, &new, &line).await;
 }
 
-/// Checks that after `--back` the keyspace closes its streams, rejects clients, and can be saved.
+/// Checks that after `--rollback` the keyspace closes its streams, rejects clients, and can be saved.
 async fn assert_rolled_back(cluster: &Cluster, new: &Channel, line: &str) {
     let requests = tokio_stream::pending::<LeaseKeepAliveRequest>();
     let stream = LeaseClient::new(new.clone()).lease_keep_alive(requests).await;
     let mut stream = stream.expect("it is open").into_inner();
     for _ in 0..2 {
-        run_ok(cluster, &words(&format!("{line} --back"))).await;
+        run_ok(cluster, &words(&format!("{line} --rollback"))).await;
     }
     let ends = [stream.message().await.err(), content(new, 0).await.err()];
     assert_eq!(
@@ -266,7 +266,7 @@ async fn assert_rolled_back(cluster: &Cluster, new: &Channel, line: &str) {
         [Some(Code::Unavailable); 2]
     );
     run_ok(cluster, &words("snapshot save back.snap --keyspace orders")).await;
-    refused(cluster, line, "sent its clients back").await;
+    refused(cluster, line, "was rolled back to etcd").await;
 }
 
 /// Checks that each invalid command line changes nothing, and reports the reason.
@@ -284,25 +284,25 @@ async fn assert_refusals(cluster: &Cluster, old: &Channel, url: &str, other: &st
         .await
         .expect("written");
     for (rest, reason) in [
-        (format!("{closed} --keyspace new"), "nothing listens there"),
+        (format!("{closed} --keyspace new"), "connection refused"),
         (format!("{own} --keyspace new"), "keyspace default of this Synod"),
-        (format!("{url},{other} --keyspace new"), "are two etcds"),
+        (format!("{url},{other} --keyspace new"), "different etcd clusters"),
         (format!("{url} --keyspace used"), "has data"),
         (format!("{url} --keyspace new --dry-run"), "\"large\" is too large"),
-        (format!("{url} --keyspace new --give-up"), "nothing to give up"),
+        (format!("{url} --keyspace new --abort"), "nothing to abort"),
         (
             format!("{url} --keyspace new --cacert missing.pem").replace("http:", "https:"),
             "missing.pem",
         ),
     ] {
-        refused(cluster, &format!("take-over {rest}"), reason).await;
+        refused(cluster, &format!("migrate {rest}"), reason).await;
     }
     for rest in [
         "--keyspace default",
         "--keyspace new --switch --trial",
         "--keyspace new --rate 0",
     ] {
-        let output = synod(cluster, &words(&format!("take-over {url} {rest}"))).await;
+        let output = synod(cluster, &words(&format!("migrate {url} {rest}"))).await;
         assert_eq!(output.status.code(), Some(2), "{rest}");
     }
     assert!(!run_ok(cluster, &words("keyspace list")).await.contains("new"));
@@ -316,32 +316,32 @@ async fn a_migration_can_be_tried_aborted_and_rejected_with_a_reason() {
     let cluster = start(1, &format!("[limits]\nmax_request_bytes = {MAX_REQUEST_BYTES}\n")).await;
     let (member, url) = (&cluster.members[0], &etcd.endpoint);
     assert_refusals(&cluster, &old, url, &other.endpoint).await;
-    let line = |name: &str, more: &str| format!("take-over {url} --keyspace {name} --accept-risk one-disk{more}");
+    let line = |name: &str, more: &str| format!("migrate {url} --keyspace {name} --accept-risk one-disk{more}");
     refused(&cluster, &line("orders", ""), "\"large\" is too large").await;
     let revision = delete(&old, "large", "").await;
 
     let following = BackgroundProcess::start(member, &line("orders", ""));
     let turn = await_mirror(&cluster, "orders", revision).await.turn;
     drop(following);
-    let stranger = format!("take-over {} --keyspace orders", other.endpoint);
+    let stranger = format!("migrate {} --keyspace orders", other.endpoint);
     refused(&cluster, &stranger, "copy of another etcd").await;
     refused(&cluster, &line("orders", " --trial"), "for the real switch").await;
     alarm(&old, AlarmAction::Activate, 5).await;
     refused(
         &cluster,
         &line("orders", " --switch --yes"),
-        "no fence of this keyspace",
+        "not a fence of this keyspace",
     )
     .await;
     alarm(&old, AlarmAction::Activate, turn).await;
     content(&channel(member, "orders"), 0).await.expect_err("it is closed");
     assert!(
-        run_ok(&cluster, &words(&line("orders", " --give-up")))
+        run_ok(&cluster, &words(&line("orders", " --abort")))
             .await
             .contains("127.0.0.1")
     );
-    refused(&cluster, &line("orders", " --switch --yes"), "was given up").await;
-    run_ok(&cluster, &words(&line("orders", " --give-up --yes"))).await;
+    refused(&cluster, &line("orders", " --switch --yes"), "was aborted").await;
+    run_ok(&cluster, &words(&line("orders", " --abort --yes"))).await;
     assert!(!run_ok(&cluster, &words("keyspace list")).await.contains("orders"));
     write(&old, put("k", "v")).await.expect_err("the foreign alarm stays");
     alarm(&old, AlarmAction::Deactivate, 5).await;
@@ -358,7 +358,7 @@ async fn a_migration_can_be_tried_aborted_and_rejected_with_a_reason() {
     refused(&cluster, &line("trial", " --trial --user root:wrong"), "its password").await;
     run_ok(&cluster, &words(&line("trial", " --trial --user root:secret"))).await;
     let new = channel(member, "trial");
-    content(&new, 0).await.expect_err("users are switched on");
+    content(&new, 0).await.expect_err("authentication is enabled");
     assert!(keys_for_root(new).await == keys_for_root(old).await);
     refused(
         &cluster,

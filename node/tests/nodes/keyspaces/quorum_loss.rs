@@ -36,7 +36,7 @@ async fn recover_from_node(cluster: &Cluster, node: usize) {
     assert_eq!(steps.len(), 3, "{told}");
     let endpoint = format!("127.0.0.1:{}", cluster.members[node - 1].http);
     for step in steps {
-        let step = format!("{} --endpoint {endpoint}", step.replace("REGION", "region-2"));
+        let step = format!("{} --endpoints {endpoint}", step.replace("REGION", "region-2"));
         run_ok(cluster, &step.split(' ').collect::<Vec<_>>()).await;
     }
 }
@@ -50,7 +50,7 @@ async fn a_keyspace_without_its_home_blocks_nothing_and_its_home_cannot_continue
     cluster.members[0].signal(Signal::STOP);
     put_with_retry(&cluster, cluster.members[1].clients, put("default", "works")).await;
     let second = format!("127.0.0.1:{}", cluster.members[1].http);
-    let at_second = |words: &'static str| words.split(' ').chain(["--endpoint", &second]).collect::<Vec<_>>();
+    let at_second = |words: &'static str| words.split(' ').chain(["--endpoints", &second]).collect::<Vec<_>>();
 
     let moving = at_second("keyspace move orders --home region-2");
     let removing = at_second("member remove n1 --accept-risk one-node-stops");
@@ -98,7 +98,7 @@ async fn a_keyspace_without_most_of_its_directories_is_deleted_only_with_the_ris
     let add: Vec<&str> = add.split(' ').collect();
     let delete = ["keyspace", "delete", "orders", "--accept-risk", "lost-writes"];
     let (added, told) = tokio::join!(run_ok(&cluster, &add), run_failing(&cluster, &delete[..3]));
-    assert!(added.contains("the keyspace orders cannot follow"), "{added}");
+    assert!(added.contains("the keyspace orders cannot update its members"), "{added}");
     assert!(cluster.directory.path().join("n4.join.toml").exists());
     assert!(told.contains(&delete.join(" ")), "{told}");
 

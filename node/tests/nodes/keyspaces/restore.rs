@@ -277,7 +277,7 @@ async fn a_local_process_cannot_bypass_authentication() {
     let cluster = start(1, "").await;
     run_ok(&cluster, &words("snapshot save open.snap --keyspace default")).await;
     enable_auth(channel(&cluster.members[0], "default")).await;
-    refused(&cluster, "snapshot save locked.snap --keyspace default", "has users").await;
+    refused(&cluster, "snapshot save locked.snap --keyspace default", "has authentication enabled").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -299,10 +299,10 @@ async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_orig
     refused(
         &cluster,
         "snapshot restore etcd.db --keyspace default",
-        "operators' token",
+        "admin token",
     )
     .await;
-    refused(&cluster, "snapshot save --all-keyspaces --into .", "operators' token").await;
+    refused(&cluster, "snapshot save --all-keyspaces --into .", "admin token").await;
     let origins = [
         restore("b2ec926/s.snap", "default").await,
         restore("etcd.db", "moved").await,

@@ -216,7 +216,7 @@ async fn check_all_protocols(caller: RawClient, way: RoutingMethod, name: &str, 
                 | Protocol::Status
                 | Protocol::Json(HttpVersion::Two)
                 | Protocol::Page(HttpVersion::Two),
-            ) => Expected::Refused(400, Code::Unavailable, "this is the port for operators"),
+            ) => Expected::Refused(400, Code::Unavailable, "this is the admin port"),
             // The admin port accepts any host name, so an unknown one selects `default`.
             (RoutingMethod::AdminHost, Protocol::Page(_)) if name == "unknown" => Expected::Served(DEFAULT_REVISION),
             (_, Protocol::Page(_)) => right,

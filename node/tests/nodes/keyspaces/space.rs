@@ -183,7 +183,7 @@ async fn a_snapshot_that_does_not_fit_is_dropped_above_the_reserve() {
             .status()
             .await
             .and_then(|status| status.snapshot_trouble);
-        let trouble = trouble.filter(|trouble| trouble.contains("too little room"));
+        let trouble = trouble.filter(|trouble| trouble.contains("too little free space"));
         trouble.ok_or_else(|| Status::unavailable("no attempt has failed for lack of space"))
     })
     .await;

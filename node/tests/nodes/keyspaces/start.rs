@@ -80,7 +80,7 @@ async fn a_node_is_ready_when_each_keyspace_is_served_or_refused_and_survives_it
                 .expect("it queues"),
         );
     }
-    cluster.await_message(0, "no more connections are accepted").await;
+    cluster.await_message(0, "open file limit nearly reached").await;
     assert!(node.status().await.is_some());
     client.put(put("k", "after")).await.expect("it writes");
     assert!(!node.read_log().contains("Too many open files"), "{}", node.read_log());

@@ -163,9 +163,9 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
         scene.restart().await;
     }
     for part in [
-        "orders.pem is gone",
+        "orders.pem is missing",
         "orders.none",
-        "odrers.pem guards nothing",
+        "odrers.pem is unused",
         "Misspelt.crt is not named misspelt.pem",
     ] {
         scene.cluster.await_message(0, part).await;
@@ -181,6 +181,6 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     scene.await_served("orders", CLUSTER_CLIENT_ONLY).await;
     scene
         .cluster
-        .await_message(0, "keyspace_ca_dir is not set any more")
+        .await_message(0, "keyspace_ca_dir is no longer set")
         .await;
 }

@@ -89,7 +89,7 @@ async fn a_node_with_a_full_disk_counts_as_unavailable() {
         "n2",
         "--accept-risk",
         "one-disk",
-        "--patience",
+        "--wait",
         "2s",
     ];
     let refused = synod(&cluster, &removal).await;

@@ -114,7 +114,7 @@ async fn nothing_counts_on_a_member_that_fetches_a_snapshot_or_has_just_died() {
     })
     .await;
 
-    let said = run_failing(&cluster, &["absence", "ask", "n2"]).await;
+    let said = run_failing(&cluster, &["maintenance", "request", "n2"]).await;
     assert!(said.contains("without it while n3 is away"), "{said}");
     run_until(&cluster, &["status"], "no further node may be lost; catching up: n3").await;
     let metrics = cluster.members[0].get("/metrics").await.expect("it runs");
@@ -194,19 +194,19 @@ async fn a_node_without_a_keyspace_neither_fails_its_writes_nor_blocks_maintenan
         assert!(output.status.success(), "{output:?}");
     }
 
-    let at_fifth = format!("--endpoint=127.0.0.1:{}", cluster.members[4].http);
+    let at_fifth = format!("--endpoints=127.0.0.1:{}", cluster.members[4].http);
     run_until(
         &cluster,
-        &["absence", "ask", "n2", "--for=2h", &at_fifth],
-        "n2 may be away",
+        &["maintenance", "request", "n2", "--for=2h", &at_fifth],
+        "n2 is in maintenance",
     )
     .await;
 
     // A drain renews that maintenance permit, and must not shorten it.
     let settings = format!("--settings={}", cluster.members[1].settings().display());
-    run_until(&cluster, &["drain", "--linger=0s", "--leave=1m", &settings], "drained").await;
+    run_until(&cluster, &["drain", "--linger=0s", "--wait=1m", &settings], "drained").await;
     let listed: serde_json::Value =
-        serde_json::from_str(&run_ok(&cluster, &["absence", "--json"]).await).expect("JSON");
+        serde_json::from_str(&run_ok(&cluster, &["maintenance", "-o", "json"]).await).expect("JSON");
     let leave = &listed["leaves"][0];
     assert!(
         leave["kind"] == "taken" && leave["seconds_left"].as_u64() > Some(3600),

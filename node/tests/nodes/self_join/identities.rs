@@ -64,7 +64,7 @@ async fn an_empty_disk_waits_for_unresponsive_peers_and_serves_no_data() {
     };
     let mut client = third.client().await.expect("it listens");
     let refusal = client.range(read).await.expect_err("it has no state");
-    assert!(refusal.message().contains("no state to show"), "{refusal}");
+    assert!(refusal.message().contains("no state to read"), "{refusal}");
     let endpoints = format!("--endpoints=127.0.0.1:{}", third.clients);
     run_failing(&cluster, &["snapshot", "save", "empty.snap", &endpoints]).await;
     signal_first_two(&cluster, Signal::CONT);

@@ -6,7 +6,7 @@ use super::*;
 /// Checks that both the dry run and the real migration fail with this reason.
 async fn assert_refused(cluster: &Cluster, rest: &str, reason: &str) {
     for mode in ["--dry-run", "--switch --yes"] {
-        refused(cluster, &format!("take-over {rest} {mode}"), reason).await;
+        refused(cluster, &format!("migrate {rest} {mode}"), reason).await;
     }
 }
 
@@ -25,7 +25,7 @@ async fn the_fence_outlasts_a_full_quota_and_its_gaps_are_named() {
     let token = enable_auth(old.clone()).await;
     let rest = format!("{address} --keyspace orders --user root:secret");
     assert_refused(&cluster, &rest, "--accept-risk v2-data").await;
-    let line = format!("take-over {rest} --accept-risk v2-data --switch --yes");
+    let line = format!("migrate {rest} --accept-risk v2-data --switch --yes");
     let text = run_ok(&cluster, &words(&line)).await;
     assert!(
         text.contains("without a password") && text.contains("NOSPACE"),

@@ -42,7 +42,7 @@ async fn certificates_that_etcdctl_accepts_are_accepted_and_no_others() {
         SourceEtcd::start(&cluster, "own", "https", "--cert-file self.crt --key-file self.key"),
         SourceEtcd::start(&cluster, "auto", "https", "--auto-tls"),
     );
-    let dry_run = |address: &str, flags: &str| format!("take-over {address} {flags} --keyspace orders --dry-run");
+    let dry_run = |address: &str, flags: &str| format!("migrate {address} {flags} --keyspace orders --dry-run");
     for (etcd, flags) in [
         (&mutual, "--cacert ca.crt --cert client.crt --key client.key"),
         (&own, "--cacert self.crt"),
@@ -61,7 +61,7 @@ async fn certificates_that_etcdctl_accepts_are_accepted_and_no_others() {
             "--cacert self.crt --cert client.crt --key client.key",
             "certificate",
         ),
-        (&by_name, "--cacert self.crt", "not for this name"),
+        (&by_name, "--cacert self.crt", "not valid for this name"),
         (&mutual.address, "--cacert ca.crt", "--cert"),
         (
             &mutual.address,
@@ -112,7 +112,7 @@ async fn a_far_etcd_behind_a_unix_socket_is_switched_without_further_flags() {
     });
     run_ok(
         &cluster,
-        &words("take-over unix://far.sock --keyspace orders --switch --yes"),
+        &words("migrate unix://far.sock --keyspace orders --switch --yes"),
     )
     .await;
     let new = channel(&cluster.members[0], "orders");

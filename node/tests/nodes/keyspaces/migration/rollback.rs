@@ -37,7 +37,7 @@ async fn a_rolled_back_keyspace_is_frozen_at_every_node() {
     cluster.leader().await;
     let etcd = SourceEtcd::start(&cluster, "old", "http", "").await;
     retry_until_ok(&cluster, async || write(&etcd.channel(), put("a", "1")).await).await;
-    let line = format!("take-over {} --keyspace orders", etcd.address);
+    let line = format!("migrate {} --keyspace orders", etcd.address);
     run_ok(&cluster, &words(&format!("{line} --home region-1 --switch --yes"))).await;
     drop(etcd);
     let (near, far) = (
@@ -49,7 +49,7 @@ async fn a_rolled_back_keyspace_is_frozen_at_every_node() {
     let links = [(1, 3), (3, 1), (2, 3), (3, 2)].map(|(from, to)| (NodeId(from), NodeId(to)));
     links.iter().for_each(|(from, to)| relay.cut(*from, *to));
     let last = retry_until_ok(&cluster, async || put_with_lease(&near, 7, 4).await).await;
-    let text = run_ok(&cluster, &words(&format!("{line} --back"))).await;
+    let text = run_ok(&cluster, &words(&format!("{line} --rollback"))).await;
     assert!(text.contains("n3: not confirmed"), "{text}");
     let ended = retry_until_ok(&cluster, async || revision_at(&near).await).await;
     assert!(ended >= last);
@@ -89,7 +89,7 @@ async fn a_rolled_back_keyspace_is_frozen_at_every_node() {
     etcdctl(&cluster, &format!("{at_first} alarm disarm")).await;
     retry_until_ok(&cluster, async || write(&near, put("b", "1")).await).await;
     enable_auth(near).await;
-    run_ok(&cluster, &words(&format!("{line} --back"))).await;
+    run_ok(&cluster, &words(&format!("{line} --rollback"))).await;
     let as_root = format!("{at_first} --user root:secret");
     let put = format!("{as_root} --command-timeout 1s put c 1");
     run(&cluster, ETCDCTL, &put)
@@ -113,7 +113,7 @@ async fn the_mirror_of_a_lost_etcd_opens_when_the_risks_are_accepted() {
     enable_auth(old.clone()).await;
     let as_root = format!("--endpoints {} --user root:secret", etcd.address);
     etcdctl(&cluster, &format!("{as_root} snapshot save etcd.db")).await;
-    let line = format!("take-over {} --keyspace orders --user root:secret", etcd.address);
+    let line = format!("migrate {} --keyspace orders --user root:secret", etcd.address);
     let _following = BackgroundProcess::start(member, &line);
     let seen = await_mirror(&cluster, "orders", 0).await.sighting.revision;
     let keys = keys_for_root(old).await;
