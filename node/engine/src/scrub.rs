@@ -339,7 +339,7 @@ mod tests {
     }
 
     /// Runs a pass that must fail, and returns its error.
-    fn pass_error(work: &ScrubThread<'_>) -> PassError {
+    fn failing_pass(work: &ScrubThread<'_>) -> PassError {
         work.pass()
             .map_or_else(|pass_error| pass_error, |_| panic!("the pass missed the damage"))
     }
@@ -382,7 +382,7 @@ mod tests {
         let (parts, mut failures) = node(dir.path(), true);
         scrubbing(parts, |work| {
             corrupt_files(&dir.path().join("state"));
-            work.report_failure(pass_error(&work));
+            work.report_failure(failing_pass(&work));
             let said = failures.try_recv().expect("the failure is reported");
             assert!(
                 said.contains("the state in") && said.contains("fetches a peer's"),
@@ -390,7 +390,7 @@ mod tests {
             );
             assert!(dir.path().join("state.condemned").exists());
             corrupt_files(&dir.path().join("journal"));
-            work.report_failure(pass_error(&work));
+            work.report_failure(failing_pass(&work));
             let said = failures.try_recv().expect("the failure is reported");
             assert!(said.contains("must not vote any more"), "{said}");
             let kept = std::fs::read_to_string(dir.path().join("journal.condemned")).expect("the next start knows");
@@ -405,7 +405,7 @@ mod tests {
         let (parts, mut failures) = node(dir.path(), false);
         scrubbing(parts, |work| {
             corrupt_files(&dir.path().join("state"));
-            work.report_failure(pass_error(&work));
+            work.report_failure(failing_pass(&work));
         });
         assert!(
             failures

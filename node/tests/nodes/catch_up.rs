@@ -201,7 +201,7 @@ async fn a_voter_that_lost_its_state_fetches_it_and_keeps_its_vote() {
         ..RangeRequest::default()
     };
     let refused = client.range(everything).await.expect_err("the node has no state yet");
-    assert!(refused.message().contains("no state to show"), "{refused}");
+    assert!(refused.message().contains("no state to read"), "{refused}");
     cluster.members[third].kill();
     let leader = cluster.leader().await;
     let mut client = cluster.members[leader].client().await.expect("the leader answers");

@@ -83,7 +83,7 @@ async fn assert_recovers(mut cluster: Cluster, victim: usize, context: &str) {
     let (code, line) = cluster.members[victim].await_exit().await;
     assert_eq!(code, Some(1), "{line}");
     // Counting the keys after a start may find a damaged block first.
-    let first = line.contains(context) || line.contains("the keys cannot be counted");
+    let first = line.contains(context) || line.contains("cannot count keys");
     assert!(
         first && line.contains("is damaged") && line.contains("fetches a peer's"),
         "{line}"
@@ -120,21 +120,21 @@ async fn client_read_of_a_corrupt_block_fails_and_the_node_fetches_a_snapshot() 
         match client.range(everything.clone()).await {
             Ok(answer) => panic!("{} keys were read from a corrupt disk", answer.into_inner().kvs.len()),
             // The node has not replayed its journal yet. Any other error means that this read found the corruption.
-            Err(status) if status.message().contains("no state to show") => {}
+            Err(status) if status.message().contains("no state to read") => {}
             Err(status) => {
                 println!("{}", status.message());
                 break;
             }
         }
     }
-    assert_recovers(cluster, victim, "read for a client").await;
+    assert_recovers(cluster, victim, "cannot read the state for a client").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn applying_over_a_corrupt_block_stops_the_node_and_it_fetches_a_snapshot() {
     let (cluster, victim) = cluster_with_corrupt_state().await;
     write_all(&cluster, (victim + 1) % 3, 2).await;
-    assert_recovers(cluster, victim, "the state machine cannot go on").await;
+    assert_recovers(cluster, victim, "cannot apply log entries").await;
 }
 
 /// A6: corruption found while serving a peer has the same consequences as corruption found by the scrub.
@@ -176,7 +176,7 @@ async fn serving_a_corrupt_slot_stops_the_node_and_prevents_a_restart() {
     let (code, line) = cluster.members[asked].await_exit().await;
     assert_eq!(code, Some(1), "{line}");
     assert!(
-        line.contains("read for a peer that is behind") && line.contains("must not vote any more"),
+        line.contains("reading log entries for a lagging peer") && line.contains("must not vote any more"),
         "{line}"
     );
     cluster.members[asked].start(false);
@@ -247,7 +247,7 @@ async fn start_errors_other_than_corruption_name_their_cause_and_remedy() {
     let file = member.settings().display().to_string();
     for (arguments, remedy) in [
         (["--set", &busy], "choose another port"),
-        (["--data-dir", &file], "name a directory"),
+        (["--data-dir", &file], "specify a directory"),
         (["--set", &format!("certificates.key={file}")], "under [certificates]"),
     ] {
         let message = start_error(member, &arguments).await;

@@ -72,7 +72,7 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
     let mut cluster = Cluster::prepare_with(1, "majority", &[], &settings);
     cluster.members[0].start(true);
     let endpoint = format!("127.0.0.1:{}", cluster.members[0].http);
-    let drain = ["drain", "--linger", "0s", "--endpoint", &endpoint];
+    let drain = ["drain", "--linger", "0s", "--endpoints", &endpoint];
     // The only node remains the leader, which the command reports after the drain.
     let drained = "no other node could take over";
     let begin = SystemTime::now();
@@ -81,7 +81,7 @@ async fn local_drain_of_a_tls_node_needs_no_tls_options() {
         said = synod(&drain);
     }
     assert!(said.contains(drained), "{said}\n{}", cluster.logs());
-    let strict = synod(&["drain", "--linger", "0s", "--endpoint", &format!("https://{endpoint}")]);
+    let strict = synod(&["drain", "--linger", "0s", "--endpoints", &format!("https://{endpoint}")]);
     assert!(
         !strict.contains(drained),
         "an explicit https:// endpoint is verified: {strict}"

@@ -14,8 +14,8 @@ async fn replace(cluster: &mut Cluster, old: u64, new: u64) {
     run_ok(cluster, &addition).await;
     let last = cluster.members.len() - 1;
     cluster.members[last].join(&document);
-    run_ok(cluster, &["member", "promote", &name, "--patience", "60s"]).await;
-    run_ok(cluster, &["member", "remove", &format!("n{old}"), "--patience", "60s"]).await;
+    run_ok(cluster, &["member", "promote", &name, "--wait", "60s"]).await;
+    run_ok(cluster, &["member", "remove", &format!("n{old}"), "--wait", "60s"]).await;
     let gone = cluster.members.iter().position(|member| member.node == old);
     cluster.members.remove(gone.expect("it is there")).stop();
 }
@@ -52,7 +52,7 @@ async fn node_removed_while_down_is_notified() {
     let mut cluster = Cluster::start(4, "majority").await;
     let mut away = cluster.members.pop().expect("there are four");
     away.stop();
-    run_ok(&cluster, &["member", "remove", "n4", "--patience", "60s"]).await;
+    run_ok(&cluster, &["member", "remove", "n4", "--wait", "60s"]).await;
     // After a restart, the remaining members no longer know the removed node.
     for member in &mut cluster.members {
         member.stop();

@@ -102,7 +102,7 @@ pub struct Driver {
     pub throttle: KeyspaceThrottle,
     /// The client requests that wait for a response.
     pub waiters: Arc<PendingRequests>,
-    /// Answers queries about client leases.
+    /// Responds to queries about client leases.
     pub leases: Arc<LeaseTable>,
     /// Answers queries about which members can vote.
     pub vote_checks: VoteChecks,

@@ -15,7 +15,7 @@ use crate::requests::{RequestError, RequestHandle};
 /// Maximum number of keep-alives in one message.
 const MAX_BATCH: usize = 1024;
 
-/// Maximum number of waiting keep-alives; further ones are refused.
+/// Maximum number of waiting keep-alives; further ones are rejected.
 const MAX_WAITING: usize = 32 << 10;
 
 /// Maximum number of messages in flight.

@@ -56,7 +56,7 @@ impl From<FatalError> for UnservedReason {
 pub enum LookupError {
     /// The keyspace exists, but this node does not serve it.
     #[error("this node does not serve the keyspace {name}: {reason}")]
-    UnservedReason {
+    Unserved {
         /// The name of the keyspace.
         name: String,
         /// The reason why it is not served.
@@ -94,11 +94,11 @@ impl KeyspaceDirectory {
     /// Returns the open keyspace with this name.
     ///
     /// # Errors
-    /// Returns [`LookupError::UnservedReason`] or [`LookupError::NotFound`] if it is not open on this node.
+    /// Returns [`LookupError::Unserved`] or [`LookupError::NotFound`] if it is not open on this node.
     pub fn open(&self, name: &str) -> Result<OpenKeyspace, LookupError> {
         match self.find(name) {
             Some(Ok(open)) => Ok(open),
-            Some(Err(reason)) => Err(LookupError::UnservedReason {
+            Some(Err(reason)) => Err(LookupError::Unserved {
                 name: name.to_owned(),
                 reason,
             }),

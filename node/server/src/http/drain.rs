@@ -77,7 +77,7 @@ pub enum StopIntent {
 struct IntentCell(Mutex<Option<(StopIntent, Instant)>>);
 
 impl IntentCell {
-    /// Records `announced`, if any, and returns the intent in force at `now`.
+    /// Records `announced`, if any, and returns the intent in effect at `now`.
     fn update(&self, announced: Option<StopIntent>, now: Instant) -> StopIntent {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(intent) = announced

@@ -42,7 +42,7 @@ fn collect_routes(dir: &Path, routes: &mut Vec<String>) {
     }
 }
 
-/// Collects the paths of the leaves of `value`, such as `members[].name`.
+/// Collects the paths of the innermost fields of `value`, such as `members[].name`.
 fn collect_fields(path: &str, value: &Value, fields: &mut Vec<String>) {
     match value {
         Value::Object(object) if !object.is_empty() && !DESCRIBED_ELSEWHERE.contains(&path) => {

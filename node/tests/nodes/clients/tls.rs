@@ -117,7 +117,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
 
     // Synod's commands accept etcdctl's environment variables.
     let admin = format!("https://127.0.0.1:{http}/");
-    let status = synod(&["status", "--endpoint", &admin], &[&ca]);
+    let status = synod(&["status", "--endpoints", &admin], &[&ca]);
     assert!(status.status.success(), "{}", output_text(&status));
     let file = directory.join("x.snap").display().to_string();
     let save = ["snapshot", "save", &file, "--endpoints", &endpoint];
@@ -130,7 +130,7 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
     assert!(moved.status.success(), "{}", output_text(&moved));
     // They also accept etcdctl's flags, which override the variables.
     let flags = ["--cacert", &ca, "--cert", &cert, "--key", &key];
-    let status = ["status", "--endpoint", &admin, "--cacert", &ca];
+    let status = ["status", "--endpoints", &admin, "--cacert", &ca];
     let moved = [&["move-leader", "--to", "1", "--endpoints", &endpoint][..], &flags].concat();
     let put = [
         "bench",
@@ -146,13 +146,16 @@ async fn mutual_tls_works_and_certificate_errors_are_explained() {
         let done = synod(arguments, &["/no/such/file"]);
         assert!(done.status.success(), "{arguments:?}: {}", output_text(&done));
     }
-    let half = synod(&["status", "--endpoint", &admin, "--cacert", &ca, "--cert", &cert], &[]);
+    let half = synod(
+        &["status", "--endpoints", &admin, "--cacert", &ca, "--cert", &cert],
+        &[],
+    );
     assert!(
         output_text(&half).contains("--cert and --key"),
         "{}",
         output_text(&half)
     );
-    let plain = synod(&["status", "--endpoint", &format!("http://127.0.0.1:{http}")], &[]);
+    let plain = synod(&["status", "--endpoints", &format!("http://127.0.0.1:{http}")], &[]);
     assert!(
         !plain.status.success() && output_text(&plain).contains("speaks TLS only"),
         "{}",

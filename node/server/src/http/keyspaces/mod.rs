@@ -200,7 +200,7 @@ impl KeyspaceAdmin {
             // An earlier keyspace of this name may still be open.
             Some(Ok(_)) | None => UnservedReason::Opening,
         };
-        Err(LookupError::UnservedReason {
+        Err(LookupError::Unserved {
             name: row.name.clone(),
             reason,
         })
