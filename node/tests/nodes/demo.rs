@@ -190,7 +190,9 @@ fn demo_cluster_serves_etcdctl_and_survives_the_loss_of_its_leader() {
     let status_hint = printed.iter().find(|line| line.contains("synod status"));
     let pages: Vec<&str> = status_hint
         .expect("the demo says how to ask for the status")
-        .split("--endpoints ").skip(1).flat_map(|list| list.split(','))
+        .split("--endpoints ")
+        .skip(1)
+        .flat_map(|list| list.split(','))
         .map(str::trim)
         .collect();
     assert_eq!(pages.len(), 5, "two nodes, two nodes and one");

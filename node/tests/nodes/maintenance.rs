@@ -73,7 +73,12 @@ async fn await_rejection(ask: impl AsyncFn() -> String, reason: &str) {
 }
 
 async fn check_request_and_release(cluster: &Cluster) {
-    run_until(cluster, &["maintenance", "request", "n1"], "n1 is in maintenance for 10 min").await;
+    run_until(
+        cluster,
+        &["maintenance", "request", "n1"],
+        "n1 is in maintenance for 10 min",
+    )
+    .await;
     let ask = async || run_failing(cluster, &["maintenance", "request", "2"]).await;
     await_rejection(
         ask,
@@ -90,7 +95,8 @@ async fn check_request_and_release(cluster: &Cluster) {
     assert!(!said.contains("to node 1"), "{said}");
 
     run_ok(cluster, &["maintenance", "request", "n2", "--force"]).await;
-    let listed: serde_json::Value = serde_json::from_str(&run_ok(cluster, &["maintenance", "-o", "json"]).await).expect("JSON");
+    let listed: serde_json::Value =
+        serde_json::from_str(&run_ok(cluster, &["maintenance", "-o", "json"]).await).expect("JSON");
     let kinds = [0, 1].map(|at| listed["leaves"][at]["kind"].as_str());
     assert_eq!(
         kinds,
@@ -116,7 +122,12 @@ async fn check_request_and_release(cluster: &Cluster) {
         let said = run_failing(cluster, &[&["maintenance", "request"], &wrong[..]].concat()).await;
         assert!(said.contains(words), "{said}");
     }
-    run_until(cluster, &["maintenance", "request", "n3", "--for=1s"], "is in maintenance").await;
+    run_until(
+        cluster,
+        &["maintenance", "request", "n3", "--for=1s"],
+        "is in maintenance",
+    )
+    .await;
     run_until(cluster, &["maintenance"], "no node is in maintenance").await;
 }
 
@@ -129,7 +140,10 @@ async fn check_concurrent_drains(cluster: &mut Cluster) {
     }
     while let Some(drained) = drains.join_next().await {
         let (index, output) = drained.expect("no panic");
-        assert!(!stderr_text(&output).contains("without a maintenance permit"), "{output:?}");
+        assert!(
+            !stderr_text(&output).contains("without a maintenance permit"),
+            "{output:?}"
+        );
         cluster.members[index].stop();
         writers.wait_for(cluster, 20).await;
         let listed = run_ok(cluster, &["maintenance"]).await;
@@ -164,5 +178,8 @@ async fn check_failed_node_counts_as_unavailable(cluster: &mut Cluster) {
         "{output:?}"
     );
     let output = drain(&cluster.members[1], "5m")();
-    assert!(stderr_text(&output).contains("continuing without a maintenance permit"), "{output:?}");
+    assert!(
+        stderr_text(&output).contains("continuing without a maintenance permit"),
+        "{output:?}"
+    );
 }

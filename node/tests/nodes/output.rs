@@ -50,6 +50,12 @@ async fn unwritable_output_fails_a_command_but_not_a_node() {
             let said = String::from_utf8_lossy(&output.stderr);
             assert_eq!(output.status.code(), Some(1), "{line}: {said}");
             assert!(said.contains("its result could not be written"), "{line}: {said}");
+            // A reader such as `head` closes the pipe on purpose, so that is not an error.
+            let output = command(line).stdout(closed_pipe()).output().expect("it runs");
+            assert!(
+                output.status.success() && output.stderr.is_empty(),
+                "{line}: {output:?}"
+            );
         }
         drop(node.stdin.take());
         assert!(node.wait().expect("it ends").success());

@@ -275,6 +275,18 @@ async fn risky_or_outdated_change_is_rejected_with_a_reason() {
         !risky.status.success() && complaint.contains("--accept-risk one-disk"),
         "{complaint}"
     );
+    // The Kubernetes operator reads the risks from the last line of the JSON output.
+    for line in [
+        &["quorum", "apply"][..],
+        &["keyspace", "create", "orders", "--home", "region-1"][..],
+    ] {
+        let arguments = [line, &["--system", "counts 3/1", "-o", "json"][..]].concat();
+        let output = synod(&cluster, &arguments).await;
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let last: serde_json::Value = serde_json::from_str(stdout.lines().last().expect("a line")).expect("JSON");
+        assert_eq!(output.status.code(), Some(1), "{stdout}");
+        assert!(last["step"] == "failed" && last["risks"][0] == "one-disk", "{stdout}");
+    }
     let status = cluster.members[0].status().await.expect("it answers");
     assert_eq!((status.epoch, status.is_changing()), (1, false));
     // The leader rejects the change too, whichever client sends it.

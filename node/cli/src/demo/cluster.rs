@@ -78,8 +78,8 @@ impl DemoCluster {
         let start = Instant::now();
         loop {
             self.check_running()?;
-            if let Some(wait_for_leader) = self.agreed_leader().await {
-                return Ok(wait_for_leader);
+            if let Some(leader) = self.agreed_leader().await {
+                return Ok(leader);
             }
             if start.elapsed() > ELECTION_TIMEOUT {
                 let logs: String = self.processes.iter().map(NodeProcess::log_tail).collect();
@@ -116,7 +116,7 @@ impl DemoCluster {
     }
 
     async fn agreed_leader(&self) -> Option<NodeId> {
-        let mut wait_for_leader = None;
+        let mut leader = None;
         for process in &self.processes {
             let http = process.http.to_string();
             let response = tokio::task::spawn_blocking(move || get(&http, "/v1/status", STATUS_TIMEOUT))
@@ -125,11 +125,11 @@ impl DemoCluster {
                 .ok()?;
             let status: NodeStatus = serde_json::from_str(&response).ok()?;
             let named = status.leader.filter(|_| status.healthy && status.recovered)?;
-            if *wait_for_leader.get_or_insert(named) != named {
+            if *leader.get_or_insert(named) != named {
                 return None;
             }
         }
-        wait_for_leader.map(NodeId)
+        leader.map(NodeId)
     }
 }
 

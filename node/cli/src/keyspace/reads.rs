@@ -143,8 +143,8 @@ fn most_current_status(live: &ClusterStatus) -> &NodeStatus {
 }
 
 fn describe_read_mode(name: &str, status: &NodeStatus) -> String {
-    let set_read_mode = status.reads_everywhere();
-    format!("{name} is read {}", set_read_mode.as_deref().unwrap_or("at its leader"))
+    let mode = status.reads_everywhere();
+    format!("{name} is read {}", mode.as_deref().unwrap_or("at its leader"))
 }
 
 /// Formats the latencies of both read modes side by side.

@@ -145,30 +145,25 @@ impl Replicator<'_> {
     /// Reads the next page of the scan at the mirror's revision, and copies or compares it.
     pub(super) fn scan_page(&mut self) -> Result<(), CopyError> {
         let (started_at, at) = (Instant::now(), self.revision);
-        let Some(mut scan_page) = self.rounds.read(self.etcd, &self.mirror.round.next, at)? else {
+        let Some(mut page) = self.rounds.read(self.etcd, &self.mirror.round.next, at)? else {
             // Wait for the watch to deliver a later revision.
             self.rounds.next = started_at + RETRY_DELAY;
             return Ok(());
         };
-        if let Some(left) = scan_page.left {
+        if let Some(left) = page.left {
             self.rounds.total = self.mirror.round.keys + left;
         }
-        scan_page
-            .versions
+        page.versions
             .iter()
             .try_for_each(|version| self.check_version(version))?;
         loop {
-            let versions = take_batch(&mut scan_page.versions, self.step_bytes(), |_, _| true);
+            let versions = take_batch(&mut page.versions, self.step_bytes(), |_, _| true);
             let first = self.mirror.round.next.clone();
-            let end = scan_page
-                .versions
-                .front()
-                .map(|next| next.key.clone())
-                .or(scan_page.end.clone());
+            let end = page.versions.front().map(|next| next.key.clone()).or(page.end.clone());
             let begins = first.is_empty();
             self.compare_or_copy(MirrorRange { at, first, end }, versions)?;
             self.rounds.scan_requested &= !begins;
-            if scan_page.versions.is_empty() {
+            if page.versions.is_empty() {
                 break;
             }
         }

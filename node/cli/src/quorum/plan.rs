@@ -474,7 +474,10 @@ mod tests {
                 &["--regions", three, "--clients", "eu-west-1=x"],
                 "is not of the form REGION=PART",
             ),
-            (&["--regions", three, "--survive", "planet"], "is not a valid failure count"),
+            (
+                &["--regions", three, "--survive", "planet"],
+                "is not a valid failure count",
+            ),
             (
                 &["--regions", three, "--survive", "2 regions"],
                 "takes 5 regions with voters, and there are 3",

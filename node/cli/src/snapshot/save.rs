@@ -187,11 +187,11 @@ impl SaveArgs {
                 .map_err(anyhow::Error::from)
                 .and_then(read)
             {
-                Ok(save_all) => {
-                    let save_all = save_all
+                Ok(keyspaces) => {
+                    let keyspaces = keyspaces
                         .into_iter()
                         .filter(|one| one.deleted.is_none() && one.take_over.is_none());
-                    names.extend(save_all.map(|one| one.name));
+                    names.extend(keyspaces.map(|one| one.name));
                 }
                 Err(reason) => reasons.push(format!("{reason:#}")),
             }

@@ -242,7 +242,12 @@ async fn a_migration_under_load_survives_killed_commands() {
         assert_eq!((lease.granted_ttl, lease.keys.len()), (3600, keys));
     }
     refused(&cluster, &format!("{line} --abort"), "keep the old etcd fenced").await;
-    refused(&cluster, &line.replace("orders", "twin"), "migrated into another keyspace").await;
+    refused(
+        &cluster,
+        &line.replace("orders", "twin"),
+        "migrated into another keyspace",
+    )
+    .await;
     drop(etcd);
     assert!(
         run_ok(&cluster, &words(&switch))

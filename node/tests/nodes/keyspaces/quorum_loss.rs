@@ -98,7 +98,10 @@ async fn a_keyspace_without_most_of_its_directories_is_deleted_only_with_the_ris
     let add: Vec<&str> = add.split(' ').collect();
     let delete = ["keyspace", "delete", "orders", "--accept-risk", "lost-writes"];
     let (added, told) = tokio::join!(run_ok(&cluster, &add), run_failing(&cluster, &delete[..3]));
-    assert!(added.contains("the keyspace orders cannot update its members"), "{added}");
+    assert!(
+        added.contains("the keyspace orders cannot update its members"),
+        "{added}"
+    );
     assert!(cluster.directory.path().join("n4.join.toml").exists());
     assert!(told.contains(&delete.join(" ")), "{told}");
 

@@ -277,7 +277,12 @@ async fn a_local_process_cannot_bypass_authentication() {
     let cluster = start(1, "").await;
     run_ok(&cluster, &words("snapshot save open.snap --keyspace default")).await;
     enable_auth(channel(&cluster.members[0], "default")).await;
-    refused(&cluster, "snapshot save locked.snap --keyspace default", "has authentication enabled").await;
+    refused(
+        &cluster,
+        "snapshot save locked.snap --keyspace default",
+        "has authentication enabled",
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -296,12 +301,7 @@ async fn an_administrator_saves_all_keyspaces_and_restores_backups_of_every_orig
     crate::released::unpack("b2ec926", directory);
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../storage/etcd/tests/golden/etcd-3.5.db");
     std::fs::copy(golden, directory.join("etcd.db")).expect("copied");
-    refused(
-        &cluster,
-        "snapshot restore etcd.db --keyspace default",
-        "admin token",
-    )
-    .await;
+    refused(&cluster, "snapshot restore etcd.db --keyspace default", "admin token").await;
     refused(&cluster, "snapshot save --all-keyspaces --into .", "admin token").await;
     let origins = [
         restore("b2ec926/s.snap", "default").await,

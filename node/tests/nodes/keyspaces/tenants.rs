@@ -179,8 +179,5 @@ async fn a_tenant_ca_opens_no_other_keyspace_and_its_loss_opens_none() {
     arguments.truncate(arguments.len() - 2);
     scene.restart().await;
     scene.await_served("orders", CLUSTER_CLIENT_ONLY).await;
-    scene
-        .cluster
-        .await_message(0, "keyspace_ca_dir is no longer set")
-        .await;
+    scene.cluster.await_message(0, "keyspace_ca_dir is no longer set").await;
 }

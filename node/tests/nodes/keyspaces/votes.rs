@@ -83,15 +83,7 @@ async fn a_node_with_a_full_disk_counts_as_unavailable() {
     ];
     await_pages(&cluster, &[0, 1, 2], "/metrics", &no_slack).await;
     // Without n2 every write would need n1.
-    let removal = [
-        "member",
-        "remove",
-        "n2",
-        "--accept-risk",
-        "one-disk",
-        "--wait",
-        "2s",
-    ];
+    let removal = ["member", "remove", "n2", "--accept-risk", "one-disk", "--wait", "2s"];
     let refused = synod(&cluster, &removal).await;
     let reason = String::from_utf8_lossy(&refused.stderr);
     assert!(reason.contains("n1 does not vote: its disk is full"), "{reason}");
