@@ -140,7 +140,7 @@ impl Inspection {
             owner: None,
             foreign: false,
             installed: Slot::ZERO,
-            leftovers: leftovers(dir)?,
+            leftovers: extra_entries(dir)?,
             verdict: DiskHealth::Healthy,
         };
         inspection.inspect_state(&state, &mut progress_reporter("state", state_bytes, looked));
@@ -258,7 +258,7 @@ pub(crate) fn lock_database(dir: &Path, directory: &Path) -> Result<Option<File>
         Err(error) if error == rustix::io::Errno::AGAIN || error == rustix::io::Errno::ACCESS => {
             Err(InspectError::InUse {
                 dir: dir.to_owned(),
-                holder: journal::holder(&path),
+                holder: journal::lock_holder(&path),
             })
         }
         Err(error) => Err(unreadable(error.into())),
@@ -334,7 +334,7 @@ fn free_space(dir: &Path) -> Result<u64, InspectError> {
     }
 }
 
-fn leftovers(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
+fn extra_entries(dir: &Path) -> Result<Vec<ExtraEntry>, InspectError> {
     let mut leftovers: Vec<ExtraEntry> = entries(dir)?
         .into_iter()
         .map(|entry| entry.file_name().to_string_lossy().into_owned())

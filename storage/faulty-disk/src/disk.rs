@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_a_crash_and_the_rest_does_not() {
+    fn only_synced_data_survives_a_crash() {
         let mut disk = Disk::new(1 << 20);
         let directory = disk.make(ROOT, name("journal"), 0o755, true).expect("made");
         let log = disk.make(directory, name("1.log"), 0o644, false).expect("made");

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rename_is_whole_or_not_at_all() {
+    fn a_rename_is_atomic() {
         let mut names = Namespace::new();
         names.set(&[(ROOT, name("old"), Some(2))]);
         names.set(&[(ROOT, name("CURRENT"), Some(3))]);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn syncing_a_directory_makes_what_came_before_durable_and_nothing_later() {
+    fn syncing_a_directory_makes_only_earlier_changes_durable() {
         let mut names = Namespace::new();
         names.add_directory(2);
         names.set(&[(ROOT, name("directory"), Some(2))]);

@@ -77,11 +77,17 @@ mod tests {
             needed.add(Slot(slot), 1 << 20);
         }
         let memtable = 90 << 20;
-        assert!(!needed.trim(Slot(0), memtable), "all is needed");
+        assert!(!needed.trim(Slot(0), memtable), "nothing is trimmed yet");
         assert!(!needed.trim(Slot(59), memtable));
-        assert!(needed.trim(Slot(60), memtable), "a third");
-        assert!(!needed.trim(Slot(60), memtable / 2), "it is more of a smaller one");
-        assert_eq!(needed.checkpoints.len(), 31, "what is trimmed is forgotten");
+        assert!(
+            needed.trim(Slot(60), memtable),
+            "only a third of the memtable is still needed"
+        );
+        assert!(
+            !needed.trim(Slot(60), memtable / 2),
+            "the same bytes are a larger share of a smaller memtable"
+        );
+        assert_eq!(needed.checkpoints.len(), 31, "trimmed checkpoints are dropped");
     }
 
     #[test]

@@ -63,7 +63,7 @@ use prometheus::Registry;
 use engine::{EngineError, StorageEngine, WriteSet};
 use failure::Watchdog;
 use metrics::Metrics;
-pub(crate) use opening::holder;
+pub(crate) use opening::lock_holder;
 use queue::WriteQueue;
 use rocks::RocksEngine;
 

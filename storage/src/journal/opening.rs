@@ -145,7 +145,7 @@ pub(super) fn open_error(dir: &Path, error: &rocksdb::Error) -> OpenError {
         // Other errors name the lock file too, such as a missing permission to open it.
         rocksdb::ErrorKind::IOError if LOCK_CONFLICTS.iter().any(|conflict| reason.contains(conflict)) => {
             OpenError::Locked {
-                holder: holder(&dir.join("LOCK")),
+                holder: lock_holder(&dir.join("LOCK")),
                 dir,
             }
         }
@@ -154,7 +154,7 @@ pub(super) fn open_error(dir: &Path, error: &rocksdb::Error) -> OpenError {
 }
 
 /// Returns the id of the process that holds a lock on this file, if the system reports it.
-pub(crate) fn holder(file: &Path) -> Option<u32> {
+pub(crate) fn lock_holder(file: &Path) -> Option<u32> {
     let file = fs::metadata(file).ok()?;
     let (major, minor) = (rustix::fs::major(file.dev()), rustix::fs::minor(file.dev()));
     // Inode numbers are unique only within a file system.

@@ -30,7 +30,7 @@ use super::error::OpenError;
 use super::flush_policy::FlushPolicy;
 use super::identity::{FORMAT, Identity, JournalFormat};
 use super::opening::{
-    check_exists, check_identity, check_synced_mark, holder, manifest_error, open_error, open_read_only,
+    check_exists, check_identity, check_synced_mark, lock_holder, manifest_error, open_error, open_read_only,
 };
 use super::preallocation::WalPreallocator;
 use super::rows::{CHOSEN, IDENTITY, log_key, put_metadata, read_metadata, scan_entries};
@@ -115,7 +115,7 @@ impl RocksEngine {
 
     pub(super) fn open(dir: &Path, expected: &Identity, settings: JournalSettings) -> Result<RocksEngine, OpenError> {
         check_exists(dir)?;
-        if let Some(holder) = holder(&dir.join("LOCK")) {
+        if let Some(holder) = lock_holder(&dir.join("LOCK")) {
             return Err(OpenError::Locked {
                 dir: dir.to_owned(),
                 holder: Some(holder),
@@ -332,7 +332,7 @@ fn value_log_error(error: std::io::Error) -> EngineError {
 
 fn lock<T>(own: &Mutex<T>) -> MutexGuard<'_, T> {
     own.lock()
-        .expect("a thread that panicked with the lock has ended the journal")
+        .expect("no thread has panicked while holding the journal's lock")
 }
 
 impl StorageEngine for RocksEngine {
@@ -481,13 +481,13 @@ mod tests {
             engine.commit(&changes).expect("a healthy disk");
             batches += 1;
             if slot % 50 == 0 {
-                let tail = tail::check(dir.path()).expect("whole log files");
+                let tail = tail::check(dir.path()).expect("intact log files");
                 assert_eq!(tail.last, engine.db.latest_sequence_number(), "slot {slot}");
                 assert!(tail.files > 0 && tail.torn == 0 && tail.batches <= batches);
                 let synced::MarkFile::Mark { number, .. } =
                     synced::read(&dir.path().join(synced::FILE)).expect("the mark")
                 else {
-                    panic!("the mark is whole")
+                    panic!("the mark is intact")
                 };
                 assert_eq!(number, tail.last, "slot {slot}");
             }

@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_log_passes_and_so_does_every_prefix_of_it() {
+    fn an_intact_log_and_all_its_prefixes_pass() {
         let (bytes, _) = log(&[100, 5000, 0, 300]);
         for end in 0..=bytes.len() {
             assert!(verify(&bytes[..end], false).is_ok(), "cut at {end}");

@@ -472,14 +472,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_queued_together_is_committed_together() {
+    fn queued_writes_share_one_commit() {
         let engine = Arc::new(FullDisk {
             commits_left: Mutex::new(1),
             ..FullDisk::default()
         });
         let queue = Arc::new(WriteQueue::new(100, 1 << 20));
         queue.push((1..=50).map(vote).collect()).expect("an empty queue");
-        queue.push((51..=80).map(vote).collect()).expect("room for more");
+        queue.push((51..=80).map(vote).collect()).expect("the queue has space");
         queue.close();
         let (said, heard) = sync_channel(100);
         let hooks = JournalHooks {

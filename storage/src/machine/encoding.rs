@@ -206,7 +206,7 @@ mod tests {
     proptest! {
         /// The fast decoder gives the same results as the general one, and handles common puts.
         #[test]
-        fn both_ways_of_decoding_agree(
+        fn fast_and_general_decoders_agree(
             key: Vec<u8>,
             value in prop::collection::vec(any::<u8>(), 0..300),
             lease in prop::sample::select(vec![0i64, 0, 1, -7]),
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_encoded_decodes() {
+    fn encoding_round_trips() {
         let txn = Txn {
             compare: vec![Compare {
                 result: CompareResult::NotEqual,

@@ -101,7 +101,7 @@ mod tests {
     });
 
     #[test]
-    fn what_a_new_store_never_had_is_known_not_to_exist() {
+    fn uncached_keys_of_a_new_store_are_known_to_be_absent() {
         let mut heads = KeyMetadataCache::new(1 << 20, true);
         assert_eq!(heads.find(b"a"), Some(None));
         heads.insert(b"a", HEAD);

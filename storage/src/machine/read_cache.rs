@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_before_a_change_is_not_kept_after_it() {
+    fn a_read_from_before_a_change_is_not_cached() {
         let cache = ReadCache::new(7);
         // A client reads at revision 7; meanwhile revision 8 is applied, but not visible yet.
         cache.invalidate(b"a", 8);

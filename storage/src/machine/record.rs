@@ -102,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_decodes(create_revision: i64, version: i64, lease: i64, value: Vec<u8>) {
+        fn encoding_round_trips(create_revision: i64, version: i64, lease: i64, value: Vec<u8>) {
             for record in [VersionRecord::Deleted, VersionRecord::Put { create_revision, version, lease, value: &value }] {
                 let mut bytes = Vec::new();
                 record.encode(&mut bytes);

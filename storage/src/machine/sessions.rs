@@ -236,7 +236,7 @@ mod tests {
             assert!(session.runs.len() <= MAX_RANGES);
         }
         assert!(session.encode().len() <= 16 + 8 * MAX_RANGES);
-        assert_eq!(session.record(1), DedupResult::Closed, "given up");
+        assert_eq!(session.record(1), DedupResult::Closed, "the oldest numbers are closed");
         assert_eq!(session.record(6 * DEDUP_WINDOW - 3), DedupResult::First, "still open");
         let mut sparse = Session::default();
         assert_eq!(sparse.record(1), DedupResult::First);

@@ -52,7 +52,7 @@ impl<S: Sink> SnapshotStager<S> {
     pub fn take(&mut self, payload: &[u8]) -> Result<AcceptedPiece, SnapshotError> {
         let sink = &mut self.sink;
         let taken = self.verifier.take(payload, &mut |key, value| sink.put(key, value))?;
-        let header = self.verifier.header().expect("a piece was taken");
+        let header = self.verifier.header().expect("a piece was accepted");
         let (cluster, slot) = (header.origin.cluster_id, header.progress.applied);
         if cluster != self.cluster {
             return Err(SnapshotError::Foreign {

@@ -103,7 +103,7 @@ impl SnapshotVerifier {
         } else if !parts.head.is_empty() {
             return Err(damaged("it has a header, which only the first piece has".to_owned()));
         }
-        let state = self.state.as_mut().expect("the first piece was taken");
+        let state = self.state.as_mut().expect("the first piece was accepted");
         state.verify_rows(&parts, number, row)?;
         if parts.last {
             self.summary = Some(state.finish(&parts).map_err(damaged)?);

@@ -319,7 +319,7 @@ pub(crate) fn state_dir(dir: &Path) -> PathBuf {
     dir.join("state")
 }
 
-/// Returns the subfolder in which a peer's snapshot is built.
+/// Returns the subdirectory in which a peer's snapshot is built.
 pub(crate) fn incoming_dir(dir: &Path) -> PathBuf {
     dir.join("incoming")
 }

@@ -55,7 +55,7 @@ pub(super) fn open(
     alone: bool,
 ) -> Result<RocksTables, StoreError> {
     let mut found = try_open(dir, &state_dir(dir), expected, settings)?;
-    if let Some(slot) = fetched(dir, expected, settings, journal.trimmed()?, &found)? {
+    if let Some(slot) = fetched_snapshot_slot(dir, expected, settings, journal.trimmed()?, &found)? {
         if let OpenedState::Intact(tables, progress) = &found {
             // A6: check the journal against the current state before that state is replaced.
             journal.recover_with_snapshot(progress.applied, installed(&**tables)?)?;
@@ -139,7 +139,7 @@ fn try_open(dir: &Path, place: &Path, expected: &Identity, settings: StateSettin
 }
 
 /// Returns the slot of the fetched snapshot, if that snapshot should replace the current state.
-fn fetched(
+fn fetched_snapshot_slot(
     dir: &Path,
     expected: &Identity,
     settings: StateSettings,

@@ -14,7 +14,7 @@ const LOST_AND_FOUND: &str = "lost+found";
 /// Names of directories that file systems create.
 const FILE_SYSTEM_ENTRIES: [&str; 4] = [LOST_AND_FOUND, ".snapshot", ".snapshots", ".zfs"];
 
-/// Link count of a directory without subfolders.
+/// Link count of a directory without subdirectories.
 const LEAF_LINK_COUNT: u64 = 2;
 
 /// Returns whether a file system creates this name.

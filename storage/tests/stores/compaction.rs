@@ -107,7 +107,7 @@ fn a_store_is_compacted_forwards_and_not_beyond_its_end() {
 }
 
 #[test]
-fn what_is_compacted_cannot_be_read_and_what_is_not_can() {
+fn only_uncompacted_revisions_are_readable() {
     let mut store = TestStore::new(MemoryTables::new());
     store.put("a", "2");
     store.put("a", "3");
@@ -363,7 +363,7 @@ fn concurrent_readers_see_consistent_states_during_compaction_and_garbage_collec
 
 /// The result of `HashKV` is equal for stores with the same readable versions.
 #[test]
-fn the_hash_covers_what_is_kept_and_nothing_else() {
+fn the_hash_covers_only_retained_versions() {
     let history = |store: &mut TestStore<MemoryTables>| {
         for number in 0..30 {
             store.put(["a", "b", "c"][number % 3], number.to_string());
@@ -486,14 +486,20 @@ mod on_disk {
         }
         store.machine.flusher().flush().expect("a healthy disk");
         let before = files(dir.path());
-        assert!(before > 18_000_000, "20 MB were written, {before} are there");
+        assert!(
+            before > 18_000_000,
+            "20 MB were written, but the size is {before} bytes"
+        );
         assert_eq!(store.compact(revision), Ok(Reply::Compact));
         assert_eq!(store.collect_garbage(), 19_800);
         let collector = store.machine.garbage_collector().expect("a healthy disk");
         collector.flush().expect("a healthy disk");
         store.machine.reader().reclaim().expect("a healthy disk");
         let after = files(dir.path());
-        assert!(after < 1_000_000, "0.2 MB are left to keep, {after} are there");
+        assert!(
+            after < 1_000_000,
+            "0.2 MB are left to keep, but the size is {after} bytes"
+        );
         assert_eq!(values(&store.machine.reader(), 0).expect("now").len(), 200);
     }
 }

@@ -243,7 +243,7 @@ impl Baseline {
         let fresh = |read: fn(&Path) -> Result<ObservedData, String>| {
             let scratch = scratch();
             copy(dir, scratch.path());
-            read(scratch.path()).expect("the directory is whole")
+            read(scratch.path()).expect("the directory is intact")
         };
         Baseline {
             dir: dir.to_owned(),

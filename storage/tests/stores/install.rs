@@ -173,7 +173,7 @@ fn a_fetched_state_is_installed_beside_a_journal_that_stays_open() {
 }
 
 #[test]
-fn what_was_not_staged_to_its_end_is_removed() {
+fn an_incompletely_staged_snapshot_is_removed() {
     let dir = tempfile::tempdir().expect("a directory");
     let live = dir.path().join("live");
     create_lagging_node(&live);

@@ -7,7 +7,7 @@ use quorum::{Configuration, Epoch, Incarnation, Member, NodeId, Proposal, Role, 
 use storage::journal::{Identity, Journal, JournalError, JournalSettings, LoadError, OpenError, SubmitError};
 
 #[test]
-fn what_was_written_is_recovered() {
+fn written_entries_are_recovered() {
     let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     assert_eq!(journal.recover(Slot(0)), Ok(RecoveredState::default()));
@@ -158,7 +158,7 @@ fn a_full_queue_gives_the_writes_back() {
 }
 
 #[test]
-fn dropping_completes_what_is_queued() {
+fn dropping_completes_queued_writes() {
     let dir = tempfile::tempdir().expect("a directory");
     let (journal, events) = fresh(dir.path());
     for id in 1..=100 {
@@ -290,7 +290,7 @@ fn trimmed_entries_of_any_size_leave_the_disk() {
             .sum();
         assert!(
             left < 100 << 20,
-            "240 MiB were written and trimmed, and {left} bytes are there"
+            "240 MiB were written and trimmed, but {left} bytes remain"
         );
     }
 }
@@ -349,7 +349,7 @@ fn open_errors_name_their_cause() {
     let settings = JournalSettings::default();
     let refused = Journal::open(&path, &other, settings, hooks, &prometheus::Registry::new());
     let Err(OpenError::Foreign { differences, .. }) = refused else {
-        panic!("it is another node's")
+        panic!("another node's journal must be rejected")
     };
     assert_eq!(differences, "its node is 2, not 3; its incarnation is 1, not 2");
     assert!(open(&path).is_ok(), "a refusal leaves no lock behind");
@@ -451,8 +451,8 @@ fn an_end_that_was_acknowledged_and_is_missing_is_noticed_even_at_a_border_of_re
     // Without the mark this loss could not be detected.
     let copy = shortened(dir.path(), 1, false);
     reformat(copy.path(), 1);
-    let (journal, _events) = open(copy.path()).expect("a journal of the old format, which looks whole");
-    assert_eq!(journal.recover(Slot(0)).expect("it looks whole").log.len(), 99);
+    let (journal, _events) = open(copy.path()).expect("a journal of the old format, which looks intact");
+    assert_eq!(journal.recover(Slot(0)).expect("it looks intact").log.len(), 99);
 }
 
 #[test]
@@ -502,7 +502,7 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
     let refused = |dir: &std::path::Path| match open(dir) {
         Err(OpenError::Damaged { what, .. }) => what,
         Err(other) => panic!("{other}"),
-        Ok(_) => panic!("it was taken"),
+        Ok(_) => panic!("the damaged journal was opened"),
     };
     std::fs::write(&mark, []).expect("a writable file");
     assert!(refused(dir.path()).contains("SYNCED is damaged"));
@@ -523,7 +523,7 @@ fn a_mark_that_is_damaged_or_another_nodes_is_refused() {
         let copied = tempfile::tempdir().expect("a directory");
         copy(dir.path(), copied.path());
         std::fs::write(copied.path().join("SYNCED"), flipped).expect("a writable file");
-        let (journal, events) = open(copied.path()).expect("the other cell is whole");
+        let (journal, events) = open(copied.path()).expect("the other cell is intact");
         journal
             .submit(vec![write(1, vec![voted(21, 2)])])
             .expect("an empty queue");

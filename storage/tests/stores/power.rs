@@ -107,7 +107,7 @@ fn whichever_pages_the_disk_has_every_synced_write_is_there() {
         lost += FaultyDisk::count(&disk.order(&format!("forget scattered {seed}")), "writes");
         let (journal, _events) = open(&dir).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         let there = journal.recover(Slot(0)).expect("an intact journal").log.len();
-        assert!((3..=4).contains(&there), "seed {seed}: {there} votes are there");
+        assert!((3..=4).contains(&there), "seed {seed}: {there} votes survived");
         drop(journal);
         fs::remove_dir_all(&dir).expect("it is there");
     }

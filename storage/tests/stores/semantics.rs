@@ -464,7 +464,7 @@ fn a_slot_that_is_left_out_is_a_broken_invariant() {
 
 /// A reader on another thread never sees part of a transaction, or a state older than an acknowledged write.
 #[test]
-fn readers_see_whole_transactions_and_everything_that_was_answered() {
+fn readers_see_atomic_transactions_and_all_acknowledged_writes() {
     let mut store = TestStore::new();
     let reader = store.machine.reader();
     let answered = std::sync::atomic::AtomicI64::new(1);

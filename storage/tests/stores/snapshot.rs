@@ -132,7 +132,7 @@ fn with_checksum(payload: &[u8]) -> Vec<u8> {
 
 proptest! {
     #[test]
-    fn what_is_staged_is_what_was_there(changes in changes(), piece_bytes in 1..500usize) {
+    fn staged_snapshot_equals_its_source(changes in changes(), piece_bytes in 1..500usize) {
         let machine = machine(&changes, 3, b"mine");
         let pieces = pieces(&mut source(&machine, piece_bytes));
         let (tables, summary) = stage(&pieces, Slot(changes.len() as u64)).expect("it is intact");
@@ -161,7 +161,7 @@ proptest! {
     }
 
     #[test]
-    fn a_piece_is_the_same_whenever_it_is_asked_for(changes in changes(), wanted in prop::collection::vec(0..30u64, 1..20)) {
+    fn a_piece_is_identical_on_every_request(changes in changes(), wanted in prop::collection::vec(0..30u64, 1..20)) {
         let mut machine = machine(&changes, 3, b"mine");
         let whole = pieces(&mut source(&machine, 200));
         let mut again = source(&machine, 200);
@@ -205,7 +205,7 @@ fn every_flipped_bit_is_noticed() {
 
 /// Wrong bytes with a valid checksum, as from faulty memory. Only the estimate in the header may differ.
 #[test]
-fn what_was_changed_before_it_was_checksummed_is_noticed_at_the_end() {
+fn corruption_before_checksumming_is_detected_at_the_end() {
     let (_, pieces) = sample();
     let (_, rows) = verify_all(&pieces).expect("it is intact");
     let mut harmless = 0;
@@ -229,7 +229,7 @@ fn what_was_changed_before_it_was_checksummed_is_noticed_at_the_end() {
 }
 
 #[test]
-fn pieces_are_taken_whole_in_order_and_once() {
+fn pieces_are_accepted_only_complete_in_order_and_once() {
     let (progress, pieces) = sample();
     for at in 0..pieces.len() {
         for end in 0..pieces[at].payload.len() {
@@ -250,7 +250,7 @@ fn pieces_are_taken_whole_in_order_and_once() {
         }
     }
     let Err(error) = stage(&pieces[..pieces.len() - 1], progress.applied) else {
-        panic!("a snapshot without its end was taken")
+        panic!("a snapshot without its last piece was accepted")
     };
     assert!(error.to_string().contains("its last piece is missing"));
 }

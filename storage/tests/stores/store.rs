@@ -35,7 +35,7 @@ fn replay(store: &mut Store) -> ApplyProgress {
 }
 
 #[test]
-fn the_journal_replays_what_the_state_missed() {
+fn the_journal_replays_slots_missing_from_the_state() {
     let dir = tempfile::tempdir().expect("a directory");
     let (live, crashed) = (dir.path().join("live"), dir.path().join("crashed"));
     assert_eq!(Store::directory_status(&live), DirectoryStatus::Nothing);
@@ -73,7 +73,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
     copy(&live.join("state"), &mixed.join("state"));
     copy(&old.join("journal"), &mixed.join("journal"));
     let Err(StoreError::Journal(OpenError::Damaged { what, .. })) = open_store(&mixed).map(|_| ()) else {
-        panic!("an old journal was taken")
+        panic!("an outdated journal was accepted")
     };
     assert!(what.contains("slot 21 is missing"), "{what}");
 
@@ -88,7 +88,7 @@ fn a_journal_and_a_state_that_do_not_fit_are_refused() {
     copy(&other.join("state"), &foreign.join("state"));
     copy(&live.join("journal"), &foreign.join("journal"));
     let Err(StoreError::Foreign { what, .. }) = open_store(&foreign).map(|_| ()) else {
-        panic!("another node's state was taken")
+        panic!("another node's state was accepted")
     };
     assert_eq!(what, "its node is 9, not 2");
 

@@ -200,7 +200,7 @@ fn a_finder_misses_no_row_while_others_read_and_write() {
 }
 
 #[test]
-fn a_scan_stops_seeks_and_ends_where_it_is_told() {
+fn a_scan_respects_stop_seek_and_its_upper_bound() {
     each(|tables| {
         for version in 0..100 {
             tables.apply(&[(key("a", version), Some(vec![])), (key("b", version), Some(vec![]))]);
@@ -250,7 +250,7 @@ fn a_scan_sees_one_state_while_others_write() {
 }
 
 #[test]
-fn what_was_flushed_survives_and_what_was_not_may_not() {
+fn flushed_rows_survive_and_unflushed_rows_may_be_lost() {
     let memory = MemoryTables::new();
     let dir = tempfile::tempdir().expect("a directory");
     let on_disk = rocks(dir.path());
@@ -271,7 +271,7 @@ fn what_was_flushed_survives_and_what_was_not_may_not() {
 }
 
 #[test]
-fn what_was_written_is_there_after_tables_are_closed_in_order() {
+fn writes_survive_a_clean_close() {
     let dir = tempfile::tempdir().expect("a directory");
     for (version, interrupted) in [(1, false), (2, true)] {
         let tables = rocks(dir.path());

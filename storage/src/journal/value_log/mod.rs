@@ -237,7 +237,7 @@ impl ValueLog {
         self.mark.raise(self.index.end.number())
     }
 
-    /// See [`SyncedMark::settle`].
+    /// See [`SyncedMark::sync_if_due`].
     pub(super) fn sync_mark_if_due(&mut self, last: bool) -> io::Result<()> {
         self.mark.sync_if_due(last)
     }

@@ -390,7 +390,7 @@ fn events(hub: &mut WatchHub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> 
 }
 
 #[test]
-fn a_watch_gets_all_that_was_copied_or_is_told_that_it_is_compacted() {
+fn a_watch_gets_all_copied_events_or_a_compaction_error() {
     // The deletion of `c` in revision 6 is not in a backup that is compacted there.
     for (compacted, start, expected) in [(-1, 0, Some(5)), (4, 0, None), (4, 5, Some(2)), (6, 6, None)] {
         let mut original = original();

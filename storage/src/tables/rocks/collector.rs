@@ -115,7 +115,7 @@ impl RocksTables {
         Ok(Some(emptied))
     }
 
-    /// Replaces references to a file with whole rows, until the byte budget `room` is used up. Returns whether no
+    /// Replaces references to a file with whole rows, until `budget` bytes are used up. Returns whether no
     /// references remain.
     fn move_values(&self, files: &mut LinkedFiles, file: u64, budget: &mut u64) -> Result<bool, TablesError> {
         let (mut holders, mut ended) = (Vec::new(), true);

@@ -191,7 +191,7 @@ impl CrashModel {
 }
 
 #[test]
-fn the_model_notices_what_is_lost() {
+fn the_model_detects_lost_data() {
     let heard = |lines: &[&str]| {
         let mut model = CrashModel::default();
         lines.iter().try_for_each(|line| {

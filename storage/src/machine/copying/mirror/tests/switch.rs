@@ -184,7 +184,7 @@ fn a_slow_command_does_not_remove_the_fence_of_a_later_switch() {
 }
 
 #[test]
-fn the_order_of_a_switch_holds_and_its_mutants_die() {
+fn switch_order_holds_and_its_mutants_are_killed() {
     mutant::assert_killed(&[
         (
             StorageMutant::FenceAssumed,
