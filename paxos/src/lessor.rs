@@ -51,7 +51,7 @@ pub enum RenewalResult {
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum TimeToLive {
     /// The lease exists.
-    TimeToLive {
+    Left {
         /// The TTL with which the lease was granted.
         ttl: Duration,
         /// The remaining time.
@@ -233,7 +233,7 @@ impl Lessor {
         match self.leases.get(&id) {
             None => TimeToLive::Unknown,
             Some(_) if !self.is_primary() => TimeToLive::Later,
-            Some(held) => TimeToLive::TimeToLive {
+            Some(held) => TimeToLive::Left {
                 ttl: held.ttl,
                 left: held.expires_at.since(now).min(held.ttl),
             },
@@ -351,7 +351,7 @@ mod tests {
         );
         assert_eq!(
             lessor.time_to_live(ballot(1), at(12), 7),
-            TimeToLive::TimeToLive {
+            TimeToLive::Left {
                 ttl: seconds(10),
                 left: seconds(7)
             }

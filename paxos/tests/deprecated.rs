@@ -36,5 +36,6 @@ fn aliases_work_in_expressions_and_patterns() {
         Outcome::Stays(Stays::NobodyFit)
     ));
     assert_eq!(Room::default(), Room::Ample);
+    assert!(!matches!(Left::Later, Left::Left { .. }));
     assert!(Extent::default().covers(Extent::default()));
 }

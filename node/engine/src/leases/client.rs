@@ -78,7 +78,7 @@ impl LeaseClient {
             let question = LeaseQuery::TimeToLive(lease).encode();
             let answer = self.requests.query_leader(question, remaining(end)?).await?;
             match decode_left(&answer) {
-                Some(TimeToLive::TimeToLive {
+                Some(TimeToLive::Left {
                     ttl,
                     left: time_to_live,
                 }) => return Ok(Some((seconds(ttl), seconds(time_to_live)))),

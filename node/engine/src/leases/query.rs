@@ -63,7 +63,7 @@ pub(super) fn decode_renewals(bytes: &Bytes) -> Option<Vec<RenewalResult>> {
 
 pub(super) fn encode_left(left: TimeToLive) -> Bytes {
     match left {
-        TimeToLive::TimeToLive { ttl, left } => numbers(LEFT, &[seconds(ttl), seconds(left)]),
+        TimeToLive::Left { ttl, left } => numbers(LEFT, &[seconds(ttl), seconds(left)]),
         TimeToLive::Unknown => numbers(LEFT, &[UNKNOWN]),
         TimeToLive::Later => numbers(LEFT, &[LATER]),
     }
@@ -72,7 +72,7 @@ pub(super) fn encode_left(left: TimeToLive) -> Bytes {
 pub(super) fn decode_left(bytes: &Bytes) -> Option<TimeToLive> {
     let (letter, numbers) = parse(bytes)?;
     match (letter, &numbers[..]) {
-        (LEFT, [ttl, left]) => Some(TimeToLive::TimeToLive {
+        (LEFT, [ttl, left]) => Some(TimeToLive::Left {
             ttl: duration(*ttl),
             left: duration(*left),
         }),
@@ -127,7 +127,7 @@ mod tests {
             Some(renewals)
         );
         for left in [
-            TimeToLive::TimeToLive {
+            TimeToLive::Left {
                 ttl: duration(9),
                 left: duration(0),
             },
