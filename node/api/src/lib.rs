@@ -236,7 +236,7 @@ impl Api {
 
     /// Sets the other keyspaces for which `/readyz` waits.
     #[must_use]
-    pub fn with_awaited(self, starting_keyspaces: Option<StartingKeyspaces>) -> Api {
+    pub fn with_starting_keyspaces(self, starting_keyspaces: Option<StartingKeyspaces>) -> Api {
         Api {
             starting_keyspaces,
             ..self

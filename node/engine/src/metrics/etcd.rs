@@ -8,7 +8,7 @@ use prometheus::proto::{LabelPair, MetricFamily, MetricType};
 use super::sums::{family, gauge_of, sum_by_labels};
 
 /// One of etcd's metrics, and the Synod metric that it is derived from.
-struct Name {
+struct EtcdMetric {
     etcd: &'static str,
     help: &'static str,
     kind: MetricType,
@@ -97,7 +97,7 @@ impl SourceLabels<'_> {
 
 macro_rules! names {
     ($($etcd:literal $kind:ident $from:literal $labels:expr, $help:literal;)+) => {
-        const NAMES: &[Name] = &[$(Name {
+        const NAMES: &[EtcdMetric] = &[$(EtcdMetric {
             etcd: $etcd,
             help: $help,
             kind: MetricType::$kind,
@@ -190,7 +190,7 @@ fn quota<'a>(find: impl Fn(&str) -> Option<&'a MetricFamily>) -> Option<MetricFa
     ))
 }
 
-impl Name {
+impl EtcdMetric {
     fn family(&self, from: &MetricFamily) -> MetricFamily {
         let metrics = sum_by_labels(from, self.kind, |labels| (self.labels)(&SourceLabels(labels)));
         family(self.etcd, self.help, self.kind, metrics)

@@ -292,22 +292,29 @@ async fn incomplete_handshakes_do_not_lock_out_peers() {
     one.set_peers(&[(2, two.port())]);
     let dialler = quinn::Endpoint::client("127.0.0.1:0".parse().expect("an address")).expect("binds");
     let config = bare_quic(&issuer);
-    let (mut dials, mut sockets, mut asked_to_retry) = (Vec::new(), Vec::new(), Vec::new());
+    // Capture the first datagram of each dial at an address that never continues the handshake. The sockets stay open:
+    // retransmissions go to their ports, so no other socket may get them.
+    let (mut dials, mut captured) = (Vec::new(), Vec::new());
     for _ in 0..70 {
-        // Forward the first datagram of a dial from an address that never continues the handshake.
-        let nobody = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
-        let address = nobody.local_addr().expect("bound");
+        let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
+        let address = socket.local_addr().expect("bound");
         dials.push(dialler.connect_with(config.clone(), address, &identity(1).server_name()));
         let mut datagram = [0; 2048];
-        let (length, _) = nobody.recv_from(&mut datagram).await.expect("a datagram");
-        let node = one.transport.local_address();
-        nobody.send_to(&datagram[..length], node).await.expect("sent");
-        while nobody.recv_from(&mut datagram).await.expect("an answer").1 != node {}
+        let (length, _) = socket.recv_from(&mut datagram).await.expect("a datagram");
+        captured.push((socket, datagram[..length].to_vec()));
+    }
+    // Send them in one burst. Otherwise the first handshakes can time out on a busy machine, and free their permits.
+    let node = one.transport.local_address();
+    for (socket, datagram) in &captured {
+        socket.send_to(datagram, node).await.expect("sent");
+    }
+    let mut asked_to_retry = Vec::new();
+    for (socket, _) in &captured {
+        let mut response = [0; 2048];
+        while socket.recv_from(&mut response).await.expect("a response").1 != node {}
         // Two bits of a long header hold the packet type. Both are set in a Retry, which makes the dialler validate its
         // address.
-        asked_to_retry.push(datagram[0] & 0xb0 == 0xb0);
-        // Keep the socket open: retransmissions go to this port, so no other socket may get it.
-        sockets.push(nobody);
+        asked_to_retry.push(response[0] & 0xb0 == 0xb0);
     }
     assert!(!asked_to_retry[0] && asked_to_retry[69], "{asked_to_retry:?}");
     two.set_peers(&[(1, one.port())]);
