@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use plan::{Reason, StatusNote};
 use quorum::Configuration;
+use serde::Deserialize;
 use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -21,6 +22,15 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct CliRunner<'a> {
     pub(crate) node_client: &'a NodeClient,
     pub(crate) nodes: &'a [Node],
+}
+
+/// The last line that a failed command prints under `--output=json`.
+#[derive(Deserialize)]
+struct CliFailure {
+    text: String,
+    /// The values for `--accept-risk` that would let the change pass.
+    #[serde(default)]
+    risks: Vec<String>,
 }
 
 impl CliRunner<'_> {
@@ -65,7 +75,7 @@ impl CliRunner<'_> {
     async fn run(&self, args: &[&str], risks: &[String], input: &str) -> Result<(), StatusNote> {
         match self.try_run(args, risks, input).await {
             Ok(None) => Ok(()),
-            Ok(Some(failure)) => Err(note(&failure)),
+            Ok(Some(failure)) => Err(failure.into_note()),
             Err(reason) => Err(StatusNote::new(
                 Reason::Retrying,
                 format!("synod {}: {reason:#}", args.join(" ")),
@@ -73,11 +83,12 @@ impl CliRunner<'_> {
         }
     }
 
-    /// Runs the CLI, and returns its error output if it fails.
-    async fn try_run(&self, args: &[&str], risks: &[String], input: &str) -> Result<Option<String>> {
+    /// Runs the CLI, and returns its error if it fails.
+    async fn try_run(&self, args: &[&str], risks: &[String], input: &str) -> Result<Option<CliFailure>> {
         let mut command = Command::new("synod");
         command
             .args(args)
+            .arg("--output=json")
             .args(risks.iter().map(|risk| format!("--accept-risk={risk}")));
         let nodes = self.nodes.iter().filter(|node| node.has_token);
         command.args(nodes.map(|node| format!("--endpoint={}", node.http)));
@@ -89,7 +100,7 @@ impl CliRunner<'_> {
         );
         command
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(Stdio::piped())
             .stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).spawn()?;
         child
@@ -99,29 +110,36 @@ impl CliRunner<'_> {
             .write_all(input.as_bytes())
             .await?;
         let done = tokio::time::timeout(COMMAND_TIMEOUT, child.wait_with_output()).await??;
-        Ok((!done.status.success()).then(|| String::from_utf8_lossy(&done.stderr).into_owned()))
+        Ok((!done.status.success()).then(|| {
+            CliFailure::parse(
+                &String::from_utf8_lossy(&done.stdout),
+                &String::from_utf8_lossy(&done.stderr),
+            )
+        }))
     }
 }
 
-/// Converts the CLI's error to a status note. A rejection because of risks persists until an administrator accepts
-/// them.
-fn note(failure: &str) -> StatusNote {
-    let Some((_, options)) = failure.split_once("To accept it:") else {
-        return StatusNote::new(
-            Reason::Retrying,
-            failure.split_whitespace().collect::<Vec<_>>().join(" "),
-        );
-    };
-    let risks: Vec<&str> = options
-        .split("--accept-risk")
-        .skip(1)
-        .filter_map(|rest| rest.split_whitespace().next())
-        .collect();
-    let message = format!(
-        "the change adds a risk. Choose another quorum system, or add to acceptRisks: {}",
-        risks.join(", ")
-    );
-    StatusNote::new(Reason::NeedsDecision, message)
+impl CliFailure {
+    /// Falls back to stderr if there is no JSON, as after a usage error.
+    fn parse(stdout: &str, stderr: &str) -> CliFailure {
+        serde_json::from_str(stdout.lines().last().unwrap_or_default()).unwrap_or_else(|_| CliFailure {
+            text: stderr.to_owned(),
+            risks: Vec::new(),
+        })
+    }
+
+    /// A rejection because of risks persists until an administrator accepts them. Any other failure is retried.
+    fn into_note(self) -> StatusNote {
+        if self.risks.is_empty() {
+            return StatusNote::new(
+                Reason::Retrying,
+                self.text.split_whitespace().collect::<Vec<_>>().join(" "),
+            );
+        }
+        let risks = self.risks.join(", ");
+        let message = format!("the change adds a risk. Choose another quorum system, or add to acceptRisks: {risks}");
+        StatusNote::new(Reason::NeedsDecision, message)
+    }
 }
 
 /// Renders the input file of `synod quorum apply`. Incarnations are omitted, because a node may have been given a new
@@ -147,15 +165,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_refusal_for_a_risk_needs_a_decision() {
-        let risk = note(
-            "synod keyspace: refused, because of the risk shown above. To accept it: --accept-risk one-zone --accept-risk behind\n",
-        );
-        assert_eq!(risk.reason, Reason::NeedsDecision);
-        assert!(risk.message.ends_with("acceptRisks: one-zone, behind"), "{risk:?}");
-        assert_eq!(
-            note("synod quorum apply: no node\n  answers\n"),
-            StatusNote::new(Reason::Retrying, "synod quorum apply: no node answers")
-        );
+    fn only_a_rejection_with_risks_needs_a_decision() {
+        let stdout = "{\"step\":\"checked\"}\n{\"step\":\"failed\",\"text\":\"any wording\",\"risks\":[\"one-zone\",\"behind\"]}\n";
+        let note = CliFailure::parse(stdout, "").into_note();
+        assert_eq!(note.reason, Reason::NeedsDecision);
+        assert!(note.message.ends_with("acceptRisks: one-zone, behind"), "{note:?}");
+
+        for (stdout, stderr) in [
+            (r#"{"step":"failed","text":"no node responds","risks":[]}"#, "ignored"),
+            ("", "no node\n  responds\n"),
+        ] {
+            let expected = StatusNote::new(Reason::Retrying, "no node responds");
+            assert_eq!(CliFailure::parse(stdout, stderr).into_note(), expected);
+        }
     }
 }
