@@ -10,12 +10,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use cli::certs::CertificateAuthority;
+use client::connection::http1;
 use quorum::NodeId;
 use relay::Relay;
 use serde::de::DeserializeOwned;
 use simulator::random::{Random, RandomStream};
 use status::{KeyspaceStatus, NodeStatus, Role};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tonic::codegen::http::Request;
 use transport::Identity;
 
 use crate::node_process::{NodeProcess, NodeState, first_port, free_ports, isolate_environment};
@@ -23,6 +25,7 @@ use crate::plan::{CLUSTER, KEYSPACE, MIGRATED_KEYSPACE, Plan, TENANTS};
 use crate::process::ProcessSpawner;
 
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
+const MAX_PAGE_BYTES: usize = 16 << 20;
 /// The time within which a cluster must elect its first leader, even on a busy machine.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -187,7 +190,7 @@ impl Cluster {
         let begun = Instant::now();
         while self.plan.read_everywhere
             && let Err(reason) = self
-                .synod(&self.plan.reads_command(&["--everywhere"]), STARTUP_TIMEOUT)
+                .synod(&self.plan.reads_command(&["--local"]), STARTUP_TIMEOUT)
                 .await
         {
             if begun.elapsed() > STARTUP_TIMEOUT {
@@ -296,25 +299,26 @@ pub(crate) fn leader(statuses: &[NodeStatus]) -> Option<&NodeStatus> {
 
 /// Fetches a JSON page from an admin port. Returns `None` if the node does not respond in time.
 async fn get_json<T: DeserializeOwned>(port: u16, page: &str) -> Option<T> {
-    let asked = async {
-        let mut stream = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.ok()?;
-        let request = format!("GET {page} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.ok()?;
-        let (_, body) = answer.split_once("\r\n\r\n")?;
-        serde_json::from_str(body).ok()
+    let exchange = async {
+        let stream = TcpStream::connect(("127.0.0.1", port)).await.ok()?;
+        let request = Request::get(page)
+            .header("host", "localhost")
+            .body(String::new())
+            .ok()?;
+        let response = http1::send(stream, request, STATUS_TIMEOUT).await.ok()?;
+        let body = response.text(MAX_PAGE_BYTES).await.ok()?;
+        serde_json::from_str(&body).ok()
     };
-    tokio::time::timeout(STATUS_TIMEOUT, asked).await.ok()?
+    tokio::time::timeout(STATUS_TIMEOUT, exchange).await.ok()?
 }
 
 fn write_certificates(plan: &Plan, directory: &Path) -> anyhow::Result<()> {
     let dir = directory.join("certs");
-    let authority = CertificateAuthority::create(CLUSTER, 30)?;
-    authority.write(&dir, false)?;
+    let ca = CertificateAuthority::create(CLUSTER, 30)?;
+    ca.write(&dir, false)?;
     for node in plan.nodes() {
-        let identity = Identity::new(CLUSTER, node, Plan::region(node)).map_err(anyhow::Error::msg)?;
-        let issued = authority.issue(&identity, &[], 30)?;
+        let identity = Identity::new(CLUSTER, node, Plan::region(node))?;
+        let issued = ca.issue(&identity, &[], 30)?;
         issued.write(&dir, &identity, false)?;
     }
     Ok(())
@@ -350,9 +354,9 @@ fn settings(plan: &Plan, relay: &Relay, process: &NodeProcess, processes: &[Node
     };
     write!(
         text,
-        "data_dir = \"data-{node}\"\nreluctance = {}\nhand_back = \"{hand_back}\"\n\n\
+        "data_dir = \"data-{node}\"\nreluctance = {}\nfailback_delay = \"{hand_back}\"\n\n\
          [listen]\npeers = \"127.0.0.1:{}\"\nclients = \"127.0.0.1:{}\"\nhttp = \"127.0.0.1:{}\"\n{keyspaces}\n\
-         [certificates]\nauthority = \"certs/ca.pem\"\ncertificate = \"certs/node-{node}.pem\"\nkey = \"certs/node-{node}.key\"\n\n\
+         [certificates]\nca_file = \"certs/ca.pem\"\ncert_file = \"certs/node-{node}.pem\"\nkey_file = \"certs/node-{node}.key\"\n\n\
          [timing]\nelection_timeout = \"700ms\"\n\n\
          [reads]\nlease = \"{lease}\"\nclock_drift_ppm = {drift}\n\n\
          [limits]\nkeep_slots = {keep}\nmax_log_slots = {most}\ncache_bytes = \"64KiB\"\n",

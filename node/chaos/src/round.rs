@@ -73,7 +73,7 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     run_drills(&config, &context).await?;
     history.measure(true);
     let faults = start_faults(&context, config.plan.seed, config.sabotage);
-    storm(&config, &history).await;
+    await_fault_phase(&config, &history).await;
     storm_over.send_replace(true);
     checking_status.abort();
     let interrupted = *config.interrupted.borrow();
@@ -169,7 +169,7 @@ fn start_faults(context: &FaultContext, seed: u64, sabotage: Option<Sabotage>) -
 }
 
 /// Waits until the fault phase's time is up, a violation is found, or the user interrupts the run.
-async fn storm(config: &RoundConfig<'_>, history: &KeyHistory) {
+async fn await_fault_phase(config: &RoundConfig<'_>, history: &KeyHistory) {
     let begun = Instant::now();
     while begun.elapsed() < config.fault_duration && !history.has_violation() && !*config.interrupted.borrow() {
         tokio::time::sleep(POLL_INTERVAL).await;

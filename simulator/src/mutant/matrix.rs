@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use super::catalogue::{CatalogueEntry, ExpectedResult};
-use super::search_profiles::hunt;
+use super::search_profiles::search_profile;
 use super::{CatalogueError, Mutant};
 use crate::plan::swarm::Plan;
 use crate::run::run;
@@ -137,7 +137,7 @@ impl CatalogueEntry {
         };
         let length = |scenario: &Scenario| play(scenario, Some(mutant), Some(property)).transcript.len();
         let known = self.scenario()?.map(|scenario| shrink(scenario, mutant, property));
-        let found = hunt(self.name).search(mutant, property, MAX_SEARCH_ATTEMPTS, SCENARIOS_PER_SEARCH);
+        let found = search_profile(self.name).search(mutant, property, MAX_SEARCH_ATTEMPTS, SCENARIOS_PER_SEARCH);
         let best = known.into_iter().chain(found).min_by_key(length);
         best.map_or(Ok(()), |scenario| self.save_scenario(&scenario))
     }

@@ -4,8 +4,8 @@
 use crate::scenario::{EventWeights, Scenario, ScenarioSearch};
 
 /// Returns the search for a mutant. The default is competing candidates on three nodes.
-pub(super) fn hunt(name: &str) -> ScenarioSearch {
-    let scene = scene(name);
+pub(super) fn search_profile(name: &str) -> ScenarioSearch {
+    let scene = initial_scenario(name);
     let weights = weights(name);
     ScenarioSearch {
         scenario: scene,
@@ -13,7 +13,7 @@ pub(super) fn hunt(name: &str) -> ScenarioSearch {
     }
 }
 
-fn scene(name: &str) -> Scenario {
+fn initial_scenario(name: &str) -> Scenario {
     let text = match name {
         "phase-2-twice" => "4 counts 3/2",
         "columns-twice" => "4 grid 2x2 rows/columns",
@@ -134,13 +134,13 @@ fn weights(name: &str) -> EventWeights {
 
 #[cfg(test)]
 mod tests {
-    use super::hunt;
+    use super::search_profile;
     use crate::mutant::entries;
 
     #[test]
     fn no_search_finds_a_violation_without_a_mutant() {
         for entry in entries() {
-            let hunt = hunt(entry.name);
+            let hunt = search_profile(entry.name);
             for seed in 0..100 {
                 let harm = hunt.attempt(seed, None, None);
                 assert!(

@@ -190,7 +190,7 @@ impl Plan {
             omitted: BTreeSet::new(),
             configuration,
             delays,
-            network: weather(random, jitter, election_timeout),
+            network: network_profile(random, jitter, election_timeout),
             disk,
             faults: faults(random, regions, election_timeout).with_admin_faults(seed, election_timeout),
             load: load(random, far, election_timeout, heavy),
@@ -365,7 +365,7 @@ fn delays(random: &mut Random, members: &[Member], far: Duration) -> Vec<Vec<Dur
     delays
 }
 
-fn weather(random: &mut Random, jitter: Duration, election_timeout: Duration) -> NetworkProfile {
+fn network_profile(random: &mut Random, jitter: Duration, election_timeout: Duration) -> NetworkProfile {
     let mut often = |most| {
         if random.chance(500) {
             random.magnitude(1, most) as u32

@@ -117,7 +117,7 @@ pub struct ScenarioResult {
 #[must_use]
 pub fn play(scene: &Scenario, mutant: Option<Mutant>, checked: Option<Property>) -> ScenarioResult {
     let ScenarioRun { cluster, violation, .. } = ScenarioRun::start(scene, mutant, checked);
-    let transcript = narration::story(&cluster, violation.as_ref());
+    let transcript = narration::transcript(&cluster, violation.as_ref());
     ScenarioResult { violation, transcript }
 }
 

@@ -12,7 +12,7 @@ use crate::verification::checker::Violation;
 const WORDS: Notation = Notation::LETTERS;
 
 /// Returns the transcript of a cluster's steps, ending with the violation, if any.
-pub(super) fn story(cluster: &Cluster, violation: Option<&Violation>) -> Transcript {
+pub(super) fn transcript(cluster: &Cluster, violation: Option<&Violation>) -> Transcript {
     let mut story = Transcript {
         nodes: cluster.nodes.len() as u8,
         lines: Vec::new(),

@@ -266,7 +266,7 @@ counted! {
         /// S1: a node with a new disk stayed out of a keyspace.
         DiskReplaced = "a node with another disk stayed out of a keyspace",
         /// S2: a node that had lost a keyspace's directory stayed out of that keyspace.
-        DirectoryLost = "a node whose directory was lost stayed out of a keyspace",
+        DirectoryLost = "a node whose folder was lost stayed out of a keyspace",
         /// S3: a node stayed out of a keyspace until peers had confirmed that its disk was not rolled back.
         DiskUnproven = "a node stayed out until its disk was known to be whole",
         /// S4: a keyspace changed its members to follow those of `default`.

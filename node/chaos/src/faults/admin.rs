@@ -89,7 +89,7 @@ impl Administrator {
         }
         for keyspace in missing.into_iter().flatten() {
             let arguments = ["member", "replace", &format!("n{node}"), "--keyspace", &keyspace].map(str::to_owned);
-            self.reconfigure("a lost directory replaced", arguments.to_vec()).await;
+            self.reconfigure("a lost folder replaced", arguments.to_vec()).await;
         }
         Ok(self.lost_directories.is_some())
     }
@@ -317,7 +317,7 @@ impl Administrator {
     /// Disables local reads, and then enables them again.
     async fn toggle_local_reads(&mut self) {
         let within = *self.random.pick(&["0", "0", "300ms"]);
-        for how in [&["--at-leader"][..], &["--everywhere", "--write-within", within]] {
+        for how in [&["--at-leader"][..], &["--local", "--max-write-delay", within]] {
             let arguments = self
                 .context
                 .cluster
@@ -341,7 +341,7 @@ impl Administrator {
     /// Runs a command that changes the configuration. Returns whether it reports the change as complete.
     async fn reconfigure(&self, kind: &'static str, mut arguments: Vec<String>) -> bool {
         let how = [
-            "--patience",
+            "--wait",
             CHANGE_TIMEOUT,
             "--timeout",
             "700ms",

@@ -35,7 +35,7 @@ impl FaultContext {
         let list = self.cluster.keyspaces().await;
         let one = (list.len() > 1 && random.chance(500)).then(|| random.pick(&list[1..]));
         let which = one.map_or("all keyspaces", |shown| &shown.name);
-        self.record_fault("directories lost", &format!("node {node}, {which}"));
+        self.record_fault("folders lost", &format!("node {node}, {which}"));
         self.cluster.process(node).lose_keyspaces(one.map(|shown| shown.number));
         self.cluster.restart(node, None)
     }

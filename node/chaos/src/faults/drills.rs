@@ -232,8 +232,10 @@ impl Drills {
         // Stop every node that gets a permit.
         let mut stopped = Vec::new();
         for node in nodes[1..].iter().rev().copied() {
-            let mut ask = ["absence", "ask", &format!("n{node}")].map(str::to_owned).to_vec();
-            ask.extend((self.sabotage == Some(Sabotage::ForcedLeave)).then(|| "--anyway".to_owned()));
+            let mut ask = ["maintenance", "request", &format!("n{node}")]
+                .map(str::to_owned)
+                .to_vec();
+            ask.extend((self.sabotage == Some(Sabotage::ForcedLeave)).then(|| "--force".to_owned()));
             if self
                 .context
                 .command("leave during a snapshot", &ask, RECOVERY_TIMEOUT)

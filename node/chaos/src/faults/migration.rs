@@ -140,7 +140,7 @@ impl Migration {
 
     fn migrate_command(&self, flags: &str) -> String {
         let port = self.ports.clients;
-        format!("take-over 127.0.0.1:{port} --user {USER}:{PASSWORD} --keyspace {MIGRATED_KEYSPACE} {flags}")
+        format!("migrate 127.0.0.1:{port} --user {USER}:{PASSWORD} --keyspace {MIGRATED_KEYSPACE} {flags}")
     }
 
     async fn migrate_in(&self, random: &mut Random) {
@@ -166,7 +166,7 @@ impl Migration {
                 sleep(RETRY_DELAY).await;
             }
         }
-        self.retry_command("a keyspace handed back", &self.migrate_command("--back"))
+        self.retry_command("a keyspace handed back", &self.migrate_command("--rollback"))
             .await;
         if !is_early {
             self.save(&file, random).await;

@@ -131,7 +131,7 @@ impl Connection {
             KvRequest::Get { key, stale } => {
                 let answer = self.client.range(with_deadline(range(key, *stale))).await?.into_inner();
                 let found = vec![entry(&answer)];
-                told(answer.header, ResponseBody::Found(found))
+                to_response(answer.header, ResponseBody::Found(found))
             }
             KvRequest::GetAll(keys) => {
                 let success = keys.iter().map(|key| step(TxnOp::RequestRange(range(key, false))));
@@ -144,11 +144,11 @@ impl Connection {
                     Some(TxnOpResponse::ResponseRange(range)) => Ok(entry(range)),
                     other => Err(Status::internal(format!("a range was answered with {other:?}"))),
                 });
-                told(answer.header, ResponseBody::Found(found.collect::<Result<_, _>>()?))
+                to_response(answer.header, ResponseBody::Found(found.collect::<Result<_, _>>()?))
             }
             KvRequest::Put { key, values } => {
                 let answer = self.client.put(with_deadline(put(key, values))).await?.into_inner();
-                told(answer.header, ResponseBody::Put)
+                to_response(answer.header, ResponseBody::Put)
             }
             KvRequest::PutIf { key, is, values } => {
                 let txn = TxnRequest {
@@ -157,7 +157,7 @@ impl Connection {
                     ..TxnRequest::default()
                 };
                 let answer = self.client.txn(with_deadline(txn)).await?.into_inner();
-                told(answer.header, ResponseBody::Compared(answer.succeeded))
+                to_response(answer.header, ResponseBody::Compared(answer.succeeded))
             }
             KvRequest::Delete(key) => {
                 let request = DeleteRangeRequest {
@@ -165,7 +165,7 @@ impl Connection {
                     ..DeleteRangeRequest::default()
                 };
                 let answer = self.client.delete_range(with_deadline(request)).await?.into_inner();
-                told(answer.header, ResponseBody::Deleted(answer.deleted > 0))
+                to_response(answer.header, ResponseBody::Deleted(answer.deleted > 0))
             }
         }
     }
@@ -223,7 +223,7 @@ fn with_deadline<T>(message: T) -> Request<T> {
     request
 }
 
-fn told(header: Option<ResponseHeader>, body: ResponseBody) -> Result<KvResponse, Status> {
+fn to_response(header: Option<ResponseHeader>, body: ResponseBody) -> Result<KvResponse, Status> {
     let header = header.ok_or_else(|| Status::internal("an answer without a header"))?;
     Ok(KvResponse {
         revision: header.revision,

@@ -18,7 +18,7 @@ and forgotten it.",
             expected: Killed(PromisesGrow),
         },
         CatalogueEntry {
-            name: "directory-forgotten",
+            name: "folder-forgotten",
             title: "A lost directory, created again",
             change: "A member whose directory is lost starts with an empty one.",
             outcome: "The node looks like one that has never taken part. So a node records in a roster which keyspaces it has joined.",
