@@ -168,7 +168,7 @@ impl SnapshotProgress {
 }
 
 impl IncomingTransfer {
-    fn to_status(&self, after: Duration) -> SnapshotTransferStatus {
+    fn to_status(self, after: Duration) -> SnapshotTransferStatus {
         // Cap at 99 %, because the estimated size may be too low.
         let part = (self.rows as f64 / self.estimated_rows.max(1) as f64).min(0.99);
         let estimated = if part > 0.0 { self.bytes as f64 / part } else { 0.0 };
