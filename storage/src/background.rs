@@ -8,7 +8,7 @@
 //! RocksDB writes SST files in the background. After an error, such as a full disk, it retries and clears the error on
 //! success, so a writer may never see the error. No synced data is lost, but a disk that has failed once cannot be
 //! trusted. RocksDB's counter of background errors, which never decreases, is therefore checked after every durable
-//! write, before the messages of that write are released. The counter is also polled, because a write that waits for a
+//! write, before the messages of that write are sent. The counter is also polled, because a write that waits for a
 //! flush during such a recovery may block forever.
 //!
 //! All databases of the process share one thread pool. The pool must be large enough that the journal's flushes never
@@ -35,8 +35,8 @@ pub(crate) enum BackgroundError {
 const BYTES_PER_SECOND: i64 = 128 << 20;
 /// Refill interval of the rate limiter, in microseconds.
 const REFILL_INTERVAL_MICROS: i64 = 20_000;
-/// One in this many low-priority requests is served before the high-priority ones, so that flushes do not starve
-/// compactions.
+/// The rate limiter serves compactions (low priority) before flushes (high priority) once in this many times, so that
+/// flushes do not starve compactions.
 const RATE_LIMITER_FAIRNESS: i32 = 10;
 
 /// The size of the write buffer of a file, chosen to fit into a CPU cache. With RocksDB's default of 1 MiB, copying

@@ -203,7 +203,7 @@ impl Inspection {
         if journal.identity.is_none() {
             return;
         }
-        // An undamaged state proves that the journal was durable up to here (A6).
+        // An undamaged state proves that the journal was durable up to the state's applied slot (A6).
         let (applied, installed) = match self.state.progress {
             Some(progress) if self.state.faults.is_empty() => (progress.applied, self.installed),
             _ => (Slot::ZERO, Slot::ZERO),
@@ -240,8 +240,8 @@ impl Inspection {
     }
 }
 
-/// Locks a RocksDB directory, which detects a running node and prevents a node from starting. The lock belongs to the
-/// process, and is released when the returned file is closed.
+/// Locks a RocksDB directory. Taking the lock fails if a node is running, and holding it prevents a node from starting.
+/// The lock belongs to the process, and is released when the returned file is closed.
 pub(crate) fn lock_database(dir: &Path, directory: &Path) -> Result<Option<File>, InspectError> {
     let path = directory.join("LOCK");
     let unreadable = |error: std::io::Error| InspectError::Unreadable {

@@ -11,13 +11,13 @@
 //!   to time. After a crash, lost changes are applied again. That works because the changes and the applied slot are
 //!   written atomically (C2), and the journal is trimmed only below the flushed slot.
 //!
-//! Every byte is therefore synced once. A large value is also written only once, because both databases point to it in
-//! the value log ([`values`]). [`Store`] opens both databases and checks that they are consistent.
+//! Every byte is therefore synced only once. A large value is also written only once, because both databases point to
+//! it in the value log ([`values`]). [`Store`] opens both databases and checks that they are consistent.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`journal`] | group commit on one thread; messages are released after the sync (A3–A7) |
-//! | [`machine`] | commands, revisions, transactions, reads of the past, compaction; one digest on all nodes |
+//! | [`journal`] | group commit on one thread; messages are sent after the sync (A3–A7) |
+//! | [`machine`] | commands, revisions, transactions, reads at past revisions, compaction; a digest that is equal on all nodes |
 //! | [`tables`] | an ordered key-value interface over RocksDB, or over a map for the simulator |
 //! | [`values`] | the value log for large values, which journal and state share (A11, A12, C6, C7) |
 //! | [`snapshot`] | the transfer of a complete state to another node, in checked pieces (C3) |

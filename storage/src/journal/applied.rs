@@ -1,9 +1,9 @@
 //! The applied mark: the last slot whose effects a client of this node may have seen.
 //!
 //! The journal records that a slot is chosen only with its next write, and the state is flushed rarely. After the
-//! process is killed, neither of them knows that the last slots were applied, although the journal has their chosen
-//! values (C2). The file `APPLIED` stores the last applied slot, so that the node can apply those slots again without a
-//! quorum.
+//! process is killed, neither the journal nor the state shows that the last slots were applied, although the journal
+//! has their chosen values (C2). The file `APPLIED` stores the last applied slot, so that the node can apply those
+//! slots again without a quorum.
 //!
 //! The mark is written before the slots are applied, and is never synced. It is exact after a kill, and a lower bound
 //! after a power failure. It is valid only together with the journal of the process that wrote it. A missing or damaged
@@ -65,8 +65,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Opens the mark for the given process number, and initialises it to `chosen`, the chosen prefix at the start of
-    /// that process.
+    /// Opens the mark for the given process number. The mark is initialised to `chosen`, which is the end of the chosen
+    /// prefix when that process starts.
     ///
     /// # Errors
     /// Returns the I/O error.

@@ -58,14 +58,16 @@ pub(super) trait StorageEngine: Send + Sync + 'static {
         visit: &mut dyn FnMut(Slot, &[u8]) -> ControlFlow<()>,
     ) -> Result<(), EngineError>;
 
-    /// Makes all changes durable, atomically and after all earlier commits. Once this returns, opening the journal
-    /// detects the loss of these changes (A6).
+    /// Makes all changes durable, atomically and after all earlier commits. If these changes are lost after this call
+    /// has returned, the loss is detected when the journal is next opened (A6).
     fn commit(&self, changes: &WriteSet) -> Result<(), EngineError>;
 
-    /// Releases the disk space of slots up to `to`, which a commit has trimmed; best effort.
+    /// Frees the disk space of the slots up to `to`, as far as possible. An earlier commit must have trimmed those
+    /// slots.
     fn reclaim(&self, to: Slot) -> Result<(), EngineError>;
 
-    /// Does deferred work that no message waits for. Called after every commit, and with `last` set at shutdown.
+    /// Does background work that must not delay the sending of messages. Called after every commit. `last` is set for
+    /// the final call, at shutdown.
     fn run_maintenance(&self, last: bool) -> Result<(), EngineError>;
 
     /// Returns the approximate size on disk.
@@ -84,7 +86,7 @@ pub(super) struct JournalMetadata {
     pub(super) chosen: Slot,
     /// The last trimmed slot.
     pub(super) trimmed: Slot,
-    /// The configurations, if there was a change.
+    /// The log's configurations, or `None` if the first configuration was never changed.
     pub(super) configurations: Option<Configurations>,
     /// A10: the known watermarks of the other members' disks.
     pub(super) peer_watermarks: Vec<(MemberId, DiskWatermark)>,
@@ -106,7 +108,7 @@ pub(super) struct WriteSet {
     pub(super) peer_watermarks: Option<Vec<(MemberId, DiskWatermark)>>,
     /// The last slot to trim.
     pub(super) trimmed: Option<Slot>,
-    /// The number of a new process.
+    /// The new process number (X1), if one was assigned.
     pub(super) process: Option<u64>,
 }
 

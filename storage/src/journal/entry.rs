@@ -21,7 +21,8 @@ pub(super) enum EntryError {
 
 const CHECKSUM_LEN: usize = 4;
 
-/// The tag after the checksum of a row that only points into the value log. No entry begins with this byte.
+/// Marks a row that contains a pointer into the value log instead of an entry. The tag follows the checksum, and no
+/// encoded entry begins with this byte.
 const POINTER_TAG: u8 = 0xfe;
 
 /// Encodes a slot's entry to `bytes`, whose memory is reused for all entries.

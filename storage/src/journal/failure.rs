@@ -14,7 +14,8 @@ const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
 
 type FailureCallback = Box<dyn FnOnce(JournalError) + Send>;
 
-/// Reports the journal's failure at most once. After that, the journal reports nothing else.
+/// Reports the journal's failure at most once. After the failure is reported, no other callback of the journal is
+/// called.
 pub(super) struct FailureReporter {
     queue: Arc<WriteQueue>,
     failed: Mutex<Option<FailureCallback>>,

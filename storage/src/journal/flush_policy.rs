@@ -1,8 +1,9 @@
 //! Decides when to flush the memtable, so that a flush writes as little as possible.
 //!
 //! Entries are trimmed soon after they are written, and an entry that is trimmed before the flush never reaches an SST
-//! file. A large memtable is therefore flushed right after a trim, when little of it is live, or when it is full. While
-//! the whole journal is small, flushes and compactions are cheap, so the memtable is flushed early to save memory.
+//! file. A large memtable is therefore flushed only when it is full, or right after a trim that leaves few of its
+//! entries live (not trimmed). While the whole journal is small, flushes and compactions are cheap, so the memtable is
+//! flushed early to save memory.
 
 use std::collections::VecDeque;
 

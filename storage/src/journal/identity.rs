@@ -4,8 +4,8 @@ use paxos::ClusterId;
 use quorum::{Incarnation, NodeId};
 use serde::{Deserialize, Serialize};
 
-/// The newest journal format. This build reads all earlier formats, upgrades formats before 3 when it opens them, and
-/// writes format 4 from the first value log file on.
+/// The newest journal format. This build reads all earlier formats. It upgrades a journal in format 1 or 2 to format 3
+/// when opening it, and to format 4 when creating the first value log file.
 ///
 /// Format 1 has entries, metadata and the identity. Format 2 adds the synced mark, format 3 configuration changes, and
 /// format 4 the value log.
@@ -14,7 +14,7 @@ pub const FORMAT: u32 = 4;
 /// A node of a cluster, with the incarnation of its disk (A6, A8).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The cluster's name, for messages.
+    /// The cluster's name, for use in error messages.
     pub cluster: String,
     /// The cluster.
     pub cluster_id: ClusterId,

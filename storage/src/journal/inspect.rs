@@ -42,7 +42,7 @@ pub struct JournalReport {
     pub log_bytes: u64,
     /// Bytes of incomplete records at the end of log files: a write that was never acknowledged, or reserved space.
     pub torn_bytes: u64,
-    /// The sequence number of the last existing change.
+    /// RocksDB's sequence number of the last change that the journal contains.
     pub last_change: u64,
     /// The sequence number of the last change that is known to have been durable.
     pub synced: Option<u64>,
@@ -102,8 +102,8 @@ fn unindexed(db: &ReadOnlyDb, dir: &Path, identity: &Identity) -> Result<Unindex
     Ok(found.map(|found| found.unindexed).unwrap_or_default())
 }
 
-/// The maximum number of slot ranges to track. Gaps occur only above the chosen prefix, so their number is bounded by
-/// the window of open slots.
+/// The maximum number of slot ranges to track. Gaps occur only above the chosen prefix, so the number of gaps is
+/// limited by the number of slots that can be in flight.
 const MAX_RANGES: usize = 1 << 16;
 
 /// The maximum number of damaged slots to list. Further ones are only counted.

@@ -1,22 +1,23 @@
 //! The journal: promises, votes and chosen values, durable before any message that depends on them is sent.
 //!
-//! The core sends [`Write`]s, which consist of records and of the messages that may be sent once the records are on the
-//! disk (A3). One thread takes all queued writes, makes them durable with *one* sync (group commit), passes the
-//! messages to the transport, and reports the last write. Writes are queued in order, so that report covers all earlier
-//! writes (A4). New writes queue up during a sync, so a slower disk gets larger batches.
+//! The protocol core submits [`Write`]s. Each consists of records, and of the messages that may be sent once those
+//! records are on the disk (A3). One thread takes all queued writes, makes them durable with *one* sync (group commit),
+//! passes the messages to the transport, and reports the id of the last write to the core. Writes are queued in order,
+//! so that report covers all earlier writes (A4). New writes queue up during a sync, so a slower disk gets larger
+//! batches.
 //!
-//! The first failure is fatal (A5): no later message is released, every later [`submit`](Journal::submit) is rejected,
+//! The first failure is fatal (A5): no further message is sent, every later [`submit`](Journal::submit) is rejected,
 //! and the process must exit. A journal that may be damaged is not opened (A6). Only an incomplete last write is
 //! tolerated, because it was never acknowledged.
 //!
 //! | file | content |
 //! |---|---|
 //! | `queue` | queued writes, bounded in count and size |
-//! | `writer` | the thread: drain, encode, commit, release, report, trim |
+//! | `writer` | the thread: dequeues, encodes and commits writes, sends their messages, reports them, and trims |
 //! | `entry` | the encoding of an entry, with its own checksum |
 //! | `engine` | the interface to a storage engine |
 //! | `rocks` | its implementation with RocksDB |
-//! | `value_log` | commits with large values, which go to the [value log](crate::values) instead (A11, A12) |
+//! | `value_log` | commits with large values, which go to the [value log](crate::values) instead of RocksDB (A11, A12) |
 //! | `tail`, `synced` | checks that RocksDB's log is intact and complete, before RocksDB opens it (A6) |
 //! | `applied` | the last slot that was applied, for the next start |
 //! | `identity` | the owner of a journal |
@@ -81,7 +82,7 @@ pub struct JournalSettings {
     pub large_value_bytes: usize,
     /// The size after which a new value log file is started.
     pub value_file_bytes: u32,
-    /// Disk space that the log reserves at once.
+    /// The amount of disk space that RocksDB preallocates at a time for its write-ahead log.
     pub log_block_bytes: u64,
     /// The maximum number of queued writes.
     pub max_queued_writes: usize,
@@ -111,7 +112,7 @@ impl Default for JournalSettings {
 pub struct JournalHooks {
     /// Receives the messages of completed writes, in order. Called before `persisted`.
     pub release: Box<dyn FnMut(Vec<Envelope>) + Send>,
-    /// Reports that this write and all earlier ones are durable, and that their messages are released.
+    /// Reports that this write and all earlier ones are durable, and that their messages were passed to `release`.
     pub persisted: Box<dyn FnMut(WriteId) + Send>,
     /// A5: reports that the journal has failed permanently, so the process must exit. Called at most once, and no other
     /// callback follows it.
@@ -125,7 +126,8 @@ pub struct Journal {
     files: Arc<SharedValueLog>,
     queue: Arc<WriteQueue>,
     writer: Option<JoinHandle<()>>,
-    /// Dropped after the writer, which may be blocked.
+    /// The watchdog. It is dropped after the writer thread, because it must still report failures while that thread is
+    /// blocked.
     _watch: Watchdog,
 }
 
@@ -205,8 +207,8 @@ impl Journal {
         Arc::clone(&self.files)
     }
 
-    /// Like [`Journal::recover_with_snapshot`], for a state machine without an installed snapshot that has applied
-    /// every slot up to `applied`.
+    /// Like [`Journal::recover_with_snapshot`], for a state machine that has never installed a snapshot. `applied` is
+    /// the last slot that the state machine has applied.
     ///
     /// # Errors
     /// Returns [`OpenError::Damaged`] with the slot that is missing or unreadable.
@@ -218,8 +220,8 @@ impl Journal {
     /// `installed` came from a peer's snapshot (C3).
     ///
     /// Every slot above the trimmed prefix and up to the chosen prefix must exist, except those covered by the
-    /// snapshot. A slot that this node applied itself was durable in the journal first, so the journal must reach at
-    /// least `applied`. This check detects a lost tail (A6).
+    /// snapshot. A node applies a slot only after that slot is durable in the journal, so the journal must extend at
+    /// least to `applied`. This check detects that the end of the journal was lost (A6).
     ///
     /// The journal is trimmed to `installed`, because the entries up to that slot are obsolete and may contain values
     /// that were never chosen. Later entries and the promise are kept (A7). A state that is *older* than the start of
@@ -252,8 +254,8 @@ impl Journal {
         })
     }
 
-    /// Returns the entries above both `trimmed` and `applied`, and the total size of the entries between those two
-    /// slots. Fails if an entry between `trimmed` and `chosen` is missing.
+    /// Returns the entries above both `trimmed` and `applied`, and the total size of the entries after `trimmed` and up
+    /// to `applied`. Fails if an entry between `trimmed` and `chosen` is missing.
     fn scan_log(
         &self,
         trimmed: Slot,

@@ -49,7 +49,8 @@ impl Deref for ReadOnlyDb {
 pub(super) fn open_read_only(dir: &Path) -> Result<ReadOnlyDb, OpenError> {
     let place = ShadowDirectory::new(dir).map_err(|fault| manifest_error(dir, fault))?;
     let mut options = options(JournalSettings::default());
-    // The checks have shown that nothing follows the first unreadable record.
+    // Point-in-time recovery stops at the first unreadable record. That is safe here, because the earlier checks have
+    // shown that no valid record follows it.
     options.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     let db = DB::open_for_read_only(&options, place.path(), false).map_err(|error| open_error(dir, &error))?;
     Ok(ReadOnlyDb { db, _dir: place })
@@ -109,8 +110,8 @@ pub(super) fn check_identity(db: &DB, dir: &Path, expected: &Identity) -> Result
     }
 }
 
-/// A6: checks the journal's last sequence number, `last`, against the synced mark. Fails if later changes were durable,
-/// or if the mark is missing.
+/// A6: checks the journal's last sequence number, `last`, against the synced mark. Fails if the mark is missing, or if
+/// it shows that changes after `last` were durable and are therefore lost.
 pub(super) fn check_synced_mark(
     dir: &Path,
     format: JournalFormat,
@@ -142,7 +143,8 @@ pub(super) fn open_error(dir: &Path, error: &rocksdb::Error) -> OpenError {
     let dir = dir.to_owned();
     match error.kind() {
         rocksdb::ErrorKind::Corruption => OpenError::Damaged { dir, what: reason },
-        // Other errors name the lock file too, such as a missing permission to open it.
+        // Match on the message, because other errors also name the lock file, for example if the permission to open it
+        // is missing.
         rocksdb::ErrorKind::IOError if LOCK_CONFLICTS.iter().any(|conflict| reason.contains(conflict)) => {
             OpenError::Locked {
                 holder: lock_holder(&dir.join("LOCK")),

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use super::tail::log_files;
 use crate::records;
 
-/// One preallocation covers this many commits of the size of the last one.
+/// Each preallocation reserves space for this many commits, assuming that they are as large as the last commit.
 const COMMITS_PER_ALLOCATION: usize = 32;
 
 /// The bounds for the size of one preallocation.
@@ -65,8 +65,8 @@ impl WalPreallocator {
         }
     }
 
-    /// Records a commit of `bytes`, and appends zeros if needed. If RocksDB has started a new log file, that file is
-    /// first extended when the space in the old one would have run out.
+    /// Records a commit of `bytes`, and appends zeros if needed. The remaining space is not reset when RocksDB starts a
+    /// new log file, so the new file gets its first zeros only when the space in the old file would have run out.
     ///
     /// A5: a failure here is fatal, like a failed commit.
     pub(super) fn on_commit(&mut self, bytes: usize) -> io::Result<()> {

@@ -40,8 +40,8 @@ pub(super) struct WorkBatch {
     pub(super) trim: Slot,
     /// Whether to trim now, even if only a few slots can be trimmed.
     pub(super) trim_now: bool,
-    /// Notified when this work is done. The queue was empty when the work was taken, and later writes come from a new
-    /// replica.
+    /// Notified when this batch is done. It is set only if the batch has emptied the queue. Any later writes come from
+    /// a new replica, whose write ids start again.
     pub(super) idle_waiter: Option<SyncSender<()>>,
     /// Whether the queue is closed and no work follows.
     pub(super) last: bool,

@@ -1,7 +1,7 @@
 //! RocksDB as the journal's engine.
 //!
-//! One column family holds the entries and the metadata (`rows`). A commit is one synced write batch, which is then
-//! recorded in the synced mark. A commit with large values goes to the value log instead (`value_log`).
+//! One column family contains the entries and the metadata (`rows`). A commit is one synced write batch, whose sequence
+//! number is then written to the synced mark. A commit with large values goes to the value log instead (`value_log`).
 //!
 //! RocksDB has four modes for recovering its log. The default (point in time) silently drops everything after the first
 //! bad record, and another mode skips bad records; both could lose promises. Absolute consistency rejects every log
@@ -9,9 +9,10 @@
 //! damaged tail, but also treats a wrong length in the last block as the end of the log.
 //!
 //! Three checks therefore run before RocksDB opens the files. `tail` checks that RocksDB will drop only an incomplete
-//! last write, `synced` checks that the log does not end too early, and `manifest` checks the list of SST files, on
-//! which RocksDB might otherwise loop forever. A damaged journal is not modified. An incomplete last write is truncated
-//! first, because after a power failure RocksDB would treat its remains as damage.
+//! last write. `synced` checks that the log does not end too early. `manifest` checks the list of SST files, because
+//! RocksDB might loop forever on a damaged list. A damaged journal is not modified. An incomplete last write is
+//! truncated before RocksDB opens the files, because after a power failure RocksDB would treat the partial write as
+//! damage.
 
 use std::fs::{self, File};
 use std::ops::ControlFlow;
@@ -43,7 +44,7 @@ use crate::{background, manifest};
 
 /// Maximum overhead of an entry in bytes.
 const MAX_ENTRY_OVERHEAD: usize = 96;
-/// Maximum size of the reused buffer.
+/// The encoding buffer is freed instead of reused if it has grown beyond this size.
 const MAX_SCRATCH_BYTES: usize = 4 << 20;
 /// A memtable with many live entries grows to this multiple of its nominal size before it is flushed.
 const MAX_MEMTABLE_FACTOR: usize = 3;
@@ -62,8 +63,8 @@ pub(super) struct RocksEngine {
     file_bytes: u32,
     /// The total size of the value log files.
     value_log_bytes: AtomicU64,
-    /// The commits that are only in the value log. Readers copy this before they read RocksDB, and the journal thread
-    /// clears it after writing the rows to RocksDB.
+    /// The commits that are only in the value log. A reader clones this field before it reads RocksDB, and the journal
+    /// thread clears the field after writing the rows to RocksDB, so no reader misses a commit.
     unindexed: Mutex<UnindexedCommits>,
 }
 
@@ -102,7 +103,7 @@ impl RocksEngine {
         batch.put(IDENTITY, identity.to_bytes());
         db.write_opt(batch, &synced())
             .map_err(|error| failed(error.to_string()))?;
-        // The identity must not be only in a log file: if the log file is lost, the journal must still have its owner.
+        // Flush the identity to an SST file, so that the journal's owner is still known if the write-ahead log is lost.
         db.flush().map_err(|error| failed(error.to_string()))?;
         drop(db);
         if let Some(parent) = dir.canonicalize().ok().as_deref().and_then(Path::parent) {
@@ -234,8 +235,8 @@ impl RocksEngine {
         Ok(values)
     }
 
-    /// Commits to RocksDB the pointers to all entries that are only in the value log, then `entries` and the metadata
-    /// in `changes`.
+    /// Writes one durable batch to RocksDB. It contains pointers to all entries that are only in the value log so far,
+    /// followed by `entries` and the metadata in `changes`.
     fn commit_rows(
         &self,
         entries: &[(Slot, JournalEntry)],
@@ -275,7 +276,8 @@ impl RocksEngine {
         })
     }
 
-    /// Publishes the value log locations of these entries' batches to the state.
+    /// Tells the state where the command batches of these entries are stored in the value log, so that the state can
+    /// point to large values instead of copying them.
     fn publish_locations(&self, changes: &WriteSet, appended: Option<&AppendedCommit>) {
         let places = appended.map_or(&[][..], AppendedCommit::entries);
         self.files
@@ -428,8 +430,8 @@ pub(super) fn options(settings: JournalSettings) -> Options {
     options.set_max_total_wal_size(settings.log_block_bytes);
     // Entries are trimmed soon, mostly before they are compacted.
     options.set_compression_type(DBCompressionType::None);
-    // Without this option and `bytes_per_sync`, syncing a new log file waits until the whole SST file for the old log
-    // is on the disk.
+    // Without this option and `bytes_per_sync`, the first sync of a new log file would wait until the whole SST file
+    // that replaces the old log file is on the disk.
     options.set_wal_bytes_per_sync(1 << 20);
     // Compactions rewrite only the references to large entries.
     options.set_enable_blob_files(true);
@@ -455,7 +457,7 @@ mod tests {
             incarnation: Incarnation(1),
         };
         RocksEngine::create(dir.path(), &identity).expect("an empty directory");
-        // A single log file, so that none is removed while the test reads it.
+        // With the default settings there is only one log file, so no file is removed while the test reads it.
         let settings = JournalSettings::default();
         let engine = RocksEngine::open(dir.path(), &identity, settings).expect("a fresh journal");
         let mut batches = 0;

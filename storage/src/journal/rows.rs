@@ -62,8 +62,8 @@ pub(super) fn put_metadata(batch: &mut WriteBatch, changes: &WriteSet) {
     }
 }
 
-/// Reads the metadata. `unindexed` is the chosen prefix of the commits that are only in the value log, and is a lower
-/// bound for the result's.
+/// Reads the metadata. `unindexed` is the end of the chosen prefix according to the commits that are only in the value
+/// log. The returned chosen prefix is at least that long.
 pub(super) fn read_metadata(db: &DB, unindexed: Slot) -> Result<JournalMetadata, EngineError> {
     let promised = match db.get(PROMISED)? {
         None => Ballot::ZERO,

@@ -2,7 +2,7 @@
 //!
 //! A log file that was truncated exactly between two records looks complete, and so does an old copy of a log file or a
 //! manifest. The end of the acknowledged journal is therefore stored a second time. After every sync, and before the
-//! dependent messages are released, the sequence number of the last change is written to the file `SYNCED`. At the next
+//! dependent messages are sent, the sequence number of the last change is written to the file `SYNCED`. At the next
 //! start, the journal must contain at least this change.
 //!
 //! The number is written without a sync. If the process is killed, the page cache still has the number, so the mark is
@@ -45,7 +45,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct SyncedMark {
     file: File,
     owner: u32,
-    /// The cell that is written next: the one that does not hold the latest number.
+    /// The cell to write next, which is the cell with the older number.
     next: u64,
     number: u64,
     last_sync: Instant,
@@ -59,7 +59,7 @@ pub(super) enum MarkFile {
     Missing,
     /// No cell can be read.
     Unreadable,
-    /// The higher of the readable cells.
+    /// The content of the readable cell with the highest number.
     Mark {
         /// The hash of the owner's identity; see [`owner`].
         owner: u32,
@@ -67,7 +67,8 @@ pub(super) enum MarkFile {
         number: u64,
         /// The cell with this number.
         cell: u64,
-        /// Whether the other cell is unreadable, in which case the mark may be one step too low.
+        /// Whether the other cell is unreadable, in which case `number` may be from the second-to-last update of the
+        /// mark.
         single_cell: bool,
     },
 }
@@ -81,8 +82,8 @@ pub(super) fn owner(identity: &Identity) -> u32 {
 }
 
 impl MarkFile {
-    /// Returns the number and the cell that holds it. If the mark is missing, damaged or not owned by `expected`,
-    /// returns a description that names `file`.
+    /// Returns the number and the cell that contains it. If the mark is missing, damaged or not owned by `expected`,
+    /// returns an error message that names `file`.
     pub(super) fn validate(&self, expected: u32, file: &str) -> Result<(u64, u64), String> {
         let fault = match *self {
             MarkFile::Mark {
@@ -165,7 +166,7 @@ impl SyncedMark {
         );
         let file = File::options().write(true).open(path)?;
         let mut mark = SyncedMark::new(file, owner, found, (cell + 1) % CELLS);
-        // The recovered changes are on the disk, too, acknowledged or not.
+        // The changes that RocksDB has recovered are also on the disk, even if they were never acknowledged.
         mark.raise(number)?;
         Ok(mark)
     }

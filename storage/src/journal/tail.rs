@@ -1,16 +1,17 @@
 //! The check of RocksDB's log files before RocksDB opens them (A6).
 //!
 //! RocksDB treats a record that extends beyond the end of the file as an incomplete last write. It therefore silently
-//! drops acknowledged records that follow a damaged length in the last 32 KiB, or a run of zeros. This check accepts an
-//! incomplete tail only if no readable record follows it. Every commit is one synced batch, so a crash leaves at most
-//! one incomplete batch, at the end of the newest file. Any subset of that batch's pages may be on the disk. RocksDB
-//! would reject that, so the batch is truncated first.
+//! drops acknowledged records if they follow a damaged length field in the last 32 KiB, or a run of zeros. This check
+//! accepts an incomplete tail only if no readable record follows it. Every commit is one synced batch, so a crash
+//! leaves at most one incomplete batch, at the end of the newest file. Any subset of that batch's pages may be on the
+//! disk. RocksDB would reject a batch with missing pages, so the batch is truncated before RocksDB opens the file.
 //!
 //! This check cannot detect a truncation exactly between two records, or a synced last batch that lost its pages later.
-//! The synced mark (`synced`) detects both: it is compared with the last change found here before anything is
-//! truncated.
+//! The synced mark (`synced`) detects both cases: before anything is truncated, the mark is compared with the last
+//! change that this check has found.
 //!
-//! `records` describes the file format. A write batch begins with the number of its first change (8 bytes) and their count (4).
+//! `records` describes the file format. A write batch begins with the sequence number of its first change (8 bytes) and
+//! the number of its changes (4 bytes).
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -199,7 +200,8 @@ mod tests {
         }
     }
 
-    /// A batch over three blocks with any pages missing, between two others or at the end.
+    /// Removes pages from a batch that spans three blocks. That is accepted if the batch is the last one of the newest
+    /// file, and is damage if another batch follows.
     #[test]
     fn a_batch_that_lacks_pages_is_an_end_only_as_the_last_of_the_newest_file() {
         let pieces = [(FULL, 300), (FIRST, 32_454), (MIDDLE, 32_761), (LAST, 9000)];

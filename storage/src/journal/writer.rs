@@ -19,7 +19,7 @@ use crate::step::{CrashPoint, reached};
 const TRIM_SLOTS: u64 = 10_000;
 /// The number of written bytes that triggers a trim, even of fewer slots.
 const TRIM_BYTES: usize = 4 << 20;
-/// Number of commits between two updates of the engine's size, which needs a lock.
+/// The size metric is updated once in this many commits, because reading the engine's size takes a lock.
 const SIZE_UPDATE_COMMITS: u64 = 256;
 
 struct JournalWriter {
@@ -100,7 +100,8 @@ impl JournalWriter {
             if let Err(error) = self.commit(&changes, bytes) {
                 return alarm.report(JournalError::Write(error.to_string()));
             }
-            // A3: the messages are released only now, and before the write is reported.
+            // A3: the messages may be sent only now that their records are durable. They are sent before the write is
+            // reported to the core.
             let said = alarm.unless_failed(|| {
                 if !messages.is_empty() {
                     release(messages);
@@ -129,7 +130,7 @@ impl JournalWriter {
         }
     }
 
-    /// Does the deferred work that no message waits for.
+    /// Does the background work that follows a commit. It runs after the messages are sent, so it does not delay them.
     fn run_maintenance(&self, changes: &WriteSet, last: bool) -> Result<(), EngineError> {
         if changes.trimmed.is_some() {
             reached(CrashPoint::Reclaim);
@@ -192,7 +193,8 @@ impl JournalWriter {
                 self.promise(ballot, changes);
             }
             Record::Voted { slot, ballot, value } => {
-                // A2: a vote raises the promise, and must still do so when the vote itself is trimmed.
+                // A2: a vote implies a promise of its ballot. The promise is stored separately, so that it survives
+                // when the vote is trimmed.
                 if ballot > self.metadata.promised {
                     self.promise(ballot, changes);
                 }
@@ -376,7 +378,7 @@ mod tests {
         queue.push(vec![vote(3)]).expect("an empty queue");
         let error = JournalError::Write("test disk: no space left on device".to_owned());
         assert_eq!(heard.recv(), Ok(Err(error.clone())));
-        // There is space again, but the failure is final (A5): nothing more is written, released or reported.
+        // There is space again, but the failure is final (A5): nothing more is written, sent or reported.
         *engine.commits_left.lock().expect("no other thread") = 10;
         assert_eq!(queue.push(vec![vote(4)]), Err(super::super::SubmitError::Failed(error)));
         thread.join().expect("the thread exits");

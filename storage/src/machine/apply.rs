@@ -178,9 +178,10 @@ impl<T: Tables> StateMachine<T> {
 
     /// Applies chosen entries, which must follow the applied ones without a gap (C2).
     ///
-    /// The changes of many entries are written to the tables in one batch, together with the applied slot. They are
-    /// then visible to readers, and `answer` is called in order with the results of the commands that `wanted` selects.
-    /// The other commands are cheaper to apply, because data that only their replies need is not read.
+    /// The changes of many entries are written to the tables in one batch, together with the applied slot, and are then
+    /// visible to readers. After that, `answer` is called in log order with the result of each command for which
+    /// `wanted` returns `true`. The other commands are cheaper to apply, because the data for their replies is not
+    /// read.
     ///
     /// # Errors
     /// Returns an [`ApplyError`], and so do all later calls. The commands that were passed to `answer` are applied.
@@ -293,8 +294,8 @@ impl<T: Tables> StateMachine<T> {
             }
         }
         let mut batch = self.shared.tables.batch(self.pending.row_bytes() + 64);
-        // A copy receives its keys without events or counts, so watches and the key count index must read them from the
-        // tables.
+        // While another store is imported, its keys are added without watch events or key count updates. When the
+        // import opens to clients, watches and the key count index must therefore read the keys from the tables.
         let opened = std::mem::take(&mut self.copying.opening);
         let mut changes = self.shared.feed.collect().filter(|_| !opened);
         self.pending.drain_into(&mut batch, changes.as_mut());
@@ -320,8 +321,8 @@ impl<T: Tables> StateMachine<T> {
         self.shared.publish_keyspaces(&self.keyspace_state.keyspaces);
         self.shared.publish_permits(&self.permit_state.permits);
         self.shared.publish(progress, bytes);
-        // Publish this after the revision, so that a client that is admitted to the opened copy never sees an empty
-        // store.
+        // Publish the import's progress after the revision, so that a client that is admitted to the newly opened store
+        // never sees it empty.
         self.shared.publish_copy_progress(self.copying.progress.as_ref());
         self.shared.feed.push(before.0, progress.revision.0, changes);
         Ok(())

@@ -16,9 +16,9 @@ use crate::tables::TablesError;
 /// Options for converting a state into the initial state of a new cluster.
 #[derive(Copy, Clone, Debug)]
 pub struct BootstrapOptions {
-    /// The amount by which to raise the revision, for clients that have seen later revisions than the state has. If it
-    /// is above 0, the store is compacted at the new revision, so that clients that resume from an earlier revision get
-    /// an error.
+    /// The amount by which to raise the revision. This is needed if clients have seen later revisions than the state
+    /// contains. If the amount is above 0, the store is also compacted at the new revision, so that clients that resume
+    /// from an earlier revision get an error.
     pub bump: i64,
     /// The function that hashes the signing secret. The new cluster creates its own secret.
     pub seal: SecretHasher,
@@ -28,7 +28,7 @@ impl BootstrapOptions {
     /// Returns the value that a row has in the new cluster, or `None` if the row has no meaning there.
     ///
     /// # Errors
-    /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished copy.
+    /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished import of another store.
     pub fn row<'v>(&self, table_key: &[u8], value: &'v [u8]) -> Result<Option<Cow<'v, [u8]>>, TablesError> {
         // The new cluster takes its members from its settings, and starts without other keyspaces.
         let cluster_specific = [

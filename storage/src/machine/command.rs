@@ -23,13 +23,13 @@ pub enum Command {
     Txn(Txn),
     /// Compacts the store at a revision. Since format 2.
     Compact(Compact),
-    /// Grants a lease. Since format 3, like the following ones.
+    /// Grants a lease. This variant and those up to `Alarm` exist since format 3.
     LeaseGrant(LeaseGrant),
     /// Revokes a lease, and deletes its attached keys.
     LeaseRevoke(LeaseRevoke),
     /// Ends expired leases.
     LeaseExpire(LeaseExpire),
-    /// Records that a new leader measures the time of all leases from this slot on.
+    /// Records that, from this slot on, a new leader decides when leases expire.
     LeaseTerm(LeaseTerm),
     /// Changes users and roles.
     Auth(AuthChange),
@@ -39,7 +39,7 @@ pub enum Command {
     Alarm(AlarmChange),
     /// Changes the list of keyspaces. Since format 4.
     Keyspace(KeyspaceChange),
-    /// A step in copying another store into this one. Since format 5.
+    /// A step of importing another store into this one. Since format 5.
     Copy(CopyChange),
     /// Changes the list of maintenance permits. Since format 5.
     Leave(PermitChange),
@@ -77,7 +77,8 @@ pub struct DeleteRange {
 /// Compares, then executes `success` if every comparison holds, and `failure` otherwise, atomically and in one revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Txn {
-    /// The conditions; the comparisons of nested transactions see the same state as these.
+    /// The conditions. They are evaluated on the state before the transaction, as are the conditions of nested
+    /// transactions.
     pub compare: Vec<Compare>,
     /// Executed in this order if all of `compare` holds.
     pub success: Vec<Op>,
@@ -88,7 +89,8 @@ pub struct Txn {
 /// Removes every version that no reader at `revision` or later sees.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Compact {
-    /// The oldest revision that can still be read; above the one of the last compaction, and not in the future.
+    /// The oldest revision that can still be read. It must be above the last compacted revision, and at most the
+    /// current revision.
     pub revision: i64,
 }
 
@@ -122,7 +124,7 @@ pub struct LeaseExpire {
     pub leases: Vec<(i64, u64)>,
 }
 
-/// The term of the leader that measures the time of leases, identified by its ballot.
+/// The term of the leader that decides when leases expire, identified by its ballot.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct LeaseTerm {
     /// The round of the ballot.
@@ -195,7 +197,7 @@ pub enum SortOrder {
     Descend,
 }
 
-/// The sort key of a range. Equal ones are returned in the order of the keys.
+/// The field by which the results of a range are sorted. Results with equal values in that field are sorted by key.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum SortTarget {
     /// The key.
@@ -213,8 +215,8 @@ pub enum SortTarget {
 
 /// A comparison of every key of a range with one number or value.
 ///
-/// If there is no key in the range, a key that does not exist is compared: its numbers are 0, and a comparison with
-/// its value never holds.
+/// If there is no key in the range, the comparison is made against a nonexistent key: its numeric fields are 0, and any
+/// comparison of its value is false.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Compare {
     /// The relation of the stored value to the operand.

@@ -1,12 +1,14 @@
 //! Decides which versions compaction drops.
 //!
-//! Compaction at a revision keeps, for each key, every later version and the version that a reader at that revision
-//! sees, unless that one is a deletion. Reads at that revision and later therefore give the same results as before. The
-//! other versions stay in the tables until garbage collection removes them, and no result may depend on whether it has.
+//! Compaction at a revision keeps all later versions of each key. It also keeps the version that a reader at that
+//! revision sees, unless that version is a deletion. Reads at that revision and later therefore give the same results
+//! as before. The other versions stay in the tables until garbage collection removes them, and no result may depend on
+//! whether they have been removed yet.
 //!
-//! Garbage collection also keeps the deletions in the compacted revision itself, because a watch may begin there. These
-//! are not part of the state: snapshots and hashes exclude them, as builds without watches do, so that nodes of both
-//! kinds agree. On a node that installed a peer's snapshot, watches can begin only one revision later.
+//! Garbage collection also keeps the deletions in the compacted revision itself, because a watch may begin at that
+//! revision. These deletions are not part of the replicated state. Snapshots and hashes exclude them, so that they
+//! match those of older builds, which have no watches and drop these deletions. On a node that installed a peer's
+//! snapshot, the earliest revision at which a watch can begin is therefore one later.
 
 use super::keys;
 use super::record::VersionRecord;
@@ -17,7 +19,7 @@ use super::record::VersionRecord;
 #[derive(Clone, Debug)]
 pub struct CompactionFilter {
     compacted: i64,
-    /// The group of the last version at or before `compacted`.
+    /// The table key, without its revision suffix, of the last row seen whose revision is at most `compacted`.
     group: Option<Vec<u8>>,
 }
 

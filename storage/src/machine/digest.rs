@@ -1,7 +1,7 @@
 //! A running hash of all applied entries.
 //!
-//! Two nodes that applied the same slots have the same digest, independent of batches and restarts. It detects bugs
-//! and faulty hardware, not attacks.
+//! Two nodes that applied the same slots have the same digest, regardless of batching and restarts. The digest detects
+//! bugs and faulty hardware, not attacks.
 
 /// The digest after some slot.
 #[derive(Copy, Clone, PartialEq, Eq, Default, Debug)]

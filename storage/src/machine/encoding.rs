@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer};
 use super::command::{Command, Put, Txn};
 use super::keyspaces::KeyspaceChange;
 
-/// The newest encoding of commands that this build writes and reads. The first byte of every payload is the oldest format
-/// that has the command, so that older builds stop only at unknown commands.
+/// The newest command format that this build writes and reads. The first byte of every payload is the oldest format
+/// that supports its command, so that an older build stops only at a command that it does not know.
 pub const FORMAT: u8 = 5;
 
 /// The format of the commands that all builds understand: puts, deletions and transactions.
@@ -22,8 +22,8 @@ const TXN_TAG: u8 = 2;
 const COMPACT_TAG: u8 = 3;
 const GUARDED_TAG: u8 = 9;
 
-/// Maximum nesting of transactions in a decoded command. The check before proposing is stricter: each level takes at
-/// least one operation of its parent's budget.
+/// The maximum nesting depth of transactions in a decoded command. The validation before a command is proposed is
+/// stricter, because each level of nesting counts against the limit on operations.
 pub const MAX_DEPTH: usize = 256;
 
 impl Command {
@@ -54,8 +54,8 @@ impl Command {
     }
 
     /// Returns whether the command in `payload` counts against a keyspace's write rate limit: a put, a deletion, a
-    /// compaction, or a transaction other than the canary's empty one. This reads only the first bytes, so every node
-    /// can call it forevery command.
+    /// compaction, or a transaction other than the canary's empty one. This reads only the first bytes, so it is cheap
+    /// enough to call for every command on every node.
     #[must_use]
     pub fn is_limited_write(payload: &[u8]) -> bool {
         let is_write = |payload: &[u8]| match payload {
@@ -94,7 +94,7 @@ impl Command {
             | Command::Auth(_)
             | Command::Alarm(_) => 3,
             Command::Leave(_) => 5,
-            // A build that cannot read the inner command must stop, too.
+            // Use at least the inner command's format, so that a build that cannot decode the inner command stops.
             Command::Guarded(guarded) => guarded.payload.first().map_or(3, |format| (*format).max(3)),
             Command::Keyspace(KeyspaceChange::Reads(_) | KeyspaceChange::Limit(_)) | Command::Copy(_) => 5,
             Command::Keyspace(_) => 4,
@@ -103,8 +103,8 @@ impl Command {
 }
 
 impl Put {
-    /// Decodes a common put, small and without a lease, faster than the general decoder.
-    /// `None` for anything else, malformed or not.
+    /// A fast path that decodes the most common command: a small put without a lease. Returns `None` for any other
+    /// payload, whether it is valid or not.
     fn decode_fast(payload: &Bytes) -> Option<Put> {
         let mut at = 2;
         let mut bytes = || {
@@ -291,7 +291,7 @@ mod tests {
         compact[0] = 1;
         assert_eq!(decode(&compact), Err(CommandDecodeError::Malformed));
         assert_eq!(decode(&[2, 0, 0, 0, 0, 0, 0, 0]), Err(CommandDecodeError::Malformed));
-        // The same for a build of format 2 and leases.
+        // Likewise, a lease command must be written as format 3, so that a build of format 2 stops at it.
         assert_eq!(Command::LeaseRevoke(LeaseRevoke { id: 7 }).encode()[..], [3, 5, 14]);
         let guarded = |payload| Command::Guarded(GuardedCommand { auth: 1, payload }).encode();
         assert_eq!(guarded(Command::Put(Put::default()).encode())[0], 3);

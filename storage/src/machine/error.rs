@@ -9,7 +9,8 @@ pub enum KvError {
     /// A key is empty.
     #[error("etcdserver: key is not provided")]
     EmptyKey,
-    /// A put that keeps the value or the lease of a key that does not exist, or an empty operation.
+    /// A put with `ignore_value` or `ignore_lease` names a key that does not exist, or an operation of a transaction is
+    /// empty.
     #[error("etcdserver: key not found")]
     KeyNotFound,
     /// A put with `ignore_value` has a value.
@@ -27,7 +28,7 @@ pub enum KvError {
     /// A sort order or target that does not exist.
     #[error("etcdserver: invalid sort option")]
     InvalidSortOption,
-    /// Keys and values are too large together.
+    /// The total size of the keys and values is too large.
     #[error("etcdserver: request is too large")]
     TooLarge,
     /// The lease that a put names does not exist.
@@ -87,7 +88,7 @@ pub enum KvError {
     /// The alarm CORRUPT is raised: all writes are refused.
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
-    /// Another keyspace has this name, or the keyspace is not deleted.
+    /// Another keyspace has this name, or the keyspace to purge is not deleted.
     #[error("synod: a keyspace of this name exists already")]
     KeyspaceExists,
     /// There is no such keyspace.
@@ -99,21 +100,21 @@ pub enum KvError {
     /// The members of this keyspace already follow a newer configuration of the cluster (S4).
     #[error("synod: this keyspace follows a newer configuration of the cluster")]
     KeyspaceAhead,
-    /// A copy into this store is in progress, and is not open yet (B5).
+    /// An import into this store is in progress (B5).
     #[error("synod: this keyspace is being restored from a backup")]
     Restoring,
-    /// A copy cannot begin in a store with keys, leases, users or roles (B1).
+    /// An import cannot begin in a store with keys, leases, users or roles (B1).
     #[error("synod: this keyspace has data")]
     NotEmpty,
-    /// The step belongs to a copy that has not begun in this store (B2).
+    /// The step belongs to an import that has not begun in this store (B2).
     #[error("synod: this keyspace is not being restored from this backup")]
     OtherCopy,
-    /// An earlier step of the copy is missing (B3, B4).
+    /// An earlier step of the import is missing (B3, B4).
     #[error("synod: a part of the backup has not arrived")]
     CopyIncomplete,
-    /// The command had no effect (X1), because its node has started a newer process, or its sequence number is already
-    /// finished or too old. A client receives this error only if too many later commands were applied first, or if its
-    /// node runs twice.
+    /// The command had no effect (X1), because its node has started a newer process, or because its sequence number was
+    /// already applied or is too old. A client receives this error only if too many later commands were applied first,
+    /// or if two processes run as the same node.
     #[error("synod: the command came too late to take effect")]
     TooLate,
     /// The payload of a log entry is not a command. No node proposes such a payload.

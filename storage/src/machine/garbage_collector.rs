@@ -1,12 +1,14 @@
 //! Garbage collection: removes compacted versions from the tables.
 //!
 //! A collection cycle reads all versions once, in short steps, each of which ends with a small batch of deletions.
-//! Writes and reads never wait for it. It removes only versions dropped by a compaction that is already visible to
-//! readers, so reads stay correct: [`Reader`](super::Reader) retries a read that a compaction overtook.
+//! Writes and reads never wait for the cycle. It removes only versions dropped by a compaction that is already visible
+//! to readers. Reads therefore stay correct: [`Reader`](super::Reader) retries a read if its revision was compacted
+//! while the read ran.
 //!
 //! A key's tombstone is removed last, because an older version would otherwise become visible again. A tombstone in the
-//! compacted revision itself stays until the next cycle, because a watch may begin there. A cycle does not begin until
-//! the watches have received the events that need its versions, because events may contain the previous value of a key.
+//! compacted revision itself stays until the next cycle, because a watch may begin at that revision. A cycle begins
+//! only after the watches have processed all events up to the compacted revision, because an event may need the
+//! previous value of its key.
 //!
 //! The progress of a cycle is stored together with the deletions. After a crash, the cycle resumes from there, and may
 //! read some rows again.
@@ -43,17 +45,18 @@ struct GcCycle {
     target: i64,
     /// The table key of the next row.
     from: Vec<u8>,
-    /// The prefix of the current key's versions, where the cycle resumes after a crash.
+    /// The prefix that the table keys of the current key's versions share. After a crash, the cycle resumes at this
+    /// prefix.
     group: Vec<u8>,
     filter: CompactionFilter,
-    /// A deletion that is removed after all versions that it hides.
+    /// The current key's tombstone, which is removed only after all older versions of the key.
     tombstone: Option<GarbageRow>,
 }
 
 /// A row to remove.
 struct GarbageRow {
     table_key: Vec<u8>,
-    /// Whether the row's value is stored separately.
+    /// Whether the row's value is large, and stored outside the row.
     is_apart: bool,
 }
 
@@ -95,9 +98,10 @@ const FORMAT_1: u8 = 1;
 #[derive(Serialize, Deserialize)]
 struct GcCheckpoint {
     done: i64,
-    /// The target of the running cycle, and the group of its current key.
+    /// The target revision of the running cycle, and the table key prefix at which the cycle resumes.
     sweep: Option<(i64, Vec<u8>)>,
-    /// The compacted revision whose own deletions may be missing.
+    /// A compacted revision for which the tombstones in that same revision may be missing, so that a watch cannot begin
+    /// there.
     bared: i64,
 }
 
@@ -218,7 +222,7 @@ impl<T: Tables> GarbageCollector<T> {
         KeyCounter::new(Arc::clone(&self.shared))
     }
 
-    /// Releases some space of removed large values; see [`Tables::collect`].
+    /// Frees some of the disk space of removed large values; see [`Tables::collect`].
     ///
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.
@@ -234,7 +238,8 @@ impl<T: Tables> GarbageCollector<T> {
         self.shared.tables.flush()
     }
 
-    /// Reads the next rows; returns their number, the rows to remove in order, and whether they were the last.
+    /// Reads the next rows. Returns the number of rows read, the rows to remove in the order of removal, and whether
+    /// the end of the versions was reached.
     fn scan_rows(&mut self, limits: GcLimits) -> Result<(u64, Vec<GarbageRow>, bool), TablesError> {
         let cycle = self.cycle.as_mut().expect("a cycle is running");
         let (mut seen, mut bytes, mut ended) = (0, 0, true);

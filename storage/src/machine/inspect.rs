@@ -19,7 +19,7 @@ pub struct StateReport {
     pub progress: Option<ApplyProgress>,
     /// The number of key versions.
     pub versions: u64,
-    /// The number of other rows, which hold the state machine's own data.
+    /// The number of other rows, which contain the state machine's metadata.
     pub own_rows: u64,
     /// The total size of all rows, in bytes.
     pub bytes: u64,
@@ -96,8 +96,8 @@ pub struct ScrubResult {
 }
 
 impl<T: Tables> Reader<T> {
-    /// Reads and checks about `max_bytes` of rows from `from` on, bypassing all caches. This finds damage before the
-    /// data is needed.
+    /// Reads and checks about `max_bytes` of rows, starting at the table key `from` and bypassing all caches. This
+    /// finds damage before the data is needed.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if rows cannot be read, or are damaged.
@@ -127,8 +127,8 @@ impl<T: Tables> Reader<T> {
     }
 }
 
-/// Returns the highest revision that a version may have. `copy` is the progress row of a copy, whose versions are ahead
-/// of the store's revision until it opens.
+/// Returns the highest revision that a version may have. `copy` is the progress row of an import, if there is one.
+/// Imported versions are ahead of the store's revision until the import is complete.
 fn newest(progress: ApplyProgress, copy: Option<&[u8]>) -> i64 {
     let copied = copy.and_then(|row| copying::decode(row).ok());
     copied.map_or(0, |copied| copied.newest()).max(progress.revision.0)

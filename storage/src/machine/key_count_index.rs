@@ -1,9 +1,10 @@
 //! An in-memory index that counts the keys of a range without reading all of them.
 //!
-//! Every page of a large range includes the total number of keys. The keys are therefore divided into *segments* of a
-//! few hundred, and the number of keys in each segment is kept in memory. The applier records every created and deleted
-//! key before readers see the change. The count of a range is the sum over the segments that it contains completely,
-//! plus the keys before the first and after the last of these segments, which are counted in the tables.
+//! The reply for each page of a large range includes the total number of keys in the range. To make that count cheap,
+//! the keys are divided into *segments* of a few hundred, and the number of keys in each segment is kept in memory. The
+//! applier records every created and deleted key before readers see the change. To count a range, the counts of the
+//! segments that lie completely within it are summed. The remaining keys at both ends of the range are counted by
+//! scanning the tables.
 //!
 //! Recent changes are kept as well, because all pages of a listing are read at the revision of the first page, and need
 //! the count at that revision.
@@ -17,9 +18,9 @@
 //! keys     | 97      | 130     | 118     | 75      |
 //! ```
 //!
-//! A [`KeyCounter`](super::KeyCounter) counts and splits segments in the background: all keys after a start, and later
-//! any segment that has grown too long. Until a segment is counted, ranges that contain it are counted in the tables.
-//! The index is not stored on disk.
+//! A [`KeyCounter`](super::KeyCounter) counts and splits segments in the background. It counts all keys after the node
+//! starts, and later recounts any segment that has grown too long. Until a segment is counted, ranges that contain it
+//! are counted by scanning the tables. The index is not stored on disk.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
@@ -160,8 +161,8 @@ impl KeyCountIndex {
         }
     }
 
-    /// Counts the keys in the segments that lie completely within `span`, at a published revision. If `hurry` is set,
-    /// returns `None` instead of waiting for the lock.
+    /// Counts the keys in the segments that lie completely within `span`, at `revision`, which must already be visible
+    /// to readers. If `hurry` is set, returns `None` instead of waiting for the lock.
     pub(super) fn count_range(&self, span: KeySpan<'_>, revision: i64, hurry: bool) -> Option<RangeCount> {
         let table = if hurry { self.try_table()? } else { self.table() };
         table.count_range(span, revision)
@@ -247,8 +248,8 @@ impl SegmentTable {
             KeySpan::Between(from, end) => (from, Some(end)),
             KeySpan::From(from) => (from, None),
         };
-        // Find the first segment that is completely within the span, and the first later one that is not. Keys are
-        // never empty, so a span that starts at a zero byte includes the first segment.
+        // Find the segments that lie completely within the span: `first` is the first of them, and `behind` is one past
+        // the last. Keys are never empty, so a span that starts at a zero byte includes segment 0.
         let from = if from == [0] { &[] } else { from };
         let first = self.starts.partition_point(|fence| **fence < *from);
         let behind = end.map_or(self.starts.len(), |end| self.segment_of(end));
@@ -314,7 +315,7 @@ impl SegmentTable {
         true
     }
 
-    /// Merges adjacent short segments, once there are many of them.
+    /// Merges adjacent short segments, if there are many more segments than the number of keys requires.
     fn merge(&mut self) {
         let known = self.keys.iter().filter(|keys| **keys != UNKNOWN_COUNT);
         let total: usize = known.map(|keys| *keys as usize).sum();

@@ -23,12 +23,13 @@ impl<T: Tables> KeyCounter<T> {
         KeyCounter { shared }
     }
 
-    /// Counts some keys, with cancellation. Returns whether there was anything to count.
+    /// Counts the next few segments, unless `wanted` cancels the step. Returns whether there was anything to count.
     ///
     /// # Errors
     /// Returns [`TablesError::Unwanted`] if the step was cancelled. After any other error, the node must stop.
     pub fn step(&mut self, wanted: StillWanted<'_>) -> Result<bool, TablesError> {
-        // A copy receives keys in past revisions, so it is counted only once it is open.
+        // An import adds keys at past revisions without updating the index, so the keys are counted only once the
+        // import is complete.
         if self.shared.copy_progress().is_some_and(|copied| !copied.open) {
             return Ok(false);
         }

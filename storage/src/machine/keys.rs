@@ -1,9 +1,9 @@
 //! The table keys of versions and other rows.
 //!
-//! Each version of a key has its own table key: the letter `k`, the key with an end mark, and the revision of the
-//! change with all bits inverted, so that the newest version comes first. Table keys therefore sort by key, and within
-//! a key from new to old. The first table key at or after (key, revision) is the version that a reader at that revision
-//! sees.
+//! Each version of a key has its own table key. It consists of the letter `k`, the escaped key, an end mark, and the
+//! revision of the change with all bits inverted. Table keys therefore sort by key, and within a key from new to old.
+//! The first table key at or after (key, revision) is the version that a reader at that revision sees. The part before
+//! the revision, which all versions of a key share, is called the key's *group*.
 
 use crate::tables::SUFFIX_LEN;
 
@@ -11,7 +11,8 @@ use crate::tables::SUFFIX_LEN;
 pub(crate) const META: &[u8] = b"m";
 /// The configurations at the applied slot. The row is absent until the first configuration is changed.
 pub(crate) const CONFIGURATIONS: &[u8] = b"c";
-/// The prefix of sessions, which record each node's finished commands. It is followed by the big-endian node id.
+/// The prefix of sessions, which record the commands of each node that were already applied. It is followed by the
+/// big-endian node id.
 pub(super) const SESSIONS: &[u8] = b"s";
 /// The first key after all sessions.
 pub(super) const SESSIONS_END: &[u8] = b"t";
@@ -26,13 +27,13 @@ pub(super) const LEASES: &[u8] = b"d";
 pub(super) const ATTACHED: &[u8] = b"e";
 /// The first key after all attached keys.
 const ATTACHED_END: &[u8] = b"f";
-/// The term of the leader that measures the time of leases.
+/// The term of the leader that decides when leases expire.
 pub(super) const LEASE_TERM: &[u8] = b"r";
 /// The raised alarms; no row if there are none.
 pub(super) const ALARMS: &[u8] = b"g";
 /// The list of keyspaces. The row is absent until the first change of keyspaces.
 pub(super) const KEYSPACES: &[u8] = b"n";
-/// The progress of a copy. The row is absent if this store is not a copy.
+/// The progress of an import. The row is absent if nothing was ever imported into this store.
 pub(super) const COPY: &[u8] = b"o";
 /// The maintenance permits. The row is absent until the first permit is granted.
 pub(super) const PERMITS: &[u8] = b"p";
@@ -43,7 +44,8 @@ const VERSIONS: u8 = b'k';
 /// The first key after all versions.
 pub(super) const END: &[u8] = b"l";
 
-/// A zero byte inside a key is followed by this, so that the end mark sorts before all longer keys.
+/// Escapes a zero byte inside a key: this byte is inserted after it, so that a key sorts before all longer keys that
+/// begin with it.
 const ESCAPED_ZERO: u8 = 0xff;
 const END_MARK: [u8; 2] = [0, 1];
 
@@ -83,7 +85,7 @@ pub(super) fn attached(id: i64, key: &[u8]) -> Vec<u8> {
     table_key
 }
 
-/// Returns a table key after every key of a lease, and before those of the next.
+/// Returns a table key that sorts after the attached keys of lease `id`, and before those of the next lease.
 pub(super) fn after_attached(id: i64) -> Vec<u8> {
     match id.cast_unsigned().checked_add(1) {
         Some(next) => attached(next.cast_signed(), b""),
@@ -108,7 +110,7 @@ fn push_escaped(table_key: &mut Vec<u8>, key: &[u8]) {
     table_key.extend_from_slice(rest);
 }
 
-/// The table key of the version that `key` got in `revision`.
+/// Writes the table key for the version of `key` at `revision` into `table_key`.
 pub(super) fn version_key(table_key: &mut Vec<u8>, key: &[u8], revision: i64) {
     table_key.clear();
     push_group(table_key, key);
@@ -127,21 +129,23 @@ pub(super) fn floor(key: &[u8]) -> Vec<u8> {
     table_key
 }
 
-/// Returns a table key in the group of `table_key`, for the version seen at `revision`.
+/// Returns the table key to seek to in order to find the version that is visible at `revision`, for the same key as
+/// `table_key`.
 pub(super) fn at_revision(table_key: &[u8], revision: i64) -> Vec<u8> {
     let mut at = table_key[..table_key.len() - SUFFIX_LEN].to_vec();
     push_revision(&mut at, revision);
     at
 }
 
-/// Returns a table key after every version in the group of `table_key`, and before the next group.
+/// Returns a table key that sorts after all versions of the same key as `table_key`, and before those of the next key.
 pub(super) fn after_group(table_key: &[u8]) -> Vec<u8> {
     let mut behind = table_key[..table_key.len() - SUFFIX_LEN].to_vec();
     behind.extend_from_slice(&[0xff; SUFFIX_LEN + 1]);
     behind
 }
 
-/// Returns the group and the revision of a version's table key; `None` for other rows.
+/// Splits a version's table key into its group (the prefix that all versions of the key share) and its revision.
+/// Returns `None` for other rows.
 pub(super) fn split(table_key: &[u8]) -> Option<(&[u8], i64)> {
     let (group, suffix) = table_key.split_at_checked(table_key.len().checked_sub(SUFFIX_LEN)?)?;
     if group.first() != Some(&VERSIONS) {
@@ -159,7 +163,7 @@ pub(crate) fn is_version(table_key: &[u8]) -> bool {
     table_key.first() == Some(&VERSIONS)
 }
 
-/// Decodes a table key: writes the key to `key`, and returns the revision; `None` if it is not a version's.
+/// Decodes a version's table key: writes the key to `key`, and returns the revision. Returns `None` for other rows.
 pub(super) fn parse(table_key: &[u8], key: &mut Vec<u8>) -> Option<i64> {
     key.clear();
     let (group, revision) = split(table_key)?;

@@ -1,8 +1,8 @@
 //! Client leases and their attached keys. (A leader's read leases are not part of the state.)
 //!
-//! The state machine has no clock: a lease has a time to live, and ends through a command. The leader measures the time
-//! and proposes that command (`paxos::Lessor`). This module ensures that only the newest leader can expire a lease
-//! (K4).
+//! The state machine has no clock: a lease has a time to live, but ends only when a command says so. The leader tracks
+//! the remaining time and proposes that command (`paxos::Lessor`). This module ensures that only the newest leader can
+//! expire a lease (K4).
 //!
 //! The leases are kept in memory, at a few words each. Attached keys are separate rows, so that they need no memory,
 //! and ending a lease reads only its own keys.
@@ -42,7 +42,7 @@ pub enum LeaseEvent {
     Granted(Lease),
     /// The lease with this id has ended.
     Ended(i64),
-    /// K3: the leader of this ballot measures the time of all leases from here on.
+    /// K3: from this slot on, the leader with this ballot decides when leases expire.
     Term(Ballot),
 }
 
@@ -50,9 +50,10 @@ pub enum LeaseEvent {
 #[derive(Default)]
 pub(super) struct LeaseState {
     all: BTreeMap<i64, Lease>,
-    /// The ballot of the newest leader that measures the time of leases.
+    /// The ballot of the leader that currently decides when leases expire.
     term: Ballot,
-    /// Whether there ever was a lease, alarm or keyspace. If so, the state keeps the format with leases.
+    /// Whether there ever was a lease, alarm or keyspace. If so, the state is always written in a format that supports
+    /// leases.
     pub(super) was_ever_used: bool,
     dirty: BTreeSet<i64>,
     term_dirty: bool,
@@ -105,7 +106,7 @@ impl LeaseState {
         self.events.extend(self.all.values().copied().map(LeaseEvent::Granted));
     }
 
-    /// Removes the leases that were copied from another store. Their keys stay attached.
+    /// Removes the leases that were imported from another store. Their keys stay attached.
     pub(super) fn drop_all(&mut self) {
         self.dirty.extend(std::mem::take(&mut self.all).into_keys());
     }
@@ -190,8 +191,8 @@ fn attached(tables: &impl Tables, id: i64) -> Result<BTreeSet<Bytes>, TablesErro
 }
 
 impl<T: Tables> StateMachine<T> {
-    /// Returns all leases at the applied slot. Returns none in a copy that is not open, because their time does not run
-    /// yet.
+    /// Returns all leases at the applied slot. Returns none while an import is in progress, because imported leases
+    /// must not expire until it is complete.
     pub fn leases(&self) -> impl Iterator<Item = Lease> {
         let runs = !self.copying.is_closed();
         self.leases.all.values().copied().filter(move |_| runs)
@@ -218,7 +219,7 @@ impl<T: Tables> StateMachine<T> {
         Ok(Reply::LeaseGrant { id, ttl })
     }
 
-    /// Adds leases that are copied from another store. Their time does not run yet.
+    /// Adds leases that are imported from another store. Their time to live starts when the import is complete.
     pub(super) fn import_leases(&mut self, leases: &[(i64, i64)]) -> Result<(), KvError> {
         if leases.iter().any(|(id, _)| *id == 0) {
             return Err(KvError::Malformed);
@@ -266,7 +267,8 @@ impl<T: Tables> StateMachine<T> {
         Ok(true)
     }
 
-    /// K4: ends the expired leases, if the newest leader proposed the command and they were not granted again since.
+    /// K4: ends the expired leases, if the command comes from the newest leader. Skips a lease whose id was granted
+    /// again in the meantime.
     pub(super) fn expire(&mut self, expire: &LeaseExpire) -> Result<Reply, TablesError> {
         let term = ballot(expire.term);
         let mut ended = 0;
@@ -343,7 +345,8 @@ fn decode_term(bytes: &[u8]) -> Option<Ballot> {
     })
 }
 
-/// Returns whether a row contains the leader's term for leases: ballots have no meaning in another cluster.
+/// Returns whether a row contains the term of the leader that expires leases. That row has no meaning in another
+/// cluster.
 #[must_use]
 pub fn is_lease_term(table_key: &[u8]) -> bool {
     table_key == keys::LEASE_TERM

@@ -1,8 +1,9 @@
 //! The state machine: a key-value store that keeps every version of every key.
 //!
-//! It has the semantics of etcd (version 3), for its clients and tools: revisions that count changes of the whole
-//! store, ranges, transactions with comparisons and nested operations, reads of the past. It is deterministic: the same
-//! entries give the same state, the same replies and the same digest on every node, independent of batches.
+//! It has the semantics of etcd (version 3), so that etcd's clients and tools work with it. These include store-wide
+//! revisions, ranges, transactions with comparisons and nested operations, and reads at past revisions. It is
+//! deterministic: the same entries give the same state, replies and digest on every node, regardless of how they are
+//! batched.
 //!
 //! * A **command** ([`Command`]) goes through the log. [`validate()`] rejects invalid commands before they are
 //!   proposed.
@@ -24,9 +25,10 @@
 //!
 //! Compaction has two parts. A command compacts the store at a revision, at the same slot on every node. Each node's
 //! [`GarbageCollector`] later removes the dropped versions ([`CompactionFilter`]). No reply, snapshot or hash depends
-//! on its progress.
+//! on the progress of garbage collection.
 //!
-//! The finished commands are part of the state as well (`sessions`): a command that is chosen twice takes effect once (X1).
+//! The state also records which commands were already applied (`sessions`), so a command that is chosen twice takes
+//! effect only once (X1).
 //!
 //! A [`watch::WatchHub`] delivers changes to watching clients.
 //!
@@ -35,7 +37,7 @@
 //! Keys may be attached to a lease (`leases`), and are deleted when it ends. Only commands end leases and raise alarms
 //! (`alarms`): this module uses no clocks and no gRPC.
 //!
-//! A backup or a live etcd can be copied into an empty store through that store's log (`copying`).
+//! A backup or a live etcd can be imported into an empty store through that store's log (`copying`).
 //!
 //! `keyspaces` lists the other keyspaces, each of which has its own state machine. `maintenance` lists the nodes that
 //! may stop.

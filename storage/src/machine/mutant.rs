@@ -1,12 +1,13 @@
-//! Mutants for rules of the state machine: a test can break each rule, and a checker must detect it.
+//! Mutants of the state machine: deliberate bugs that tests can enable. Each breaks one rule, and a checker must detect
+//! it.
 
 paxos::mutants! {
     StorageMutant:
-    /// Events that the feed did not collect are skipped.
+    /// Watches skip the events that the change feed did not collect, instead of reading them from the tables.
     UnheardSkipped = "unheard-skipped", "W1";
     /// A lagging watch repeats the last revision of its previous chunk.
     PortionRepeated = "portion-repeated", "W1";
-    /// A watch whose events did not fit into the mailbox stays live.
+    /// A watch whose events did not fit into the mailbox is still treated as up to date, so those events are lost.
     RefusedForgotten = "refused-forgotten", "W1";
     /// A chunk of events ends in the middle of a revision.
     RevisionCut = "revision-cut", "W1";
@@ -38,19 +39,19 @@ paxos::mutants! {
     DiskUnproven = "disk-unproven", "S3";
     /// A keyspace follows an older configuration of the cluster than before.
     BehindFollowed = "behind-followed", "S4";
-    /// A copy begins in a store that has data.
+    /// An import begins in a store that has data.
     DataOverwritten = "data-overwritten", "B1";
-    /// A step of another copy takes effect.
+    /// A step of a different import takes effect.
     RivalHeeded = "rival-heeded", "B2";
-    /// A step takes effect after the copy is open.
+    /// A step takes effect after the import is complete.
     LateHeeded = "late-heeded", "B2";
     /// A page takes effect although an earlier one is missing.
     GapTaken = "gap-taken", "B3";
-    /// Versions that were already copied are added again.
+    /// Versions that were already imported are added again.
     PageRetaken = "page-retaken", "B3";
-    /// A copy opens although a part is missing.
+    /// An import opens the store to clients although some data is missing.
     OpenedEarly = "opened-early", "B4";
-    /// A client's command takes effect in a copy that is not open.
+    /// A client's command takes effect while an import is in progress.
     CopyWritten = "copy-written", "B5";
     /// A mirror accepts steps from a different source.
     StrangerFollowed = "stranger-followed", "B6";
@@ -60,13 +61,13 @@ paxos::mutants! {
     AbandonForgotten = "abandon-forgotten", "B6";
     /// A step of an earlier turn takes effect.
     TurnIgnored = "turn-ignored", "B6";
-    /// Changes take effect although they are not the next ones.
+    /// A mirror applies changes that do not directly follow its current revision.
     RevisionMissed = "revision-missed", "B7";
     /// A mirror skips from any revision to any other.
     SkipUnguarded = "skip-unguarded", "B7";
     /// A change that does not follow the last version of its key is not treated as a difference.
     LossUnnoticed = "loss-unnoticed", "B7";
-    /// A page of any revision takes effect.
+    /// A page takes effect although it was read at a different revision than the mirror's.
     PageOvertaken = "page-overtaken", "B8";
     /// A page takes effect although it is not the next of its round.
     RangeOmitted = "range-omitted", "B8";
@@ -84,11 +85,11 @@ paxos::mutants! {
     OrphanOpened = "orphan-opened", "B10";
     /// A mirror serves the history from the time when it differed from its source.
     HistoryClaimed = "history-claimed", "B10";
-    /// A switch continues although the source has not confirmed its fence.
+    /// A cutover continues although the source has not confirmed its fence.
     FenceAssumed = "fence-assumed", "B11";
     /// A migration process removes its fence while the outcome of its `Open` is unknown.
     LiftedFirst = "lifted-first", "B11";
-    /// A migration process removes every fence of its mirror.
+    /// A migration process removes all fences of its mirror, including those of later turns.
     FenceShared = "fence-shared", "B11";
     /// Nodes in maintenance count as available as long as the leader can reach them.
     LeavesIgnored = "leaves-ignored", "V2";
@@ -100,11 +101,11 @@ paxos::mutants! {
     BackBeforeGone = "back-before-gone", "V5";
 }
 
-/// A mutant, a test that it must fail, and a part of the message of the assertion that must catch it.
+/// A mutant, a test that must fail when the mutant is enabled, and a fragment of the expected failure message.
 #[cfg(test)]
 pub(crate) type KillCase<M> = (M, fn(), &'static str);
 
-/// Checks that each case holds, and that its mutant makes it fail in the expected way.
+/// Checks that each test passes without its mutant, and fails in the expected way with it.
 #[cfg(test)]
 pub(in crate::machine) fn assert_killed(cases: &[KillCase<StorageMutant>]) {
     assert_killed_with(cases, set, hits);

@@ -92,7 +92,8 @@ impl PendingVersions {
                     None => batch.put(&table_key, &version.record),
                 }
                 if let Some(changes) = &mut changes {
-                    // Events outlive the batch, and must not keep all of its memory.
+                    // Copy the large value, because watch events outlive the log entry's batch and would otherwise keep
+                    // all of its memory allocated.
                     let record = match version.large {
                         Some(large) => [&version.record[..], &large.value].concat(),
                         None => version.record,

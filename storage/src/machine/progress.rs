@@ -41,12 +41,12 @@ const FORMAT_BASIC: u8 = 4;
 const FORMAT_LEASES: u8 = 5;
 /// The format from the first keyspace on. Builds without keyspaces reject it.
 const FORMAT_KEYSPACES: u8 = 6;
-/// The format of a store that is a copy or has local reads. Builds without copies reject it.
+/// The format of a store that was imported or has local reads. Builds without import support reject it.
 const FORMAT_COPIES: u8 = 7;
 const ROW_LEN_FORMAT_1: usize = 1 + 8 + 8 + 8;
 pub(super) const PROGRESS_ROW_LEN: usize = ROW_LEN_FORMAT_1 + 8;
 
-/// The compacted revision of a new store, as in etcd: a store may be compacted at 0 once.
+/// The compacted revision of a new store. As in etcd it is -1, so that a compaction at revision 0 succeeds once.
 const NEVER_COMPACTED: i64 = -1;
 
 impl ApplyProgress {
@@ -72,7 +72,7 @@ impl ApplyProgress {
         self.encode_as(FORMAT_KEYSPACES)
     }
 
-    /// Like [`encode`](ApplyProgress::encode), for a state that is a copy, finished or not, or has local reads.
+    /// Like [`encode`](ApplyProgress::encode), for a state that has local reads, or in which an import has begun.
     pub(super) fn encode_with_copy(self) -> [u8; PROGRESS_ROW_LEN] {
         self.encode_as(FORMAT_COPIES)
     }
@@ -112,7 +112,8 @@ impl ApplyProgress {
                 what: format!("the revision overflows when {by} is added to {}", progress.revision.0),
             });
         };
-        // The new state has no keyspace data and no copy progress, so it needs at most the format with leases.
+        // The new cluster's state has no keyspace data and no import progress, so it needs no format newer than
+        // `FORMAT_LEASES`.
         let format = if row.first() >= Some(&FORMAT_LEASES) {
             FORMAT_LEASES
         } else {
@@ -121,7 +122,7 @@ impl ApplyProgress {
         Ok(progress.encode_as(format).to_vec())
     }
 
-    /// Reads the progress from the tables. Empty tables are at the start.
+    /// Reads the progress from the tables. Returns the initial progress if the tables are empty.
     pub(crate) fn load(tables: &impl Tables) -> Result<ApplyProgress, TablesError> {
         match tables.get(keys::META)? {
             Some(bytes) => ApplyProgress::decode(&bytes),
@@ -178,7 +179,8 @@ fn decode_error(bytes: &[u8]) -> TablesError {
 /// The tables and their progress, shared by all threads.
 pub(super) struct SharedState<T> {
     pub(super) tables: T,
-    /// Set after the changes are in the tables: a reader that reads this first and then the tables sees at least this progress.
+    /// The progress that readers see. It is updated after the changes are in the tables, so a reader that loads it
+    /// first finds at least those changes in the tables.
     published: PublishedProgress,
     /// The key count index, which receives changes before they are published.
     pub(super) key_counts: KeyCountIndex,
@@ -194,8 +196,8 @@ pub(super) struct SharedState<T> {
     unflushed: AtomicU64,
     /// The compacted revision up to which old versions are removed from the tables.
     collected: AtomicI64,
-    /// The compacted revision whose own deletions may be missing, because a build without watches removed them, or the
-    /// state came from a peer.
+    /// A compacted revision for which the tombstones in that same revision may be missing. That happens if a build
+    /// without watches removed them, or if the state came from a peer.
     deletions_missing_at: AtomicI64,
     /// Applied changes, for the watches.
     pub(super) feed: ChangeFeed,
@@ -232,7 +234,7 @@ impl<T: Tables> SharedState<T> {
         self.published.get()
     }
 
-    /// Publishes a batch of about `bytes`.
+    /// Makes the progress visible to readers, after a batch of about `bytes` was written to the tables.
     pub(super) fn publish(&self, progress: ApplyProgress, bytes: usize) {
         self.unflushed.fetch_add(bytes as u64, Ordering::Relaxed);
         self.published.publish(progress);
@@ -243,7 +245,7 @@ impl<T: Tables> SharedState<T> {
         Arc::clone(&self.auth.read().expect("no thread panics while it holds the lock"))
     }
 
-    /// Publishes users and roles, before the changes made under them.
+    /// Publishes users and roles. Must be called before the revisions that were applied under them are published.
     pub(super) fn publish_auth(&self, auth: &Arc<AuthState>) {
         if !Arc::ptr_eq(&self.auth(), auth) {
             *self.auth.write().expect("no thread panics while it holds the lock") = Arc::clone(auth);
@@ -255,7 +257,7 @@ impl<T: Tables> SharedState<T> {
         Arc::clone(&self.alarms.read().expect("no thread panics while it holds the lock"))
     }
 
-    /// Publishes alarms, before the changes made under them.
+    /// Publishes the alarms. Must be called before the revisions that were applied under them are published.
     pub(super) fn publish_alarms(&self, alarms: &Arc<Alarms>) {
         if !Arc::ptr_eq(&self.alarms(), alarms) {
             *self.alarms.write().expect("no thread panics while it holds the lock") = Arc::clone(alarms);
@@ -277,7 +279,7 @@ impl<T: Tables> SharedState<T> {
         }
     }
 
-    /// Returns the progress of the copy, if this store is one.
+    /// Returns the progress of the import, if there was one.
     pub(super) fn copy_progress(&self) -> Option<Arc<CopyProgress>> {
         let copy_progress = self
             .copy_progress
@@ -286,7 +288,7 @@ impl<T: Tables> SharedState<T> {
         copy_progress.clone()
     }
 
-    /// Publishes the progress of the copy.
+    /// Publishes the progress of the import.
     pub(super) fn publish_copy_progress(&self, copy_progress: Option<&Arc<CopyProgress>>) {
         if self.copy_progress().as_ref() != copy_progress {
             *self
@@ -316,7 +318,7 @@ impl<T: Tables> SharedState<T> {
         self.deletions_missing_at.store(revision, Ordering::Release);
     }
 
-    /// Returns the oldest revision whose changes are complete.
+    /// Returns the oldest revision at which a watch can begin, because all of its events are still stored.
     pub(super) fn oldest_watchable_revision(&self) -> i64 {
         let compacted = self.progress().compacted;
         // A backup lacks the deletions of its compacted revision, like a peer's snapshot.

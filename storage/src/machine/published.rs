@@ -28,8 +28,8 @@ impl PublishedProgress {
     /// Publishes the progress. Only one thread may call this.
     pub(super) fn publish(&self, progress: ApplyProgress) {
         let sequence = self.sequence.load(Ordering::Relaxed) + 1;
-        // The fence ensures that a reader that sees a value from a later publication also sees that `sequence` has
-        // changed since it chose its buffer.
+        // This publication overwrites the older buffer, which a slow reader may still be reading. If that reader sees
+        // one of the new values, the fence ensures that it also sees that `sequence` has changed, and retries.
         fence(Ordering::Release);
         for (place, number) in self.buffers[sequence as usize % 2].iter().zip(numbers(progress)) {
             place.store(number, Ordering::Relaxed);

@@ -44,7 +44,8 @@ impl Range {
         let values = Cell::new(collector.values());
         view.walk_changing(span, revision, &values, &mut |found| {
             if let Some(tally) = &tally {
-                // Once no more keys are collected, the rest is only counted.
+                // Once the page needs no more keys, stop scanning and take the count of the remaining keys from the key
+                // count index.
                 counted = collector.is_complete() && tally.covers(found.key);
                 if counted {
                     return ControlFlow::Break(());
@@ -133,7 +134,7 @@ pub struct RangeSummary {
     pub count: i64,
 }
 
-/// The size of unsorted rows that may be buffered, even if the limit excludes most of them.
+/// Up to this many bytes of unsorted rows are buffered before the rows beyond the limit are dropped.
 const MAX_UNSORTED_BYTES: usize = 1 << 20;
 
 /// Collects the rows of a range read.
@@ -172,7 +173,7 @@ impl<'r, 'p> RangeCollector<'r, 'p> {
         }
     }
 
-    /// Returns whether later keys can only affect the count.
+    /// Returns whether the page needs no more keys, so that the remaining keys only have to be counted.
     fn is_complete(&self) -> bool {
         self.range.count_only || self.range.in_key_order() && self.passed > self.limit
     }

@@ -3,8 +3,8 @@
 //!
 //! D9: the cache agrees with the tables. The applier [invalidates](ReadCache::invalidate) a changed key before any
 //! reader sees the change. A reader [inserts](ReadCache::insert) a version only if no key in the same shard has changed
-//! since the revision of the read, because such a change may have been invalidated already without being in the tables
-//! yet.
+//! since the revision of the read. Otherwise the reader could insert an outdated version just after the applier has
+//! invalidated that key.
 
 use std::hash::BuildHasher;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,8 @@ const CAPACITY_BYTES: u64 = 32 << 20;
 /// The number of shards with separate locks; a power of two.
 const SHARDS: usize = 16;
 
-/// Larger versions are not cached, because they take less time to find than to send, and would evict many others.
+/// Larger versions are not cached. Sending them costs more than finding them, so caching would gain little, and they
+/// would evict many other entries.
 const MAX_ENTRY_BYTES: usize = 16 << 10;
 
 /// The revision of a version, and its record.
@@ -62,7 +63,8 @@ impl ReadCache {
         self.shards[shard].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the cached version of a key that is visible at `revision`, which must be published.
+    /// Returns the cached version of a key that is visible at `revision`. That revision must already be visible to
+    /// readers.
     pub(super) fn find(&self, key: &[u8], revision: i64) -> Option<CachedVersion> {
         let found = self.shard(key).kept.get(key).cloned();
         found.filter(|(mod_revision, _)| *mod_revision <= revision)

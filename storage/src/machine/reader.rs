@@ -29,7 +29,7 @@ impl<T: Tables> Clone for Reader<T> {
     }
 }
 
-/// Why a read failed. A cancelled read [fails](TablesError::Unwanted) without harm.
+/// Why a read failed. A cancelled read also [fails](TablesError::Unwanted), but the node need not stop in that case.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ReadError {
     /// The request is invalid; its client gets the error.
@@ -67,7 +67,7 @@ impl<T: Tables> Reader<T> {
         Ok((RangeReply { kvs, more, count }, revision))
     }
 
-    /// Reads a range into `page`, with cancellation, as long as the keys fit.
+    /// Reads a range into `page`. Fails if `wanted` cancels the read, or if the keys do not fit into the page.
     ///
     /// # Errors
     /// Returns a [`ReadError`]; the content of the page is invalid then.
@@ -129,8 +129,8 @@ impl<T: Tables> Reader<T> {
                 .with_key_counts(&self.shared.key_counts)
                 .with_cancellation(wanted);
             if !wanted() {
-                // Only quick reads use the cache, because the applier takes the same locks and must not wait for a
-                // low-priority thread.
+                // Only quick reads, which run on normal threads, use the cache. Long reads run on low-priority threads,
+                // and must not hold the cache's locks, because the applier needs them too.
                 view = view.with_read_cache(&self.shared.read_cache);
             }
             let (found, oldest) = read(&view, progress.compacted)?;
@@ -207,7 +207,7 @@ impl<T: Tables> Reader<T> {
         self.shared.tables.reclaim()
     }
 
-    /// Returns the approximate part of [`size`](Reader::size) that can still be read.
+    /// Returns the approximate part of [`size`](Reader::size) that is taken up by live data.
     #[must_use]
     pub fn live_size(&self) -> u64 {
         self.shared.tables.live_size()
@@ -245,7 +245,8 @@ impl<T: Tables> Reader<T> {
     }
 }
 
-/// Tries `read` as a quick read first, and runs it without a limit if it needs more work.
+/// Tries `read` as a quick read, which may use the read cache but is cancelled after a small amount of work. If it is
+/// cancelled, runs it again without a limit.
 fn quick_then_unlimited<R>(read: impl Fn(StillWanted<'_>) -> Result<R, ReadError>) -> Result<R, ReadError> {
     match read(&|| false) {
         Err(ReadError::Failed(TablesError::Unwanted)) => read(&|| true),
@@ -293,7 +294,7 @@ impl<T: Tables> Flusher<T> {
         Flusher { shared }
     }
 
-    /// Makes everything durable that was applied before the call; returns its last slot.
+    /// Makes everything durable that was applied before the call. Returns the last durable slot.
     ///
     /// # Errors
     /// Returns a [`TablesError`], after which the node must stop.

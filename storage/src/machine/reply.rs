@@ -27,7 +27,7 @@ impl std::fmt::Display for Revision {
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
-    /// The create revision; a deleted key that is put again is a new one.
+    /// The revision in which the key was created. A key that is deleted and put again gets a new create revision.
     pub create_revision: i64,
     /// The revision of the last change.
     pub mod_revision: i64,
@@ -73,7 +73,7 @@ pub enum Reply {
         /// The number of leases ended.
         ended: u64,
     },
-    /// The start of a leader's term for leases was processed.
+    /// The start of a leader's term for lease expiry was recorded, unless a later term had already begun.
     LeaseTerm,
     /// Users or roles were changed.
     Auth,
@@ -84,7 +84,7 @@ pub enum Reply {
     },
     /// The reply to a change of keyspaces, with the catalogue entry if the change concerns one.
     Keyspace(Option<Box<Keyspace>>),
-    /// The reply to a step of a copy, with the copy's progress.
+    /// The reply to a step of an import, with the import's progress.
     Copy(Box<CopyProgress>),
     /// A step of a mirror was rejected for this reason.
     Objection(MirrorRejection),
@@ -116,7 +116,7 @@ pub struct DeleteRangeReply {
 pub struct RangeReply {
     /// The found keys, sorted, up to the limit; empty for a count.
     pub kvs: Vec<KeyValue>,
-    /// Whether the limit has excluded some.
+    /// Whether more keys match than the limit allowed to return.
     pub more: bool,
     /// The number of keys in the range, without limit and filters.
     pub count: i64,
@@ -134,7 +134,8 @@ pub struct TxnReply {
 /// The reply to one operation of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OpReply {
-    /// The revision of the operation: the store's revision before the transaction until an operation makes a change, then the transaction's own.
+    /// The revision that the operation saw. This is the store's revision before the transaction, or the transaction's
+    /// new revision once an operation has made a change.
     pub revision: Revision,
     /// The reply.
     pub result: OpResult,

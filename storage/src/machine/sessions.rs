@@ -1,10 +1,11 @@
-//! Commands take effect once (X1): the finished commands of each node, as part of the replicated state.
+//! Deduplication of commands (X1): the replicated state records which commands of each node were already applied.
 //!
-//! A session is one process of a node. Its commands are numbered from 1. A command may be chosen twice, because it was
-//! sent to a second leader after an unknown outcome, and then has no effect the second time. Each node has one row,
-//! with its newest process and the finished numbers as ranges. A node's process numbers only grow, so a command of an
-//! earlier process has no effect after the first command of a later one, and old numbers need not be stored. Rows never
-//! expire: there is one row of bounded size for each node that ever existed.
+//! A session is one process of a node, and its commands have sequence numbers from 1 on. A command may be chosen twice,
+//! because it was sent to a second leader after an unknown outcome. It then has no effect the second time. Each node
+//! has one row, which stores its newest process number and the applied sequence numbers as ranges. A node's process
+//! numbers only grow. Once a command of a later process is applied, the commands of earlier processes have no effect,
+//! so their sequence numbers need not be stored. Rows never expire: there is one row of bounded size for each node that
+//! ever existed.
 //!
 //! Replies are not stored. Only the process that received a command from its client responds, and that process applies
 //! every slot itself. If the node installs a peer's snapshot instead, it starts a new process, and the client is told
@@ -18,11 +19,13 @@ use quorum::NodeId;
 use super::keys;
 use crate::tables::{ScanStep, TableBatch, Tables, TablesError};
 
-/// Numbers further than this below the newest finished one count as finished. A node has far fewer commands in flight.
+/// A sequence number that is more than this far below the newest applied one is treated as applied. A node has far
+/// fewer commands in flight.
 const DEDUP_WINDOW: u64 = 1 << 16;
 
-/// The maximum number of ranges in a session. If there are more, all numbers up to the end of the oldest range count as
-/// finished. The gaps between ranges are rejected commands, and commands in flight that later ones overtook.
+/// The maximum number of ranges in a session. If there are more, all numbers up to the end of the oldest range are
+/// treated as applied. The gaps between ranges are commands that were rejected, or that are still in flight while later
+/// ones were applied.
 const MAX_RANGES: usize = 256;
 
 /// Whether a chosen command takes effect.
@@ -41,13 +44,13 @@ pub(super) struct Sessions {
     dirty: BTreeSet<NodeId>,
 }
 
-/// The finished commands of a node's newest process.
+/// The applied commands of a node's newest process.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Session {
     boot: u64,
-    /// Every sequence number up to this one counts as finished.
+    /// Every sequence number up to this one is treated as applied.
     closed: u64,
-    /// The finished numbers above `closed`, as ascending inclusive ranges with a gap before each.
+    /// The applied sequence numbers above `closed`, as ascending inclusive ranges with a gap before each.
     runs: Vec<(u64, u64)>,
 }
 
@@ -137,7 +140,8 @@ impl Session {
         DedupResult::First
     }
 
-    /// Closes gaps that are too old or too many.
+    /// Raises `closed` past the gaps that are older than `DEDUP_WINDOW`, and past the oldest gaps if there are more
+    /// than `MAX_RANGES` ranges.
     fn close(&mut self) {
         let newest = self.runs.last().map_or(self.closed, |(_, last)| *last);
         self.closed = self.closed.max(newest.saturating_sub(DEDUP_WINDOW));
@@ -150,8 +154,8 @@ impl Session {
         }
     }
 
-    /// Encodes the process number and `closed`, then each range as the length of the gap before it and its own length.
-    /// The window keeps both lengths small.
+    /// Encodes the process number and `closed`, followed by two lengths for each range: that of the gap before the
+    /// range, and that of the range itself. Both fit into 32 bits, because all ranges lie within `DEDUP_WINDOW`.
     fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(16 + 8 * self.runs.len());
         bytes.extend_from_slice(&self.boot.to_le_bytes());

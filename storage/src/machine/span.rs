@@ -12,7 +12,8 @@ pub(crate) enum KeySpan<'a> {
 }
 
 impl<'a> KeySpan<'a> {
-    /// Reads the two fields of a request: no end means one key, a zero byte means no end.
+    /// Interprets the two fields of a request. An empty `range_end` selects only `key`, and a zero byte selects all
+    /// keys from `key` on.
     pub(crate) fn new(key: &'a [u8], range_end: &'a [u8]) -> KeySpan<'a> {
         match range_end {
             [] => KeySpan::One(key),

@@ -73,7 +73,7 @@ impl<'c> StateRow<'c> {
     /// Decodes a row. Returns `None` if the row has a meaning only in this cluster, or can be derived from other rows.
     ///
     /// # Errors
-    /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished copy.
+    /// Returns a [`TablesError`] if the row is invalid, or the state is an unfinished import.
     pub fn read(table_key: &'c [u8], value: &'c [u8]) -> Result<Option<StateRow<'c>>, TablesError> {
         let damaged = || TablesError::Damaged {
             what: format!("the row \"{}\" is invalid", table_key.escape_ascii()),

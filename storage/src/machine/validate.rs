@@ -12,8 +12,8 @@ use super::span::KeySpan;
 /// The limits of requests.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct RequestLimits {
-    /// The maximum number of comparisons in a transaction, and of operations in each branch. What a transaction uses is
-    /// deducted from the limit of its nested transactions.
+    /// The maximum number of comparisons in a transaction, and of operations in each branch. A nested transaction may
+    /// use only the part of this limit that its parent has left unused.
     pub max_txn_ops: usize,
     /// Approximate maximum size of keys and values.
     pub max_request_bytes: usize,
@@ -118,8 +118,8 @@ fn check_delete(delete: &DeleteRange) -> Result<(), KvError> {
     non_empty(&delete.key)
 }
 
-/// Checks sizes and keys. Each level takes at least one operation from the budget of the level below, so the budget
-/// also bounds how deep this recursion goes.
+/// Checks the keys and the number of operations. Each level of nesting uses up at least one operation of `budget`, so
+/// the budget also limits the depth of this recursion.
 fn check_txn(txn: &Txn, budget: usize) -> Result<(), KvError> {
     let used = txn.compare.len().max(txn.success.len()).max(txn.failure.len());
     let Some(left) = budget.checked_sub(used) else {
@@ -160,8 +160,8 @@ enum SpanEnd<'a> {
 impl<'a> WrittenKeys<'a> {
     /// Collects what `ops` may write.
     ///
-    /// Refuses a key that may be put twice, or put and deleted, on one path. Only one branch of a nested transaction
-    /// runs, so both may put the same key; and deletions may overlap.
+    /// Fails if one execution could put a key twice, or both put and delete it. Only one branch of a nested transaction
+    /// runs, so its two branches may put the same key. Deletions may overlap.
     fn of(ops: &'a [Op]) -> Result<WrittenKeys<'a>, KvError> {
         let mut all = WrittenKeys::default();
         for op in ops {

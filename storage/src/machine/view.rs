@@ -61,12 +61,13 @@ impl ValueMode {
 /// The amount of work between two checks for cancellation, measured in small rows. Large rows and seeks count as
 /// several.
 const CANCEL_CHECK_ROWS: usize = 512;
-/// The number of bytes that take as long to read as one more row.
+/// For estimating work: reading this many bytes costs about as much as reading one small row.
 const BYTES_PER_ROW: usize = 1024;
-/// The number of rows that take as long to read as one seek.
+/// For estimating work: one seek costs about as much as reading this many rows.
 const ROWS_PER_SEEK: usize = 16;
 
-/// Number of versions that a scan skips before it seeks the next key: a seek costs as much as a few steps.
+/// After skipping this many versions one by one, a scan seeks instead, because a seek costs about as much as a few
+/// steps.
 const MAX_SKIPS_BEFORE_SEEK: u32 = 4;
 
 /// Called with a key, the revision of its version, and the version.
@@ -195,7 +196,8 @@ impl<'a, T: Tables> ReadView<'a, T> {
         Ok(keys)
     }
 
-    /// Checks for cancellation once enough work has been done. The first rows are always read.
+    /// Checks for cancellation once enough work has been done since the last check. A short read is therefore never
+    /// cancelled.
     fn check_cancelled(&self) -> Result<(), TablesError> {
         if self.work_done.get() < CANCEL_CHECK_ROWS {
             return Ok(());
@@ -234,7 +236,8 @@ impl<'a, T: Tables> ReadView<'a, T> {
         self.walk_changing(span, revision, &Cell::new(values), visit)
     }
 
-    /// Like [`ReadView::walk`], for a visitor that needs only the values of the first keys.
+    /// Like [`ReadView::walk`], but the visitor may change `values` during the walk, for example once it needs no more
+    /// values.
     pub(super) fn walk_changing(
         &self,
         span: KeySpan<'_>,
@@ -250,7 +253,8 @@ impl<'a, T: Tables> ReadView<'a, T> {
                 visit_record(key, mod_revision, record, visit)
             });
         };
-        // Both are in key order; a pending version is newer than those in the tables.
+        // Merge the pending versions with those in the tables. Both are in key order, and a pending version of a key
+        // replaces the one in the tables.
         let mut newer = pending.iter(span, revision).peekable();
         let mut flow = ControlFlow::Continue(());
         self.walk_tables(span, revision, values, &mut |key, mod_revision, record| {
@@ -426,8 +430,8 @@ impl<'a, T: Tables> ReadView<'a, T> {
         Ok(!matches!(compare.target, CompareTarget::Value(_)) && compare.holds_for(&missing))
     }
 
-    /// Appends to `path` the branches that a transaction and its nested ones take, outermost first, in execution order.
-    /// All comparisons see the state before the first operation.
+    /// Evaluates the comparisons of a transaction and of the nested transactions that will run, and appends each result
+    /// to `path` in execution order. All comparisons see the state before the first operation.
     pub(super) fn path(&self, txn: &Txn, path: &mut Vec<bool>) -> Result<(), TablesError> {
         let held = self.holds(&txn.compare)?;
         path.push(held);

@@ -28,7 +28,7 @@ pub(super) struct Commit {
     pub(super) entries: Vec<(Slot, ValueLocation)>,
     /// The chosen prefix, or zero if it did not change.
     pub(super) chosen: Slot,
-    /// Whether the file holds all changes of the commit. If not, the commit is valid only together with its rows in
+    /// Whether the file contains all changes of the commit. If not, the commit is valid only together with its rows in
     /// RocksDB (A11).
     pub(super) complete: bool,
     /// The position after the commit.

@@ -23,7 +23,8 @@ use crate::values::{self, ValueLocation, ValueLogError};
 pub(super) struct ValueLogIndex {
     /// A random number that is part of the checksum of each commit.
     pub(super) salt: u32,
-    /// Every entry before this position has a row, or is trimmed.
+    /// The end of the indexed part of the value log. Every entry before this position has a row in RocksDB, or is
+    /// trimmed.
     pub(super) end: LogPosition,
     /// The files with slots that are not trimmed, by number.
     pub(super) files: BTreeMap<u64, IndexedFile>,
@@ -52,7 +53,7 @@ pub(in crate::journal) struct RecoveredValueLog {
     /// The index, extended by the commits of `unindexed`.
     pub(super) index: ValueLogIndex,
     pub(in crate::journal) unindexed: UnindexedCommits,
-    /// The synced mark, and the cell that has it.
+    /// The position in the synced mark, and the cell of the mark file that contains it.
     pub(super) mark: (u64, u64),
     /// The bytes of the commits between the synced mark and the end of the index. They may be only in the page cache.
     pub(super) unsynced_tail: Vec<u8>,
@@ -82,7 +83,8 @@ impl ValueLogIndex {
         self.end = commit.end;
     }
 
-    /// Returns the lowest file number that is listed now or can be listed later.
+    /// Returns the number of the oldest file in the index. If the index has no files, returns the number that the next
+    /// file will get.
     pub(super) fn oldest(&self) -> u64 {
         self.files.keys().next().map_or(self.end.file + 1, |oldest| *oldest)
     }
@@ -156,7 +158,8 @@ impl RecoveredValueLog {
             self.unindexed.add(&commit);
         }
         let end = self.index.end;
-        // A12: a commit is written only when the one before it is durable.
+        // A12: a commit is written only after the previous commit is durable, so an unreadable commit that is followed
+        // by a valid one is damage.
         if Commit::exists_later(&bytes[within(end)..], salt, end) && !mutated(ValueLogMutant::LaterIgnored) {
             return Err(ValueLogError::Damaged(format!(
                 "the commit at {end} cannot be read, and it is not the last one"

@@ -1,9 +1,10 @@
 //! The journal's side of the [value log](crate::values), to which commits with large values are appended.
 //!
-//! Such a commit costs one sync, like any other, but of the value log file. RocksDB gets pointers to its entries with
-//! the next commit that goes to RocksDB. Until then the entries are [`UnindexedCommits`], which a restart recovers by
-//! reading the file from the end of the [`ValueLogIndex`] (A11). A commit needs both syncs if it changes more than
-//! entries and the chosen prefix, or starts a new file.
+//! Such a commit costs one sync, like any other commit, but it syncs the value log file instead of RocksDB's log.
+//! Pointers to the commit's entries are written to RocksDB later, with the next commit that goes to RocksDB. Until then
+//! the entries are [`UnindexedCommits`], which a restart recovers by reading the file from the end of the
+//! [`ValueLogIndex`] (A11). A commit must sync both the value log and RocksDB if it starts a new file, or changes
+//! anything besides entries and the chosen prefix.
 //!
 //! Each process starts a new file, so bytes that a state refers to are never overwritten with different content.
 
@@ -70,7 +71,7 @@ pub(super) struct ValueLog {
     /// Whether the index row in RocksDB is up to date.
     indexed: bool,
     mark: SyncedMark,
-    /// The file at the index's end, if this process writes it.
+    /// The file that is being appended to, or `None` if the next commit must start a new file.
     newest: Option<ActiveFile>,
     /// The files that were removed from the index, but are not deleted yet.
     trimmed: Vec<u64>,
@@ -157,7 +158,8 @@ impl ValueLog {
         ValueLog::new(shared, file_bytes, found.index, mark)
     }
 
-    /// Deletes the files that a crash left behind: trimmed files, and a file whose first commit is not in RocksDB.
+    /// Opens the value log, and deletes the files that a crash left behind: trimmed files, and a file whose first
+    /// commit is not in RocksDB.
     fn new(
         shared: Arc<SharedValueLog>,
         file_bytes: u32,
@@ -217,8 +219,8 @@ impl ValueLog {
         Ok((at, newest))
     }
 
-    /// Adds the index to a RocksDB batch that has the rows of all entries. Files whose slots are all `trimmed` are
-    /// removed from the index first.
+    /// Adds the index row to a RocksDB batch, which must contain the rows of all unindexed entries. Files that contain
+    /// only slots up to `trimmed` are removed from the index first.
     pub(super) fn index_into(&mut self, batch: &mut WriteBatch, trimmed: Option<Slot>) {
         if let Some(trimmed) = trimmed {
             let unneeded = self.index.files.extract_if(.., |_, listed| listed.last <= trimmed.0);
@@ -232,7 +234,8 @@ impl ValueLog {
         }
     }
 
-    /// Raises the synced mark to cover all appended commits, so that the next start requires them (A12).
+    /// Raises the synced mark to cover all appended commits, so that the next start detects it if any of them is lost
+    /// (A12).
     pub(super) fn raise_mark(&mut self) -> io::Result<()> {
         self.mark.raise(self.index.end.number())
     }
@@ -242,7 +245,7 @@ impl ValueLog {
         self.mark.sync_if_due(last)
     }
 
-    /// Deletes the files that a commit has removed from the index by trimming the slots up to `to`.
+    /// Deletes the files that are no longer in the index, after a commit has trimmed the slots up to `to`.
     pub(super) fn reclaim(&mut self, to: Slot) -> io::Result<()> {
         for file in self.trimmed.drain(..) {
             fs::remove_file(self.shared.dir.join(values::name(file)))?;

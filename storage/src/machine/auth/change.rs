@@ -141,7 +141,8 @@ impl AuthState {
         let next = self.revision + 1;
         match change {
             AuthChange::Enable { secret } => {
-                // A state restored from a backup is enabled but has no usable secret, so it accepts a new one.
+                // In a state that was restored from a backup, authentication is enabled but the secret cannot sign
+                // tokens. `Enable` must then install the new secret.
                 if self.enabled && !self.is_sealed() {
                     return Ok(false);
                 }
@@ -228,7 +229,8 @@ impl AuthState {
         Ok(true)
     }
 
-    /// Rejects the removal of `root` while authentication is enabled, so that someone can always disable it.
+    /// Rejects the removal of the user or role `root` while authentication is enabled, so that there is always a user
+    /// who can disable authentication.
     fn protect_root(&self, name: &str) -> Result<(), KvError> {
         if self.enabled && name == ROOT {
             Err(KvError::InvalidAuth)

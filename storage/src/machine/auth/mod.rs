@@ -2,9 +2,9 @@
 //!
 //! The node that a client connects to checks the client's identity and permissions against the applied state. That is
 //! not enough for a write, because a permission may be revoked earlier in the log. A write therefore carries the auth
-//! revision under which it was authorised ([`GuardedCommand`](super::GuardedCommand)), and takes effect only under that
-//! revision; otherwise its node checks it again. While authentication is enabled, a client's write without an auth
-//! revision has no effect.
+//! revision under which it was authorised ([`GuardedCommand`](super::GuardedCommand)). If the auth revision has changed
+//! when the write is applied, the write has no effect, and the node that proposed it checks the permissions again.
+//! While authentication is enabled, a client's write without an auth revision has no effect.
 //!
 //! Passwords are stored as hashes. Hashing is slow, so it happens outside the state machine.
 
@@ -202,7 +202,8 @@ impl<T: Tables> StateMachine<T> {
         self.users.dirty.extend(users.chain(roles));
     }
 
-    /// Enables or disables authentication to match the source of a copy. The source's tokens are invalid in this store.
+    /// Enables or disables authentication to match the store that is being imported. Tokens issued by that store are
+    /// invalid in this one.
     pub(super) fn import_auth_status(&mut self, enabled: bool, revision: u64) {
         let auth = Arc::make_mut(&mut self.users.auth);
         *auth = AuthState {
@@ -269,7 +270,8 @@ fn encode_row(auth: &AuthState, table_key: &[u8]) -> Option<Vec<u8>> {
     Some(written.expect("writing to a vector does not fail"))
 }
 
-/// Encodes the row at `table_key` for the users and roles that `fill` creates.
+/// Builds an auth row without a state machine. `fill` adds users or roles to an empty `AuthState`, from which the row
+/// at `table_key` is then encoded.
 pub(super) fn row(table_key: Vec<u8>, fill: impl FnOnce(&mut AuthState)) -> (Vec<u8>, Vec<u8>) {
     let mut auth = AuthState::default();
     fill(&mut auth);

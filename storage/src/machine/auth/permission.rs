@@ -47,7 +47,8 @@ impl KeyRange {
 
 /// Returns whether the granted ranges together contain every key of the range `key`, `range_end`.
 ///
-/// The granted ranges are sorted by their first key, and each one must continue the part that is already covered.
+/// Goes through the granted ranges in the order of their first keys, and fails at the first gap within the requested
+/// range.
 pub(super) fn covers<'k>(granted: impl Iterator<Item = &'k KeyRange>, key: &[u8], range_end: &[u8]) -> bool {
     let mut granted: Vec<KeySpan<'_>> = granted.map(|keys| KeySpan::new(&keys.key, &keys.range_end)).collect();
     granted.sort_by(|a, b| from(a).cmp(from(b)));
@@ -58,7 +59,7 @@ pub(super) fn covers<'k>(granted: impl Iterator<Item = &'k KeyRange>, key: &[u8]
     if matches!(wanted, KeySpan::Between(from, end) if from >= end) {
         return true;
     }
-    // All requested keys before this one are granted.
+    // The granted ranges seen so far contain all requested keys below `covered`.
     let mut covered = from(&wanted).to_vec();
     for span in granted {
         if from(&span) > covered.as_slice() {

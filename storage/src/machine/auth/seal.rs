@@ -12,7 +12,8 @@ use super::{AuthState, decode_row, encode_row};
 /// A one-way hash function for the signing secret.
 pub type SecretHasher = fn(&[u8]) -> [u8; 32];
 
-/// The prefix of a sealed secret, which is longer than a real one.
+/// The first byte of a sealed secret. It makes a sealed secret longer than a real secret, so the two cannot be
+/// confused.
 const SEALED_PREFIX: u8 = 0;
 const SEALED_LEN: usize = 33;
 

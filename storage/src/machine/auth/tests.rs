@@ -148,7 +148,8 @@ fn auth_mutants_are_killed() {
     ]);
 }
 
-/// This holds however long the command has waited in the log.
+/// The auth revision is checked when the write is applied, so it does not matter how long the command has waited in the
+/// log.
 #[test]
 fn a_write_takes_effect_only_under_its_auth_revision() {
     let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");

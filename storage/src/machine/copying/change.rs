@@ -1,4 +1,4 @@
-//! The log entries that copy another store into this one.
+//! The log entries that import another store into this one. Identifiers call such an import a *copy*.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,21 +10,21 @@ use super::super::state_row::KeyVersion;
 use super::super::view::KeyValueRef;
 use super::mirror::{MirrorChange, MirrorStep};
 
-/// One step of a copy.
+/// One step of an import.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyChange {
-    /// Identifies the source. Equal numbers mean equal content.
+    /// Identifies the source store. Two sources with the same number have the same content.
     pub source: u64,
     /// The step.
     pub step: CopyStep,
 }
 
-/// The steps of a copy, in the order in which they are sent. Each may be repeated.
+/// The steps of an import, in the order in which they are sent. Each step may be sent more than once.
 ///
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum CopyStep {
-    /// Closes an empty store to clients.
+    /// Begins the import. The store must be empty, and rejects clients until the import is complete.
     Begin {
         /// The source's revision.
         revision: i64,
@@ -47,7 +47,7 @@ pub enum CopyStep {
         /// The versions in this page.
         versions: Vec<CopiedVersion>,
     },
-    /// Opens the copy to clients.
+    /// Completes the import, and opens the store to clients.
     Open(CopyTotals),
     /// A step of a mirror, which is used instead of the other steps if the source is a live store.
     Mirror(Box<MirrorChange>),
@@ -77,7 +77,7 @@ pub struct CopiedPut {
     pub value: Bytes,
 }
 
-/// The totals that a complete copy must have, and the source's authentication status.
+/// The totals that a complete import must have, and the source's authentication status.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CopyTotals {
     /// The number of versions of keys.
@@ -118,7 +118,7 @@ impl CopiedVersion {
         CopiedVersion { key, revision, put }
     }
 
-    /// Returns whether a store at revision `newest` can have this version.
+    /// Returns whether this version is plausible for a store whose current revision is `newest`.
     #[must_use]
     pub fn is_possible(&self, newest: i64) -> bool {
         let is_sound = |put: &CopiedPut| put.version >= 1 && (1..=self.revision).contains(&put.create_revision);

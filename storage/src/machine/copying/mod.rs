@@ -1,12 +1,13 @@
-//! Copies another store into this one, through this store's own log (rules B1 to B5).
+//! Imports another store into this one, through this store's own log (rules B1 to B5). Identifiers call such an import
+//! a *copy*.
 //!
-//! The entries ([`CopyStep`]) come from a process that may crash, be restarted, or run twice at once, so each entry is
-//! conditional.
+//! The entries ([`CopyStep`]) come from a process that may crash, be restarted, or run twice at once. Each entry
+//! therefore takes effect only if it matches the progress of the import.
 //!
-//! Until `Open`, the store stays at its first revision. The copied versions have later revisions, so no reader sees
-//! them, and `Open` makes all of them visible at once by raising the revision.
+//! Until the `Open` step, the store stays at its first revision. The imported versions have later revisions, so no
+//! reader sees them. `Open` makes all of them visible at once by raising the revision.
 //!
-//! This module copies a backup. The submodule `mirror` copies a store that is still changing.
+//! This module imports a backup. The submodule `mirror` imports a store that is still changing.
 
 mod change;
 mod mirror;
@@ -33,7 +34,7 @@ use super::reader::Reader;
 use super::reply::{Reply, Revision};
 use crate::tables::{RowFinder, ScanStep, TableBatch, Tables, TablesError};
 
-/// The progress of a copy. It stays in the state after the copy is open.
+/// The progress of an import. It stays in the state after the import is complete.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyProgress {
     /// Identifies the source.
@@ -42,18 +43,18 @@ pub struct CopyProgress {
     pub revision: i64,
     /// The source's compacted revision. For a mirror, the revision from which its history equals the source's.
     pub compacted: i64,
-    /// The number of versions copied so far.
+    /// The number of versions imported so far.
     pub versions: u64,
-    /// The key of the last copied version.
+    /// The key of the last imported version.
     key: Bytes,
-    /// Whether the copy is open to clients.
+    /// Whether the import is complete, and the store is open to clients.
     pub open: bool,
     /// The progress of the mirror, if the source is a live store.
     pub mirror: Option<Mirror>,
 }
 
 impl CopyProgress {
-    /// Returns the highest revision that a copied version may have.
+    /// Returns the highest revision that an imported version may have.
     #[cfg(feature = "rocks")]
     pub(super) fn newest(&self) -> i64 {
         self.revision + i64::from(self.mirror.as_ref().is_some_and(|mirror| mirror.part > 0))
@@ -63,18 +64,18 @@ impl CopyProgress {
 /// The format version, which is the first byte of the row.
 const FORMAT: u8 = 1;
 
-/// The progress of the copy if this store is one, and whether it has changes that are not in the tables yet.
+/// The progress of the import, if there was one, and whether that progress has changes that are not in the tables yet.
 #[derive(Default)]
 pub(super) struct CopyState {
     pub(super) progress: Option<Arc<CopyProgress>>,
     dirty: bool,
-    /// Whether the current entry has opened the copy. Commands cannot read copied versions until those are in the
-    /// tables, so the batch must end with this entry.
+    /// Whether the current entry has completed the import. Commands cannot read imported versions until those are in
+    /// the tables, so the batch must end with this entry.
     pub(super) opening: bool,
 }
 
 impl CopyState {
-    /// Loads the progress of the copy from the tables.
+    /// Loads the progress of the import from the tables.
     pub(super) fn load(tables: &impl Tables) -> Result<CopyState, TablesError> {
         let progress = tables.get(keys::COPY)?.map(|row| decode(&row)).transpose()?;
         Ok(CopyState {
@@ -83,12 +84,12 @@ impl CopyState {
         })
     }
 
-    /// Returns whether a copy has begun, but is not open yet.
+    /// Returns whether an import has begun but is not complete, so that the store is closed to clients.
     pub(super) fn is_closed(&self) -> bool {
         self.progress.as_ref().is_some_and(|progress| !progress.open)
     }
 
-    /// B5: returns the error with which an unfinished copy rejects this command, if it does.
+    /// B5: returns an error if this command must be rejected because an import is in progress.
     pub(super) fn rejection(&self, command: &Command) -> Option<KvError> {
         let passes = matches!(
             command,
@@ -117,10 +118,10 @@ pub(super) fn decode(row: &[u8]) -> Result<CopyProgress, TablesError> {
     })
 }
 
-/// Returns whether a row is the progress of a copy, which has no meaning in another store.
+/// Returns whether a row contains the progress of an import, which has no meaning in another store.
 ///
 /// # Errors
-/// Returns [`TablesError::Damaged`] if the copy is not open, because no other store may be created from such a state.
+/// Returns [`TablesError::Damaged`] if the import is unfinished, because no other store may be created from such a state.
 pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, TablesError> {
     if table_key == keys::COPY && !decode(value)?.open {
         let what = "it was saved in the middle of a restore or a migration; use a backup of the source".to_owned();
@@ -130,7 +131,7 @@ pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, T
 }
 
 impl<T: Tables> StateMachine<T> {
-    /// Applies a step of a copy. The reply contains the progress, even if the step was already applied.
+    /// Applies a step of an import. The reply contains the progress, even if the step was already applied.
     pub(super) fn apply_copy_step(
         &mut self,
         CopyChange { source, step }: CopyChange,
@@ -146,7 +147,8 @@ impl<T: Tables> StateMachine<T> {
         let mut copied = match (&step, self.copying.progress.as_deref()) {
             (&CopyStep::Begin { revision, compacted }, None) => self.begin_copy(source, revision, compacted)?,
             (_, Some(copied)) if copied.mirror.is_some() => return Err(KvError::NotEmpty),
-            // B1: after a client's write, the store is no longer the copy that the caller wants.
+            // B1: repeating `Begin` after the import is complete succeeds only if the source is the same and no client
+            // has written since.
             (CopyStep::Begin { .. }, Some(copied))
                 if copied.open && (copied.source, copied.revision) != (source, self.revision) =>
             {
@@ -156,7 +158,7 @@ impl<T: Tables> StateMachine<T> {
             (_, Some(copied)) if copied.source == source || mutated(StorageMutant::RivalHeeded) => copied.clone(),
             _ => return Err(KvError::OtherCopy),
         };
-        // B2: steps have no effect once the copy is open.
+        // B2: steps have no effect once the import is complete.
         if !copied.open || mutated(StorageMutant::LateHeeded) {
             match step {
                 CopyStep::Begin { .. } | CopyStep::Mirror(_) => {}
@@ -182,7 +184,7 @@ impl<T: Tables> StateMachine<T> {
         if revision < Revision::FIRST.0 || compacted > revision {
             return Err(KvError::Malformed);
         }
-        // B1: a copy begins only in an empty store.
+        // B1: an import begins only in an empty store.
         let is_empty = self.revision == Revision::FIRST.0 && self.leases.count() == 0 && self.users.count() == 0;
         if !is_empty && !mutated(StorageMutant::DataOverwritten) {
             return Err(KvError::NotEmpty);
@@ -198,7 +200,7 @@ impl<T: Tables> StateMachine<T> {
         })
     }
 
-    /// B3: adds the versions of a page that follow those already copied.
+    /// B3: adds the versions of a page, skipping those that are already imported. Fails if an earlier page is missing.
     fn import_page(
         &mut self,
         copied: &mut CopyProgress,
@@ -215,7 +217,7 @@ impl<T: Tables> StateMachine<T> {
         if !versions.iter().all(|version| version.is_possible(copied.revision)) {
             return Err(KvError::Malformed);
         }
-        // Only the first version of a key, its newest, attaches it to a lease.
+        // Only the newest version of a key, which comes first, determines the key's lease.
         let keys = versions.chunk_by(|a, b| a.key == b.key).map(|versions| &versions[0]);
         let leased = keys.filter(|newest| newest.key != copied.key && newest.lease() != 0);
         if !leased.clone().all(|newest| self.leases.exists(newest.lease())) {
@@ -233,7 +235,7 @@ impl<T: Tables> StateMachine<T> {
     }
 
     fn open_copy(&mut self, copied: &mut CopyProgress, inventory: CopyTotals) -> Result<(), KvError> {
-        // B4: the copy opens only if it is complete.
+        // B4: the store opens to clients only if the import is complete.
         let present = (copied.versions, self.leases.count(), self.users.count());
         if present != (inventory.versions, inventory.leases, inventory.accounts) && !mutated(StorageMutant::OpenedEarly)
         {
@@ -252,14 +254,15 @@ impl<T: Tables> StateMachine<T> {
 }
 
 impl<T: Tables> Reader<T> {
-    /// Returns the progress of the copy as of the applied slot or a later one, or `None` if this store is not a copy.
+    /// Returns the progress of the import as of the applied slot or a later one, or `None` if nothing was ever imported
+    /// into this store.
     #[must_use]
     pub fn copy_progress(&self) -> Option<Arc<CopyProgress>> {
         self.shared().copy_progress()
     }
 
-    /// Returns whether a copy could begin in this store (B1): nothing was ever written, and there is no lease, user or
-    /// role.
+    /// Returns whether an import could begin in this store (B1): no key was ever written, and there is no lease, user
+    /// or role.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if the tables cannot be read.

@@ -1,4 +1,4 @@
-//! Tests of a copy against its source, with one explicit case for each rule.
+//! Tests that an imported store equals its source, with one explicit case for each rule.
 
 use std::task::{Context, Poll, Waker};
 
@@ -65,7 +65,7 @@ pub(super) fn rows(store: &TestStore) -> Vec<(Vec<u8>, Vec<u8>)> {
     rows
 }
 
-/// Returns the steps that copy a store: `Begin`, `Leases`, pages of `size` versions, and `Open`.
+/// Returns the steps that import a store: `Begin`, `Leases`, pages of `size` versions, and `Open`.
 fn steps(original: &TestStore, size: usize) -> Vec<CopyStep> {
     let progress = original.progress();
     let (mut leftovers, mut versions) = (CompactionFilter::new(progress.compacted), Vec::new());
@@ -167,8 +167,8 @@ pub(super) fn apply_in_one_batch(commands: &[Command]) -> TestStore {
 }
 
 proptest! {
-    /// Steps from a second process with different pages arrive in between, too early or too late, and the node
-    /// restarts.
+    /// During the import, a second process sends steps with a different page size, which arrive too early or too late.
+    /// The node also restarts at random points.
     #[test]
     fn a_copy_equals_its_source_at_every_revision_and_after_later_writes(
         before in commands(),
@@ -368,7 +368,8 @@ fn watch(hub: &mut WatchHub<MemoryTables>, start: i64) -> Arc<Mailbox> {
     mailbox
 }
 
-/// Returns the number of events for a watch, or `None` if it has ended at a compaction.
+/// Returns the number of events that a watch receives, or `None` if the watch is cancelled because its revision is
+/// compacted.
 fn events(hub: &mut WatchHub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> {
     for _ in 0..10 {
         hub.process_changes().expect("memory");
@@ -391,7 +392,8 @@ fn events(hub: &mut WatchHub<MemoryTables>, mailbox: &Mailbox) -> Option<usize> 
 
 #[test]
 fn a_watch_gets_all_copied_events_or_a_compaction_error() {
-    // The deletion of `c` in revision 6 is not in a backup that is compacted there.
+    // A backup that is compacted at revision 6 lacks the deletion of `c` in that revision, so a watch cannot start
+    // there.
     for (compacted, start, expected) in [(-1, 0, Some(5)), (4, 0, None), (4, 5, Some(2)), (6, 6, None)] {
         let mut original = original();
         apply(&mut original, &Command::Compact(Compact { revision: compacted }));

@@ -58,7 +58,7 @@ fn machine(history: &[Action]) -> StateMachine<MemoryTables> {
     machine
 }
 
-/// Everything that can be read, at every revision that is kept.
+/// Returns the result of reading all keys at each revision that is not compacted.
 fn readable(machine: &StateMachine<MemoryTables>) -> BTreeMap<i64, RangeReply> {
     let (progress, reader) = (machine.progress(), machine.reader());
     (progress.compacted.max(1)..=progress.revision.0)
@@ -101,7 +101,7 @@ fn count(machine: &StateMachine<MemoryTables>) -> usize {
     count
 }
 
-/// Returns how many deletions there are in the revision of the last compaction, where a watch may begin.
+/// Counts the tombstones in the compacted revision itself, which are kept because a watch may begin at that revision.
 fn last_deletions(machine: &StateMachine<MemoryTables>) -> usize {
     let compacted = machine.progress().compacted;
     let mut count = 0;

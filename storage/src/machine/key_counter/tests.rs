@@ -28,7 +28,8 @@ enum Action {
     Count,
     /// A counting step during which these writes happen.
     CountDuringWrites(Vec<Action>),
-    /// A range read: first key, end if any, distance of its revision from the newest, limit.
+    /// A range read. The fields are the first key, the end if there is one, the number of revisions to go back, and the
+    /// limit.
     Read(KeyIndex, Option<KeyIndex>, i64, i64),
 }
 
@@ -208,7 +209,8 @@ fn a_large_range_is_counted_without_reading_it() {
         )
         .expect("the range contains whole segments");
     assert!(tally.keys > 100, "{tally:?}");
-    // Every page of a listing asks for the revision of the first one.
+    // All pages of a listing are read at the revision of the first page, so the index must also give counts for past
+    // revisions.
     (0..10).for_each(|key| store.write(&Action::Delete(3 * key, 3 * key + 1)));
     assert_eq!(count_at(&store, 10).keys, tally.keys);
     assert!(count_at(&store, 0).keys < tally.keys);

@@ -23,11 +23,12 @@ pub struct Keyspace {
     /// The encoded first configuration of the keyspace's log. It is stored, because nodes that derived it from the
     /// current members could get different results.
     pub(super) genesis: Bytes,
-    /// The newest later configuration that the keyspace's leader has reported, if any. A node that is a member only in
-    /// this configuration starts from it.
+    /// The newest configuration after the first one that the keyspace's leader has reported, if any. A node that was
+    /// not a member of the first configuration starts with this one.
     pub(super) introduced: Option<Bytes>,
-    /// The disk on which each member may start. Maps a node id to its incarnation in the keyspace's log, and to the
-    /// incarnation that it had in the log of `default` when it became a member.
+    /// The disk on which each member may start. Maps a node id to two incarnations: the node's incarnation in the
+    /// keyspace's log, and its incarnation in the log of `default` when it joined the keyspace, which identifies the
+    /// disk.
     pub(super) disks: BTreeMap<u64, (u64, u64)>,
     /// The time of deletion in seconds since 1970, or `None` while the keyspace is served.
     pub deleted: Option<u64>,
@@ -76,7 +77,8 @@ impl Keyspace {
         }
     }
 
-    /// Returns whether this keyspace satisfies the request to create `other`. Their members may differ.
+    /// Returns whether a request to create `other` is a repetition: this keyspace is not deleted, and has the same home
+    /// region and quorum system. The members may differ.
     pub(super) fn matches_request(&self, other: &Keyspace) -> bool {
         let system = |keyspace: &Keyspace| keyspace.genesis().map(|genesis| genesis.spec().clone());
         self.deleted.is_none() && self.home == other.home && system(self) == system(other)

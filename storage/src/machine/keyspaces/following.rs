@@ -1,16 +1,17 @@
-//! The members of a keyspace follow those of its cluster, which are the members of `default`.
+//! Keeps the members of a keyspace in sync with the members of the cluster, which are those of the keyspace `default`.
 //!
 //! S4: before a leader changes its keyspace's members, it records in the keyspace's log which configuration of
-//! `default` it follows. The log rejects a configuration that is older than the last one recorded. A leader that lags
-//! in the log of `default` therefore cannot bring back a removed member.
+//! `default` it is following. The state machine rejects a configuration that is older than the last one recorded. A
+//! leader with an outdated view of `default` therefore cannot bring back a removed member.
 
 use quorum::{Configuration, ConfigurationErrors, Incarnation, Member, Proposal, QuorumSystem, Role, SystemSpec};
 
 use super::Keyspace;
 
 impl Keyspace {
-    /// Returns the configuration that the keyspace should move to, given its newest configuration `own`, which the
-    /// catalogue knows, and the configuration of `default`, `cluster`. The result equals `own` if nothing must change.
+    /// Returns the configuration that the keyspace should move to. `own` is the keyspace's newest configuration, which
+    /// must be recorded in the catalogue, and `cluster` is the configuration of `default`. The result equals `own` if
+    /// nothing must change.
     ///
     /// # Errors
     /// Fails if the quorum system does not fit the remaining members. An administrator must then choose another one.
@@ -27,9 +28,9 @@ impl Keyspace {
         };
         let leaves = |member: &Member| cluster.member(member.node).is_none();
         if members.iter().any(is_replaced) && own.members().iter().any(leaves) {
-            // While other members rejoin with empty disks, the log may need the departing members (R5). Its voters stay
-            // the same until then, because the old and new voters together could pose a risk that no administrator has
-            // accepted (R7).
+            // While other members rejoin with empty disks, the log may need the votes of the departing members (R5).
+            // The set of voters therefore stays the same until the rejoin is complete. New voters are not added either,
+            // because a mix of old and new voters could pose a risk that no administrator has accepted (R7).
             let staying = |present: &Member| {
                 let followed = members.iter().find(|member| member.node == present.node);
                 Member {
@@ -61,7 +62,8 @@ impl Keyspace {
     }
 
     fn target_member(&self, own: &Configuration, member: &Member) -> Member {
-        // R9: an initial member that has left may have had an incarnation ahead of the keyspace's epoch.
+        // R9: an incarnation is never reused. An initial member that has since left may have had an incarnation above
+        // the keyspace's epoch, so the new one must also exceed the last recorded one.
         let last = self.disks.get(&member.node.0).map_or(0, |(last, _)| *last);
         let later = own
             .next_incarnation(member.node)
@@ -98,8 +100,8 @@ fn common_url(own: &Configuration) -> String {
     }
 }
 
-/// Returns the quorum system for these members. If the two quorum sizes overlap by exactly one node, phase 2 keeps its
-/// size, so that the cost of writes stays the same.
+/// Returns the quorum system for these members. If the system is given by two quorum sizes whose sum is one more than
+/// the number of voters, only phase 1 is resized, so that the cost of writes stays the same.
 fn resized_system(own: &Configuration, members: &[Member]) -> SystemSpec {
     let count = |voters: usize| u32::try_from(voters).unwrap_or(u32::MAX);
     let before = count(own.universe().len());
@@ -175,7 +177,7 @@ mod tests {
         let rest = vec![(2, 1, Voter), (3, 1, Voter), (4, 2, Voter)];
         assert_eq!(shown(&shrunk), ("counts 2/2".to_owned(), rest));
 
-        // The keyspace may have other leaders than the cluster.
+        // A node may be eligible to lead in the cluster but not in the keyspace, and that role is preserved.
         let other = after(&grown, |members| members[3].role = Acceptor);
         let kept = keyspace.target_configuration(&other, &promoted).expect("safe");
         assert!(kept.is_same(&other), "{kept:?}");

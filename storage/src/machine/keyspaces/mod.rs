@@ -1,9 +1,9 @@
 //! Keyspaces: part of the replicated state.
 //!
-//! A keyspace is an independent etcd with its own log. The state of the keyspace `default` has the catalogue of all
-//! others: their names, and the first configuration of each log. Each keyspace's own state stores its home region, its
-//! read mode, and whether it is sealed. A keyspace can therefore be served and moved even while `default` is
-//! unavailable.
+//! A keyspace is an independent key-value store with its own log. The state of the keyspace `default` contains the
+//! catalogue of all other keyspaces: their names, and the first configuration of each log. Each keyspace's own state
+//! stores its home region, its read mode, and whether it is sealed (closed to writes for deletion). A keyspace can
+//! therefore be served and moved even while `default` is unavailable.
 //!
 //! * `catalogue`: the catalogue entry of a keyspace
 //! * `participation`: whether a node takes part in a keyspace (S1 to S3)
@@ -49,7 +49,7 @@ pub struct Keyspaces {
     pub home: String,
     /// Whether this keyspace is deleted, and therefore rejects writes.
     pub sealed: bool,
-    /// The epoch of the newest configuration of `default` that this keyspace's members were changed to follow, or 0 if
+    /// The epoch of the configuration of `default` that this keyspace's members were last synchronised with, or 0 if
     /// they never were.
     pub followed: u64,
     /// Where this keyspace's linearizable reads are served. Only format 2 of the row stores this.
@@ -111,7 +111,8 @@ impl Keyspaces {
 pub enum KeyspaceChange {
     /// Adds a keyspace to the catalogue. Repeating the command has no further effect.
     Create(Keyspace),
-    /// Records a later configuration of a keyspace's log, so that its new members start.
+    /// Records a newer configuration of a keyspace's log, so that nodes that have become members start serving the
+    /// keyspace.
     Introduce {
         /// The number of the keyspace.
         number: u64,

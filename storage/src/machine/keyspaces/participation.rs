@@ -1,12 +1,12 @@
 //! Whether a node takes part in a keyspace.
 //!
-//! A node that starts in a log with an empty directory claims to have made no promises there. These rules ensure that
-//! the claim is true:
+//! A node that joins a keyspace's log with an empty directory implicitly claims that it has made no promises in that
+//! log. These rules ensure that the claim is true:
 //!
 //! | rule | what could happen without it |
 //! |---|---|
 //! | S1: the node starts on the disk that it had when it became a member | promises are lost with a disk, and the replacement disk votes against them |
-//! | S2: a roster next to the journal of `default` records the start before the node sends any message | a lost directory is mistaken for a new one |
+//! | S2: before the node sends any message, it records the start in its roster, a file next to the journal of `default` | a lost directory is mistaken for a new one |
 //! | S3: the node's disk is trusted in the log of `default` (A10) | the whole disk is an outdated copy from before the start |
 
 use paxos::MemberId;
@@ -18,7 +18,8 @@ use crate::machine::mutant::{StorageMutant, mutated};
 /// What a node's disk contains of a keyspace.
 #[derive(Copy, Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyspaceDiskState {
-    /// The member as which the node has started in the keyspace, according to its roster.
+    /// The member id with which the node has started in this keyspace before, if any. It comes from the roster, the
+    /// node's on-disk list of the keyspaces that it has started.
     pub begun: Option<MemberId>,
     /// Whether the directory of that member exists.
     pub folder: bool,
@@ -42,8 +43,8 @@ pub enum Participation {
 }
 
 impl Keyspace {
-    /// Returns how the node that is the member `disk` in the log of `default` takes part in this keyspace. `trusted` is
-    /// whether its disk is trusted in that log.
+    /// Decides whether and how a node takes part in this keyspace. `disk` is the node's member id in the log of
+    /// `default`, and `trusted` is whether its disk is trusted in that log.
     #[must_use]
     pub fn participation(&self, disk: MemberId, trusted: bool, found: KeyspaceDiskState) -> Participation {
         let newest = self.newest();
@@ -69,7 +70,8 @@ impl Keyspace {
         }
     }
 
-    /// S1: returns whether `member` may start on the disk that has this incarnation in the log of `default`.
+    /// S1: returns whether `member` may start on the node's current disk. `disk` is that disk's incarnation in the log
+    /// of `default`.
     fn may_start(&self, member: MemberId, disk: Incarnation) -> bool {
         let on = self.disks.get(&member.node.0);
         on == Some(&(member.incarnation.0, disk.0))

@@ -77,7 +77,7 @@ fn participation(
     known.catalogue["orders"].participation(member_of(2, disk), trusted, found)
 }
 
-/// Returns a machine with a keyspace of three members.
+/// Returns a state machine whose catalogue has one keyspace with three members.
 fn with_keyspace() -> StateMachine<MemoryTables> {
     let mut machine = StateMachine::open(MemoryTables::new(), 0).expect("empty tables");
     machine.set_genesis(genesis(3));
@@ -191,7 +191,7 @@ fn only_a_keyspace_with_local_reads_has_the_new_formats() {
     let row = |machine: &StateMachine<MemoryTables>, key| machine.tables().get(key).expect("readable").expect("a row");
     let home = Command::Keyspace(KeyspaceChange::Home { region: "r".to_owned() });
     apply(&mut machine, &home);
-    // The row as released builds write it.
+    // The encoding of this row in earlier releases, which must not change.
     let released = [1, 0, 0, 1, b'r', 0, 0];
     let write_within = Duration::from_millis(1500);
     for (reads, layout) in [(ReadMode::Everywhere { write_within }, 7), (ReadMode::AtLeader, 6)] {

@@ -79,8 +79,9 @@ impl fmt::Display for PermitRejection {
 }
 
 impl MaintenancePermits {
-    /// Returns whether the logs must be checked before `node` gets a permit of this kind. A node that will stop
-    /// regardless keeps its permit without a check, because other nodes would otherwise count on it.
+    /// Returns whether the logs must be checked before `node` gets a permit of this kind. No check is needed for a
+    /// forced permit, or if the node has already committed to stopping. Such a node must keep its permit, because
+    /// checks for other nodes would otherwise assume that it stays available.
     #[must_use]
     pub fn needs_check(&self, node: NodeId, kind: PermitKind) -> bool {
         let is_firm = self

@@ -1,9 +1,9 @@
 //! Maintenance permits: the list of nodes that may stop, which is part of the replicated state of `default` (V1).
 //!
-//! A process stops in all its logs at once, so there is one list for all logs. With one list per log, two nodes could
-//! each get half of the permits that they need. The list contains no timestamps. Each node measures the time since it
-//! learned of a permit, and the leader ends the permit with a command. After a restart or an election, a permit may
-//! therefore last longer, but never shorter (V5).
+//! Stopping a process takes the node out of all keyspaces at once, so there is one list for all logs. With one list per
+//! log, two nodes could each get half of the permits that they need. The list contains no timestamps. Each node
+//! measures the time since it learned of a permit, and the leader ends the permit with a command. After a restart or an
+//! election, a permit may therefore last longer, but never shorter (V5).
 //!
 //! * `check`: whether every log keeps its quorums without a node (V2, V3)
 //! * `random_tests`: tests with random crashes, partitions and upgrades
@@ -54,9 +54,10 @@ pub struct MaintenancePermit {
 #[derive(Copy, Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PermitKind {
-    /// The node requests the permit again before it stops, and a rejection revokes it.
+    /// A provisional permit. The node must request it again right before it stops, and loses it if that request is
+    /// rejected.
     Granted,
-    /// The node stops without another request.
+    /// The node has committed to stopping, and will not ask again.
     Taken,
     /// The node stops even if a log needs it.
     Forced,
@@ -122,8 +123,8 @@ impl MaintenancePermits {
     }
 
     /// V5: returns the command with which a node ends its permit after it has restarted and caught up. `begun` is the
-    /// slot of the first linearizable read of its process. A permit granted after that slot is for a future stop, and
-    /// is not ended.
+    /// slot of the first linearizable read after the restart. A permit granted after that slot is meant for a future
+    /// stop, and is not ended.
     #[must_use]
     pub fn end_after_restart(&self, node: NodeId, begun: Slot) -> Option<PermitChange> {
         let is_used = self.nodes.get(&node)?.granted <= begun.0 || mutated(StorageMutant::BackBeforeGone);

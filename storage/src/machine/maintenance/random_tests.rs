@@ -1,9 +1,9 @@
 //! Randomised tests: all nodes are upgraded at once and machines are drained, while nodes crash and leaders are
 //! partitioned from some members.
 //!
-//! The list of permits and its check are the real ones. Everything around them is delayed: a request reads the list,
-//! queries one log after the other, and its command is queued among others. A node with a permit continues to vote for
-//! a while.
+//! The tests use the production code for the list of permits and its check. Everything else is simulated with delays: a
+//! request reads the list, then queries the logs one by one, and its command is then queued among other commands. A
+//! node with a permit continues to vote for a while.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use super::{LogAvailability, MaintenancePermits, PermitChange, PermitKind};
 use crate::tables::MemoryTables;
 
 const SEEDS: u64 = 300;
-/// The number of steps with faults, and the maximum number of steps without faults that the upgrade may need to finish.
+/// The number of steps during which faults are injected. After those, the upgrade must finish within
+/// `MAX_RECOVERY_STEPS` steps.
 const FAULT_STEPS: usize = 1500;
 const MAX_RECOVERY_STEPS: usize = 100_000;
 
@@ -44,7 +45,7 @@ enum NodeState {
 
 struct Node {
     state: NodeState,
-    /// The slot of the first read of the node's process, once it has made one.
+    /// The slot of the node's first read since it last started, or `None` before that read.
     begun: Option<Slot>,
     /// While the node wants to stop: the kind of permit that it requests next.
     wants: Option<PermitKind>,
@@ -183,7 +184,7 @@ impl Simulation {
         }
     }
 
-    /// Advances a node by one step of its own.
+    /// Lets a node take its next action.
     fn step_node(&mut self, index: u8) {
         let (leaves, now) = (self.leaves(), self.machine.progress().applied);
         let is_asking = self
@@ -268,7 +269,8 @@ impl Simulation {
         if !is_judged || !request.responses.iter().all(|hearing| hearing.is_reachable(node)) {
             return Ok(());
         }
-        // A working node must not get a permit that breaks a quorum together with the crashes before its request.
+        // Granting a permit to a working node must not break a quorum, counting as unavailable the nodes in maintenance
+        // and those that were already down when the request began.
         self.check_quorums_without(
             self.nodes_in(&[NodeState::Stopping, NodeState::Stopped]) | request.down | NodeSet::single(request.node),
         )

@@ -9,10 +9,12 @@ use super::super::super::digest::Digest;
 use super::super::super::view::KeyValueRef;
 use super::super::{CopiedVersion, CopyTotals};
 
-/// One step of a mirror, with the sender's turn and its last observation of the source.
+/// One step of a mirror, with the turn number of the migration process that sent it, and that process's last
+/// observation of the source.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorChange {
-    /// The sender's turn. In a claim, this is the turn that the claim ends, or 0 for the first claim.
+    /// The sender's turn number, which acts as a fencing token. A claim carries the number of the turn that it
+    /// replaces, or 0 if it is the first claim.
     pub turn: u64,
     /// The source as the sender last observed it.
     pub sighting: SourceObservation,
@@ -45,13 +47,14 @@ pub struct MirrorOrigin {
 /// The order of the variants is part of the encoding.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MirrorStep {
-    /// Begins the next turn, and drops the copied users and leases. The first claim closes an empty store to clients.
+    /// Makes the sender the only process that may send steps, by beginning the next turn. Also drops the imported users
+    /// and leases. The first claim requires an empty store, which rejects clients from then on.
     Claim(MirrorOrigin),
     /// Only records the observation of the source.
     Report,
     /// Adds the source's next changes, in order.
     Changes {
-        /// The last revision that the mirror has completely.
+        /// The last revision for which the mirror has all changes.
         after: i64,
         /// The number of changes of the next revision that the mirror already has.
         part: u64,
@@ -60,7 +63,7 @@ pub enum MirrorStep {
         /// Whether the last revision of these changes continues in the next step.
         more: bool,
     },
-    /// Skips revisions whose changes are not available, and begins a new round.
+    /// Skips revisions whose changes the source no longer has, and begins a new round over all keys.
     Skip {
         /// The mirror's current revision.
         after: i64,
@@ -69,7 +72,8 @@ pub enum MirrorStep {
     },
     /// Makes the next key range of the round equal to the source's.
     Page(MirrorRange, Vec<CopiedVersion>),
-    /// Accepts the next key range of the round as equal, if it has this [`Fingerprint`].
+    /// Marks the next key range of the round as equal to the source's, if the mirror's keys in that range have this
+    /// [`Fingerprint`].
     Compare(MirrorRange, Fingerprint),
     /// Compacts the store at this revision.
     Compact(i64),
@@ -166,7 +170,7 @@ pub enum MirrorRejection {
     /// The mirror's totals differ from the source's, or a key's lease is missing (B10).
     #[error("keys, leases, users or roles are missing")]
     Incomplete,
-    /// The step contains keys or leases that no store can have.
+    /// The step contains invalid keys or leases.
     #[error("the step is malformed")]
     Malformed,
 }

@@ -1,12 +1,12 @@
-//! A mirror: a copy that follows a live source (rules B6 to B11).
+//! A mirror: an import that keeps following a live source store (rules B6 to B11).
 //!
 //! The store applies the source's revisions one after the other (`changes`). In between, *rounds* go through all keys
 //! in pages, each of which is read at exactly the mirror's revision (`rounds`). The first round copies the keys. Later
 //! rounds compare them, and repair anything that was missed.
 //!
-//! Only one migration process at a time may send steps: the one that has the current *turn*. A claim begins the next
-//! turn, which invalidates every step still in flight. Finally, that process fences the source and opens the mirror
-//! (`switch`).
+//! Only one migration process at a time may send steps: the process with the current *turn* number, which acts as a
+//! fencing token. A process takes over by sending a *claim*, which begins the next turn and so invalidates every step
+//! still in flight. At cutover, the process fences the source and opens the mirror to clients (`switch`).
 
 mod change;
 mod changes;
@@ -30,7 +30,7 @@ use super::super::reply::{Reply, Revision};
 use super::{CopyProgress, CopyTotals};
 use crate::tables::{RowFinder, Tables, TablesError};
 
-/// The progress of a mirror, in addition to the [progress of any copy](CopyProgress).
+/// The progress of a mirror, in addition to the [progress that every import has](CopyProgress).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Mirror {
     /// The description of the source, from the first claim.
@@ -51,7 +51,8 @@ pub struct Mirror {
     pub round: SyncRound,
     /// The revision at which the last complete round began. No change up to this revision is missing.
     pub verified: i64,
-    /// The time of the last round that found all keys equal, or `None` if anything was missed since.
+    /// The time of the last round that found all keys equal to the source's. `None` if there was no such round, or if a
+    /// change may have been missed since.
     pub equal: Option<u64>,
 }
 
@@ -64,7 +65,8 @@ pub struct SyncRound {
     pub next: Bytes,
     /// The number of keys before `next`.
     pub keys: u64,
-    /// Whether the round has copied or repaired a key, or a change was missed during it.
+    /// Whether the round has copied or repaired a key, or a change was missed during the round. Such a round does not
+    /// prove that the mirror equals its source.
     pub is_spoiled: bool,
 }
 
@@ -117,7 +119,8 @@ impl<T: Tables> StateMachine<T> {
         }))
     }
 
-    /// B6: checks that a step belongs to this mirror and turn. Returns a copy of the progress for the step to modify.
+    /// B6: checks that a step belongs to this mirror and to the current turn. Returns a clone of the progress for the
+    /// step to modify.
     fn admit(&self, source: u64, change: &MirrorChange) -> Result<(CopyProgress, Mirror), MirrorRejection> {
         let (mut copied, mirror) = match (self.copying.progress.as_deref(), &change.step) {
             (Some(copied), _) => (
@@ -152,7 +155,7 @@ impl<T: Tables> StateMachine<T> {
 }
 
 impl<T: Tables> MirrorUpdate<'_, '_, T> {
-    /// Applies a step. Every rejection is detected before the first change.
+    /// Applies a step. All checks precede the first change, so a rejected step has no effect.
     fn step(&mut self, step: MirrorStep) -> StepResult {
         match step {
             MirrorStep::Claim(_) => {
@@ -185,7 +188,7 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
         Ok(Ok(()))
     }
 
-    /// Returns whether the store is exactly at this revision, with no change of the next one.
+    /// Returns whether the store is exactly at `revision`, without any of the changes of the following revision.
     fn is_at(&self, revision: i64) -> bool {
         (self.machine.revision, self.mirror.part) == (revision, 0)
     }

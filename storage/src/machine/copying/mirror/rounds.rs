@@ -19,7 +19,8 @@ use crate::tables::{Tables, TablesError};
 const MAX_PAGE_KEYS: u64 = 5000;
 const MAX_PAGE_BYTES: usize = 8 << 20;
 
-/// A range of the mirror's own keys. If the source is lost, rounds of such pages allow the mirror to open without it.
+/// A summary of one range of the mirror's own keys. If the source is lost, the migration compares the mirror against
+/// these pages instead, so that the mirror can still open.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MirrorPage {
     /// The range.
@@ -78,8 +79,8 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
             return Ok(Err(MirrorRejection::Malformed));
         }
         let repairs = self.repairs(extent, versions)?;
-        // B9: a repair must also be newer than the compacted revision, because some nodes may have removed the versions
-        // up to it.
+        // B9: a repair must be newer than the key's last version. It must also be newer than the compacted revision,
+        // because some nodes may already have removed the versions up to that revision.
         for repair in &repairs {
             let newest = self.newest_revision(&repair.key)?.max(self.machine.compacted);
             if repair.revision <= newest && !mutated(StorageMutant::PastRewritten) {
@@ -119,8 +120,8 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
         Ok(Ok(()))
     }
 
-    /// B9: compacts the mirror, but only so far that every version that a later page may add is newer than the
-    /// compacted revision.
+    /// B9: compacts the mirror, but not beyond the revision up to which it is verified. Any version that a later repair
+    /// adds is therefore newer than the compacted revision.
     pub(super) fn compact(&mut self, revision: i64) -> Result<(), MirrorRejection> {
         if revision > self.mirror.verified && !mutated(StorageMutant::CompactedUnverified) {
             return Err(MirrorRejection::Misplaced);
@@ -171,7 +172,7 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
         Ok(newest)
     }
 
-    /// Advances the round past `extent`, whose `keys` keys now equal the source's.
+    /// Advances the round past `extent`, which now equals the source. `keys` is the number of keys in that range.
     fn advance_round(&mut self, extent: &MirrorRange, keys: u64) {
         if extent.first.is_empty() {
             self.mirror.round.began = extent.at;
@@ -183,7 +184,7 @@ impl<T: Tables> MirrorUpdate<'_, '_, T> {
             .as_ref()
             .is_some_and(|from| end.is_none_or(|end| end > from))
         {
-            // Changes of these keys were ignored until now.
+            // The first round has only now reached these keys, so their earlier changes were ignored.
             self.mirror.unfilled = extent.end.clone();
             self.mark_unequal();
         }

@@ -1,16 +1,17 @@
-//! The steps of switching clients to a mirror (B11). The source stops accepting writes before the mirror starts to, and
-//! accepts them again only if the mirror never will.
+//! The cutover of clients from the source to its mirror (B11), which identifiers call a *switch*. The source stops
+//! accepting writes before the mirror accepts any. The source accepts writes again only if it is certain that the
+//! mirror will never open.
 //!
-//! A *fence* stops the source: it consists of alarms that carry the number of the migration process's turn. Each turn
-//! has its own fence, and the source accepts no writes while any fence is raised. A process that removes its fence
-//! therefore never removes that of a later switch.
+//! A *fence* stops writes to the source. It consists of alarms that carry the turn number of the migration process.
+//! Each turn has its own fence, and the source accepts no writes while any fence is raised. A process that removes its
+//! own fence therefore never removes the fence of a later cutover.
 
 use super::super::super::alarms::{Alarm, AlarmChange, Alarms};
 use super::super::super::mutant::{StorageMutant, mutated};
 use super::super::CopyProgress;
 use super::{Mirror, MirrorRejection};
 
-/// The next step of the migration process during a switch.
+/// The next action of the migration process during a cutover.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum SwitchStep {
     /// Raise the fence for this turn.
@@ -19,7 +20,7 @@ pub enum SwitchStep {
     Drain,
     /// Propose `Open`.
     Open,
-    /// Propose a `Claim`, to learn whether the earlier `Open` has taken effect or never will.
+    /// Propose a `Claim`. Its result shows that the earlier `Open` either has taken effect or never will.
     Void,
     /// Remove the fence for this turn.
     Lift,
@@ -29,7 +30,7 @@ pub enum SwitchStep {
     Undone,
 }
 
-/// The result of a step of a switch.
+/// The result of one action of a cutover.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum SwitchOutcome {
     /// The step has taken effect.
@@ -71,8 +72,8 @@ impl Mirror {
         alarm >> u32::BITS == u64::from(self.origin.mark)
     }
 
-    /// Returns whether this alarm is an obsolete fence that any process may remove. A `true` result stays valid,
-    /// however old this progress is.
+    /// Returns whether this alarm is an obsolete fence that any process may remove. An obsolete fence stays obsolete,
+    /// so a `true` result is reliable even if `self` is outdated.
     #[must_use]
     pub fn is_obsolete_fence(&self, alarm: u64) -> bool {
         self.has_fence(alarm) && (self.abandoned || alarm < self.turn || mutated(StorageMutant::FenceShared))
@@ -80,7 +81,8 @@ impl Mirror {
 }
 
 impl CopyProgress {
-    /// Returns the alarm that fences an open mirror in its current turn, for a rollback to etcd.
+    /// Returns the alarm that stops writes to an open mirror, for a rollback to etcd. The alarm carries the mirror's
+    /// current turn number.
     #[must_use]
     pub fn fence(&self) -> Option<AlarmChange> {
         let mirror = self.mirror.as_ref().filter(|_| self.open)?;

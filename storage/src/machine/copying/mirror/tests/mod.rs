@@ -35,7 +35,7 @@ fn claim() -> MirrorStep {
 }
 
 impl MirrorFixture {
-    /// Returns a pair whose mirror is at the source's revision, but has no keys yet.
+    /// Returns a fixture whose mirror is at the source's revision, but has no keys yet.
     fn begun(commands: &[Command]) -> MirrorFixture {
         let (source, target, log) = (store_after(commands), empty(), Vec::new());
         let mut pair = MirrorFixture { source, target, log };
@@ -44,7 +44,7 @@ impl MirrorFixture {
         pair
     }
 
-    /// Returns a pair at revision 3 in which `a` and `b` are copied and compared.
+    /// Returns a fixture at revision 3, whose mirror has imported and verified the keys `a` and `b`.
     fn compared() -> MirrorFixture {
         let mut pair = MirrorFixture::begun(&[put("a", 0), put("b", 0)]);
         assert_eq!(pair.send(pair.page(9)), Ok(()));
@@ -91,7 +91,8 @@ impl MirrorFixture {
         versions
     }
 
-    /// Returns a step with up to `most` of the next changes, if there are any.
+    /// Returns a step with the next changes of the source, at most `most` of them. Returns `None` if there are no more
+    /// changes.
     fn changes(&self, most: usize) -> Option<MirrorStep> {
         let (after, part, mut versions) = (self.at(), self.mirror().part, self.history());
         versions.retain(|version| version.revision > after);
@@ -130,7 +131,7 @@ impl MirrorFixture {
         );
     }
 
-    /// Returns the next `most` keys of the round.
+    /// Returns the next range of the round, with at most `most` keys.
     fn range(&self, most: usize) -> (MirrorRange, Vec<CopiedVersion>) {
         let (at, first) = (self.at(), self.mirror().round.next);
         let history = self.history().into_iter().filter(|version| version.revision <= at);
@@ -220,7 +221,7 @@ enum Action {
     DeleteAll,
     Follow(usize),
     Pass(usize),
-    /// Repeats an earlier entry.
+    /// Proposes an earlier log entry again.
     Repeat(prop::sample::Index),
     Skip,
     Claim,

@@ -1,5 +1,5 @@
-//! Concurrent migration processes that switch, follow and abandon a mirror. Each may stop at any step, and its requests
-//! may arrive late or never.
+//! Simulates concurrent migration processes that follow the source, cut over to the mirror, or abandon it. Each process
+//! may stop at any step, and its requests may arrive late or never.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ enum SwitchRequest {
 
 #[derive(Copy, Clone, Debug)]
 enum SwitchEvent {
-    /// A process claims the next turn, in order to switch.
+    /// A process claims the next turn, in order to begin a cutover.
     Start,
     /// A process takes a step, and receives the response.
     Step(usize),
