@@ -1,14 +1,15 @@
 //! The check of RocksDB's `MANIFEST` before RocksDB reads it.
 //!
 //! The file `CURRENT` names the current `MANIFEST`, which lists the SST files. RocksDB reads the `MANIFEST` as a log,
-//! and certain flipped bits make it loop forever: a record whose type changes to a type for recycled files is rejected
-//! but not skipped. A node that hangs at startup reports nothing, so every record is checked here first, and a damaged
-//! file is reported.
+//! and certain flipped bits make it loop forever. If a record's type turns into one of the types for recycled files,
+//! RocksDB rejects the record but does not skip it. A node that hangs at startup reports nothing, so every record is
+//! checked here first, and a damaged file is reported.
 //!
-//! RocksDB appends to a `MANIFEST` and syncs it before relying on it. A crash therefore leaves at most the last change
-//! incomplete, with any subset of its pages. Such a tail is valid, because nothing depends on that change as long as
-//! all files of earlier changes exist. RocksDB treats some of these tails as damage, so they are truncated before it
-//! reads the file. An inspection must not modify the file, so it gives RocksDB a [`ShadowDirectory`].
+//! RocksDB syncs each change to a `MANIFEST` before relying on it. A crash therefore leaves at most the last change
+//! incomplete, with any subset of its pages on the disk. Such a tail is harmless, because nothing depends on that
+//! change as long as all files of earlier changes exist. RocksDB treats some of these tails as damage, so they are
+//! truncated before it reads the file. An inspection must not modify the file, so it gives RocksDB a
+//! [`ShadowDirectory`] instead.
 
 use std::fs::{self, DirBuilder};
 use std::io::{Error, ErrorKind};
@@ -71,7 +72,7 @@ pub(crate) struct ShadowDirectory {
 }
 
 impl ShadowDirectory {
-    /// Creates the shadow of the RocksDB directory `dir`. Fails in the same cases as [`repair`].
+    /// Prepares a path at which RocksDB can open `dir` read-only. Fails in the same cases as [`repair`].
     pub(crate) fn new(dir: &Path) -> Result<ShadowDirectory, ManifestError> {
         static NEXT_NUMBER: AtomicU64 = AtomicU64::new(0);
         let Some(loose) = check(dir)? else {
@@ -147,7 +148,7 @@ fn verify(bytes: &[u8]) -> Result<usize, usize> {
                 begun = match (begun, kind) {
                     (false, FULL) | (true, LAST) => false,
                     (false, FIRST) | (true, MIDDLE) => true,
-                    // Pieces are out of order, or a type is invalid in this file.
+                    // The fragments of a change are out of order, or the record type is invalid in this file.
                     _ => return Err(at),
                 };
                 at = next;
@@ -185,7 +186,7 @@ mod tests {
     #[test]
     fn every_prefix_is_accepted_up_to_its_last_complete_change() {
         let (bytes, starts) = records::build_test_file(&CHANGES);
-        // Changes begin with the first, second and last piece.
+        // The three changes begin at records 0, 1 and 4.
         let ends = [0, starts[1], starts[4], bytes.len()];
         for end in (0..=bytes.len())
             .rev()
@@ -200,7 +201,8 @@ mod tests {
         assert_eq!(verify(&reserved), Ok(bytes.len()));
     }
 
-    /// Simulates a power failure during the last change, of whose two pages only one reaches the disk.
+    /// Simulates a power failure during the last change. The change spans two pages, and only one of them reaches the
+    /// disk.
     #[test]
     fn a_last_change_that_lacks_a_page_is_cut_off_and_one_that_others_follow_is_damage() {
         let changes = [(FULL, 4000), (FULL, 300), (FULL, 60)];

@@ -8,9 +8,9 @@
 //! RocksDB has more types, mostly for recycled or compressed log files, which are not used here.
 //!
 //! When the power fails during a write, any subset of the new pages may reach the disk, and the other pages read as
-//! zeros. RocksDB treats that as damage, unless only the end of the file is missing. This module can tell it from
-//! damage, because a write begins only after the previous one is synced: the gap must be in the last write, with no
-//! readable write after it.
+//! zeros. RocksDB treats that as damage, unless only the end of the file is missing. This module can distinguish such a
+//! torn write from real damage, because a write begins only after the previous one is synced. The missing pages must
+//! therefore belong to the last write, with no readable write after it.
 //!
 //! The log may be preallocated with zeros. A write that a crash interrupted may therefore end anywhere within its
 //! record, followed only by zeros.
@@ -109,7 +109,8 @@ fn starts_write(bytes: &[u8], at: usize) -> bool {
     (kind == FULL || kind == FIRST) && matches!(read_raw(bytes, at), RawRecord::Record(..))
 }
 
-/// Returns whether the record at `at` lacks a sector or its end.
+/// Returns whether the record at `at` looks partly written: one of its sectors contains only zeros, or the file has
+/// only zeros from some point in the record on.
 fn lacks_bytes(bytes: &[u8], at: usize) -> bool {
     let length = match bytes.get(at + 4..at + 6) {
         Some(&[low, high]) => usize::from(u16::from_le_bytes([low, high])),
@@ -160,7 +161,8 @@ impl TornTail {
     /// open.
     pub(crate) fn truncate(&self) -> io::Result<()> {
         let lock = self.file.with_file_name("LOCK");
-        // RocksDB takes the same lock later, so this one must be released by then.
+        // RocksDB takes the same lock when it opens the directory, so the lock is held only until this function
+        // returns.
         let lock = File::options().write(true).create(true).truncate(false).open(lock)?;
         fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive)?;
         let file = File::options().write(true).open(&self.file)?;

@@ -2,7 +2,7 @@
 //!
 //! A crash at any of these points must lose no acknowledged write. Random kills rarely hit short windows, so tests
 //! select the points by name. Only code can install an observer, with [`set_observer`]; no environment variable, flag
-//! or setting does. In a node, the cost is one memory read for each batch.
+//! or setting can. Without an observer, as in a production node, the cost is one memory read for each batch.
 
 use std::sync::OnceLock;
 
@@ -23,11 +23,11 @@ pub enum CrashPoint {
     Appended,
     /// The batch is durable, but not reported.
     Synced,
-    /// The messages of the batch are released, but the core is not notified.
+    /// The messages of the batch are sent, but the core is not notified yet.
     Released,
     /// The core is notified that the batch is durable.
     Persisted,
-    /// The batch removed old slots.
+    /// A batch that trims old slots is durable.
     Trimmed,
     /// The disk space of removed slots is about to be released.
     Reclaim,
@@ -43,7 +43,7 @@ pub enum CrashPoint {
     Flush,
     /// The tables are durable, but the core is not notified.
     Flushed,
-    /// No row refers to some value log files any more, but that change is not durable.
+    /// No row refers to some value log files any more, but the rows that replaced those references are not durable yet.
     Moved,
     /// The state has removed its link to a value log file.
     Unlinked,

@@ -153,7 +153,8 @@ pub(crate) struct SharedValueLog {
     allowed: AtomicBool,
     /// The journal has removed its links to all files with numbers below this one.
     oldest: AtomicU64,
-    /// The locations of the durable batches with large values that this process has written and not yet trimmed.
+    /// For each slot with large values, the location of its batch in the value log. Only durable batches that this
+    /// process has written are listed, until they are trimmed.
     batches: Mutex<BTreeMap<Slot, ValueLocation>>,
 }
 
@@ -181,7 +182,8 @@ impl SharedValueLog {
         file >= self.oldest.load(Ordering::Acquire)
     }
 
-    /// Records new entries. Each slot comes with the location of its batch if that has large values.
+    /// Records newly written entries. Each item is a slot with the location of its batch, or with `None` if the batch
+    /// has no large values.
     pub(crate) fn record_batches(&self, entries: impl Iterator<Item = (Slot, Option<ValueLocation>)>) {
         let mut batches = self.batches();
         for (slot, place) in entries {
@@ -199,8 +201,8 @@ impl SharedValueLog {
         self.oldest.store(oldest, Ordering::Release);
     }
 
-    /// Returns the location of a value in the slot that is being applied. C2: the journal's entry for that slot is the
-    /// chosen one, and is durable.
+    /// Returns where the value log stores a value of the slot that is being applied. C2 guarantees that the journal's
+    /// entry for that slot is durable and contains the chosen value.
     pub(crate) fn locate(&self, source: ValueSource, length: usize) -> Option<ValueLocation> {
         let batch = *self.batches().get(&source.slot)?;
         let place = ValueLocation {

@@ -15,7 +15,8 @@ use super::span::KeySpan;
 use super::view::{ReadView, ValueMode};
 use crate::tables::{RowFinder, Tables, TablesError};
 
-/// Executes one command. All its changes share one revision, which is consumed only if there is a change.
+/// Executes one command. All its changes share one new revision. If it changes nothing, the store's revision stays the
+/// same.
 pub(super) struct CommandExecutor<'m, 't, T: Tables> {
     machine: &'m mut StateMachine<T>,
     finder: &'m mut RowFinder<'t>,

@@ -36,7 +36,7 @@ pub enum SnapshotError {
         /// The differences.
         what: String,
     },
-    /// The new state cannot be written, or the old one not read.
+    /// The new state cannot be written, or the old state cannot be read.
     #[error(transparent)]
     Tables(#[from] TablesError),
 }

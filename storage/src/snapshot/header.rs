@@ -10,7 +10,7 @@ use crate::machine::{ApplyProgress, Revision};
 /// The cluster and configuration that a snapshot comes from. The tables do not store these.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotOrigin {
-    /// The cluster's name, for messages.
+    /// The cluster's name, for use in error messages.
     pub cluster: String,
     /// The cluster.
     pub cluster_id: ClusterId,
@@ -25,11 +25,12 @@ pub struct SnapshotHeader {
     pub origin: SnapshotOrigin,
     /// The progress of the state: its applied slot, revision and digest.
     pub progress: ApplyProgress,
-    /// The approximate number of rows, estimated by the serving node, to show progress. Only this value may differ between nodes.
+    /// The approximate number of rows, which the serving node estimates so that the receiver can show its progress.
+    /// This is the only value in a snapshot that may differ between nodes.
     pub estimated_rows: u64,
 }
 
-/// The encoded form of a header. Its piece states the format version.
+/// The encoded form of a header. It has no format version of its own, because the enclosing piece has one.
 #[derive(Serialize, Deserialize)]
 struct StoredHeader {
     cluster: String,

@@ -1,8 +1,8 @@
-//! The mark of an installed snapshot.
+//! The installed mark, which records the slot of the last snapshot that this node installed.
 //!
-//! Slots up to the mark may be missing from this node's journal, or may hold values other than the chosen ones, so the
-//! journal is not required to have them (C3). The mark is a local key in the state itself, so it takes effect
-//! atomically with the state.
+//! Slots up to the mark may be missing from this node's journal, or may contain values other than the chosen ones, so
+//! the journal is not required to have them (C3). The mark is a node-local row in the state itself, so it takes effect
+//! atomically with the installed state.
 
 use paxos::Slot;
 
@@ -11,7 +11,7 @@ use crate::tables::{TableBatch, Tables, TablesError};
 /// The table key of the mark.
 const INSTALLED_KEY: &[u8] = b"i/installed";
 
-/// Adds the mark.
+/// Adds a row to `batch` that records `slot` as the slot of the installed snapshot.
 pub(crate) fn mark(batch: &mut impl TableBatch, slot: Slot) {
     batch.put(INSTALLED_KEY, &slot.0.to_be_bytes());
 }

@@ -4,9 +4,9 @@
 //! magic 4 | format 2 | number 8 | slot 8 | last 1 | head 4+n | rows 4, each key length 4, value length 4, key, value | tail 4+n | checksum 4
 //! ```
 //!
-//! Numbers are little-endian. The head holds the snapshot's header in the first piece, and is empty in all others. The
-//! tail holds the totals in the last piece. The checksum is the CRC-32C of everything before it. Only the magic and the
-//! format are read before the checksum is verified.
+//! Numbers are little-endian. `head` contains the snapshot's header in the first piece, and is empty in all others.
+//! `tail` contains the totals in the last piece. The checksum is the CRC-32C of everything before it. Only the magic
+//! and the format are read before the checksum is verified.
 
 use bytes::Bytes;
 
@@ -108,7 +108,7 @@ pub(super) struct DecodedPiece<'p> {
     pub(super) tail: &'p [u8],
 }
 
-/// Decodes a piece; `expected` is its number, for the error.
+/// Decodes a piece. `expected` is the piece number to report in an error.
 pub(super) fn parse(payload: &[u8], expected: u64) -> Result<DecodedPiece<'_>, SnapshotError> {
     let damaged = |what: &str| SnapshotError::Damaged {
         number: expected,
@@ -144,7 +144,7 @@ fn parse_checked(checked: &[u8]) -> Option<DecodedPiece<'_>> {
     };
     let head = take_sized(&mut rest)?;
     let count = u32::from_le_bytes(take(&mut rest)?) as usize;
-    // A row has at least 8 bytes, so a wrong count cannot reserve much memory.
+    // A row takes at least 8 bytes, which limits the allocation if `count` is wrong.
     let mut rows = Vec::with_capacity(count.min(rest.len() / 8));
     for _ in 0..count {
         let key = u32::from_le_bytes(take(&mut rest)?);

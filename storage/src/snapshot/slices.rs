@@ -1,7 +1,7 @@
 //! Splits pieces that are too long for one message between nodes into slices.
 //!
-//! A piece holds whole rows, and a row from a backup may have any length. Peers therefore request and number messages
-//! rather than pieces: an ordinary piece is one message, and a long piece is several.
+//! A piece contains whole rows, and a row from a backup may have any length. Peers therefore request messages by number
+//! rather than pieces: an ordinary piece is one message, and a long piece is split into several.
 //!
 //! ```text
 //! slice = mark 6 | more 1 | a part of the piece
@@ -16,10 +16,11 @@ use super::piece::Piece;
 use super::source::{PIECE_BYTES, SnapshotSource};
 use crate::tables::{TablesError, TablesSnapshot};
 
-/// The prefix of a slice. Builds without slices read it as a piece in a newer format, and report that.
+/// The prefix of a slice. To a build without slices it looks like a piece in a newer format, so that build reports a
+/// clear error.
 const SLICE_PREFIX: &[u8; 6] = b"syns\0\x80";
 
-/// Maximum length of a piece, which holds about a mebibyte of rows, or one longer row.
+/// The maximum length of a piece. A piece normally contains about 1 MiB of rows, but is larger if a single row is.
 pub const MAX_PIECE_BYTES: usize = 1 << 30;
 
 /// Reads the messages of a snapshot, in any order and repeatedly.
@@ -27,7 +28,7 @@ pub struct PieceSlicer<F> {
     source: SnapshotSource<F>,
     /// The longest piece that is sent whole.
     whole: usize,
-    /// The number of the first message of each piece so far, and of the next one.
+    /// The number of the first message of each piece read so far, followed by that of the next piece.
     first_messages: Vec<u64>,
     /// The most recently read piece.
     cached: Option<Piece>,

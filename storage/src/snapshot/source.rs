@@ -16,7 +16,7 @@ pub struct SnapshotSource<F> {
     piece_bytes: usize,
     /// For a backup: the function that hashes the token signing secret.
     seal: Option<SecretHasher>,
-    /// The beginnings of all pieces so far, and of the next one.
+    /// The start position of each piece read so far, followed by that of the next piece.
     starts: Vec<PieceStart>,
     /// The number of pieces, once it is known.
     pieces: Option<u64>,
@@ -30,7 +30,7 @@ struct PieceStart {
 }
 
 impl<F: TablesSnapshot> SnapshotSource<F> {
-    /// Creates a source for `frozen`, which holds about `estimated_rows` rows, with pieces of about `piece_bytes`. All
+    /// Creates a source for `frozen`, which has about `estimated_rows` rows, with pieces of about `piece_bytes`. All
     /// nodes must use the same piece size to produce equal pieces; see [`PIECE_BYTES`].
     ///
     /// The epoch in `origin` must be that of the first configuration. If the configuration has changed, the epoch is
@@ -98,7 +98,7 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
         self.read(number).map(Some)
     }
 
-    /// Reads a piece with a known beginning, and records the beginning of the next one.
+    /// Reads a piece whose start position is known, and records the start position of the next piece.
     fn read(&mut self, number: u64) -> Result<Piece, TablesError> {
         let head = if number == 0 { self.header.encode() } else { Vec::new() };
         let at = usize::try_from(number).expect("its start is in memory");
@@ -107,8 +107,8 @@ impl<F: TablesSnapshot> SnapshotSource<F> {
         let mut writer = PieceWriter::new(number, self.header.progress.applied.0, &head, self.piece_bytes);
         let mut next = None;
         let limit = self.piece_bytes;
-        // A new filter is correct here: a piece starts with a row that compaction keeps, so all preceding versions of
-        // that key are newer.
+        // The filter needs no state from earlier pieces. A piece starts with a row that compaction keeps, so the
+        // preceding versions of that key are all newer than the compacted revision, and hide no rows.
         let mut leftovers = CompactionFilter::new(self.header.progress.compacted);
         self.frozen.scan(&start.key, None, &mut |key, value| {
             if key.first() == Some(&LOCAL_PREFIX) {

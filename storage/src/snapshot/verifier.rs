@@ -25,7 +25,7 @@ struct VerifierState {
     sums: RunningTotals,
     last_key: Vec<u8>,
     leftovers: CompactionFilter,
-    /// The progress of the state in the rows.
+    /// The progress that was decoded from the snapshot's progress row. It must match the progress in the header.
     progress: ApplyProgress,
 }
 

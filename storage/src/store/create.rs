@@ -7,9 +7,9 @@
 //! journal                  renamed into place; from here on the directory belongs to a node
 //! ```
 //!
-//! `making` is removed durably before the store is opened. A directory with `making` and no journal was therefore never
-//! used, while a directory with neither has lost its journal (A6). All steps happen inside the directory, because it
-//! may be a mount point.
+//! The subdirectory `making` is removed durably before the store is opened. A directory that has `making` but no
+//! journal was therefore never used. A node's directory that has neither has lost its journal (A6). All steps happen
+//! inside the data directory, because that directory may be a mount point and cannot be renamed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -46,10 +46,12 @@ fn creation_dir(dir: &Path) -> PathBuf {
 /// The name of the temporary subdirectory in which a new store is built.
 pub(crate) const CREATION_DIR: &str = "making";
 
-/// The file with the first epoch of a restored node; written when its state is staged.
+/// The file with the first epoch of a node that was restored from a backup. It is written together with the restored
+/// state.
 const RESTORED_FILE: &str = "restored.toml";
 
-/// Files besides journal and state that only a node's directory has: each of them proves that there was a journal once (A6).
+/// The names, besides those of the journal and the state, that occur only in a node's data directory. Each of them
+/// proves that the directory once had a journal (A6).
 const NODE_FILES: [&str; 6] = [
     "incoming",
     DAMAGED_STATE_DIR,
@@ -112,7 +114,8 @@ fn not_empty_error(dir: &Path, status: DirectoryStatus) -> StoreError {
 /// Maximum number of listed names.
 const MAX_LISTED_NAMES: usize = 4;
 
-/// Creates a store in `dir`, which must be empty or have an unfinished one. The store is empty, or has the state that `stage` stages.
+/// Creates a store in `dir`, which must be empty or contain only a partly created store. `stage` may build an initial
+/// state in the directory that it is given. If it does not, the new store is empty.
 pub(super) fn create_store(
     dir: &Path,
     identity: &Identity,

@@ -41,7 +41,7 @@ pub struct StoreSettings {
     /// The size of the cache for the metadata of recently used keys.
     pub head_cache_bytes: usize,
     /// Whether the cluster started with this node as its only member. As long as there is no other member, a damaged
-    /// state is not replaced.
+    /// state is not replaced, because no peer could supply a snapshot.
     pub alone: bool,
 }
 
@@ -122,8 +122,8 @@ pub enum StoreError {
     },
 }
 
-/// The marker file that records why the journal is unusable. It keeps later starts, which might not read the damaged
-/// part, from accepting the journal.
+/// The marker file that records why the journal is unusable. Without it, a later start might not read the damaged part,
+/// and would accept the journal.
 pub(crate) const JOURNAL_UNUSABLE_FILE: &str = "journal.condemned";
 
 /// Returns the reason why the journal in `dir` is marked as unusable, if it is.
@@ -179,9 +179,9 @@ impl Store {
     /// Opens the store in `dir` if its journal is undamaged and belongs to `expected`.
     ///
     /// The journal is opened first, which locks the directory against a second process. Then a fetched snapshot is
-    /// installed if it is newer than the state, and a damaged or missing state is replaced by an empty one if it can be
-    /// fetched again. The state may lag behind the journal, which replays the missing slots, and may even be older than
-    /// the start of the journal. It must not be ahead of the end of the journal (A6).
+    /// installed if it is newer than the state. A damaged or missing state is replaced by an empty one, provided that
+    /// its data can be fetched again. The state may lag behind the journal, from which the missing slots are replayed,
+    /// and may even be older than the start of the journal. It must not be ahead of the end of the journal (A6).
     ///
     /// # Errors
     /// Returns a [`StoreError`], in which case the node must not start.
@@ -247,8 +247,9 @@ impl Store {
         Ok((machine, recovered))
     }
 
-    /// X1: gives the new process a number above every earlier one of this node in journal and state. `now` is the time in
-    /// microseconds since 1970, which makes the number higher even on a new disk, unless the clock was set back.
+    /// X1: assigns the new process a number above all earlier process numbers of this node in the journal and the
+    /// state. The number is also at least `now`, the time in microseconds since 1970. It therefore increases even if
+    /// the node has a new disk, unless the clock was set back.
     ///
     /// # Errors
     /// Returns a [`StoreError`] if the journal cannot be written.

@@ -14,8 +14,9 @@
 //! A crash before the exchange leaves the old state, and a crash after it leaves the new one. The next start installs
 //! the state in `incoming/` if it is newer, and otherwise removes it.
 //!
-//! Some file systems cannot exchange two names (ZFS before 2.2, NFS, many in user space). There the old state is first moved to
-//! `incoming/replaced`. A crash between the two steps leaves no state and a fetched one, which the next start installs.
+//! Some file systems cannot exchange two names atomically (ZFS before 2.2, NFS, many user-space file systems). On
+//! those, the old state is first moved to `incoming/replaced`, and the new state is then renamed into place. A crash
+//! between the two renames leaves no current state, and the next start installs the fetched one.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -72,7 +73,8 @@ pub(super) fn open(
     }
 }
 
-/// Replaces a closed state that cannot be used by an empty one, unless it is the only copy.
+/// Replaces an unusable state, which must be closed, with an empty one. Fails if neither the journal nor a peer could
+/// restore the data.
 pub(super) fn replace_unusable(
     dir: &Path,
     expected: &Identity,
@@ -152,7 +154,7 @@ fn fetched_snapshot_slot(
     }
     let (slot, applied) = match try_open(dir, &place, expected, settings) {
         Ok(OpenedState::Intact(tables, progress)) => (installed(&*tables)?, progress.applied),
-        // After an interrupted exchange, either state may be there.
+        // After an interrupted exchange, `incoming/state` may be the old state, which can be unusable.
         Ok(OpenedState::Unusable(_)) | Err(StoreError::Foreign { .. }) => return Ok(None),
         Err(error) => return Err(error),
     };
@@ -160,8 +162,8 @@ fn fetched_snapshot_slot(
         OpenedState::Intact(_, progress) => slot > progress.applied,
         OpenedState::Unusable(_) => true,
     };
-    // A fetched snapshot has applied no slot after its own, which distinguishes it from an old state left by an
-    // exchange. The journal must also reach back to that slot.
+    // In a fetched snapshot, the applied slot equals the installed slot, which distinguishes it from an old state that
+    // an exchange left behind. In addition, the journal must not be trimmed beyond that slot.
     Ok((slot == applied && slot >= trimmed && newer).then_some(slot))
 }
 
@@ -187,7 +189,8 @@ fn exchange(dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Replaces the state in two steps, for a file system without atomic exchange. The first is durable before the second begins.
+/// Replaces the state with two renames, for a file system without atomic exchange. The first rename is durable before
+/// the second begins.
 fn replace(dir: &Path) -> std::io::Result<()> {
     let (incoming, present) = (incoming_dir(dir), state_dir(dir));
     fs::rename(&present, incoming.join("replaced"))?;
@@ -259,7 +262,7 @@ fn directory(dir: &Path, error: &std::io::Error) -> StoreError {
 mod tests {
     use super::*;
 
-    /// A test of the whole store covers a start after a crash between the two steps (`tests/stores/install.rs`).
+    /// A restart after a crash between the two renames is tested in `tests/stores/install.rs`.
     #[test]
     fn without_an_exchange_the_fetched_state_takes_the_place_of_the_present_one() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -8,7 +8,7 @@ use std::fs::{self, DirEntry};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The directory in which a file system check puts files without a name.
+/// The directory in which `fsck` puts recovered files.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Names of directories that file systems create.

@@ -17,7 +17,7 @@ type RowMap = BTreeMap<Box<[u8]>, Box<[u8]>>;
 #[derive(Default, Debug)]
 struct MemoryState {
     map: RowMap,
-    /// The flushed values of all keys that have changed since.
+    /// The undo log for a simulated crash: for each key that has changed since the last flush, its value at that flush.
     unflushed: BTreeMap<Box<[u8]>, Option<Box<[u8]>>>,
     bytes: u64,
 }

@@ -8,15 +8,17 @@
 //! [`flush`](Tables::flush) guarantees durability. After a crash, the tables have the state after *some* batch at or
 //! after the last flush, and the journal replays the rest. Each batch therefore includes the applied slot.
 //!
-//! One [`scan`](Tables::scan) sees one state, even if it takes long. The state machine never changes a written version, so
-//! several scans at one revision see one state as well, as long as the store is not compacted beyond it. To read one state in
-//! many scans independent of compactions, [freeze](Tables::freeze) it.
+//! A single [`scan`](Tables::scan) sees a consistent state, however long it takes. The state machine never changes a
+//! written version, so several scans at the same revision are also consistent, as long as the store is not compacted
+//! beyond that revision. For several scans that must stay consistent despite compactions, [freeze](Tables::freeze) the
+//! tables.
 //!
 //! A large value may be stored separately from its row. Scans still return whole rows, while [`skim`](Tables::skim) and
-//! finders read such a value only if the visitor requests it.
+//! the lookups of `finder` read such a value only if the visitor requests it.
 //!
-//! Keys that begin with [`LOCAL_PREFIX`] belong to this node only (the owner and origin of the tables, the progress of background
-//! work). All others are the state, and equal on all nodes that have applied the same slots.
+//! Keys that begin with [`LOCAL_PREFIX`] belong to this node only. They store the owner and origin of the tables, and
+//! the progress of background work. All other keys form the replicated state, and are equal on all nodes that have
+//! applied the same slots.
 
 mod memory;
 #[cfg(feature = "rocks")]
@@ -59,15 +61,15 @@ pub trait Tables: Send + Sync + 'static {
     /// Returns a [`TablesError`] if it cannot be read.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError>;
 
-    /// Visits the first key at or after `from` in the group of `from`, if there is one. Looking up a missing group
-    /// usually needs no disk access.
+    /// Visits the first row at or after `from` that has the same group as `from`, if there is one. The group is the
+    /// table key without its version suffix. Looking up a missing group usually needs no disk access.
     ///
     /// # Errors
     /// Returns a [`TablesError`] if it cannot be read.
     fn first_in_group(&self, from: &[u8], visit: &mut dyn FnMut(&[u8], &[u8])) -> Result<(), TablesError>;
 
-    /// Returns a function like [`first_in_group`](Tables::first_in_group) for many lookups in one state of the tables.
-    /// It is cheaper if a lookup needs setup.
+    /// Returns a function that works like [`first_in_group`](Tables::first_in_group), for many lookups in one state of
+    /// the tables. This is cheaper than separate calls if the implementation can reuse a cursor.
     fn finder(&self) -> RowFinder<'_> {
         Box::new(|from, visit| self.first_in_group(from, &mut |key, mut row| visit(key, &mut row)))
     }
@@ -157,8 +159,8 @@ pub trait Tables: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Cancels all running and future scans and [`reclaim`](Tables::reclaim)s with [`TablesError::Closing`], so that
-    /// the tables can be closed.
+    /// Makes all running and future scans and [`reclaim`](Tables::reclaim) calls fail with [`TablesError::Closing`], so
+    /// that the tables can be closed.
     fn interrupt(&self) {}
 
     /// Checks that all background writes have succeeded (A5). Never waits for the disk, so it may be called while a

@@ -31,7 +31,8 @@ use super::{CachePolicy, RowFinder, ScanStep, StoredRow, Tables, TablesError};
 use crate::manifest::ShadowDirectory;
 use crate::{background, manifest};
 
-/// During garbage collection, compactions rewrite the live values in this share of the blob files, from the oldest on.
+/// While blob garbage collection is on, compactions rewrite the live values in the oldest blob files. This is the
+/// fraction of the blob files that counts as oldest.
 const BLOB_GC_AGE_CUTOFF: f64 = 0.5;
 
 /// Garbage collection starts at this percentage of garbage in the blob files.
@@ -41,19 +42,19 @@ const BLOB_GC_STOP_PERCENT: u64 = 12;
 
 /// Tables in a RocksDB directory: one column family, no write-ahead log.
 ///
-/// A batch goes whole into one memtable, and memtables reach the disk in order; so after a crash the tables have the
-/// state after some batch, never a part of one.
+/// Each batch goes into a single memtable, and memtables reach the disk in order. After a crash, the tables therefore
+/// contain a prefix of the batches, and never part of a batch.
 pub struct RocksTables {
     db: DB,
     dir: PathBuf,
     /// Keeps the shadow directory of read-only tables alive.
     _shadow: Option<ShadowDirectory>,
     unlogged: WriteOptions,
-    /// Bytes of a memtable's filter.
+    /// The size of a memtable's Bloom filter, in bytes.
     filter: u64,
     buffer: WriteBuffer,
-    /// Held by the thread that writes the buffered rows. Stores the first write error, after which nothing more is
-    /// written.
+    /// A lock held by the thread that writes the buffered rows to RocksDB. It stores the first write error, after which
+    /// nothing more is written.
     writing: Mutex<Result<(), TablesError>>,
     interrupted: AtomicBool,
     /// Whether compactions collect garbage in the blob files. Locked during a reclaim.
@@ -119,15 +120,16 @@ impl RocksTables {
         let _ = self.writes.set(writes);
     }
 
-    /// Returns a cursor on the current tables that is valid only within the group to which it seeks.
+    /// Returns a cursor on the current tables. After a seek, the cursor is valid only for rows in the same group as the
+    /// key that was sought.
     fn group_cursor(&self) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
         options.set_prefix_same_as_start(true);
         self.db.raw_iterator_opt(options)
     }
 
-    /// Visits the first row in the group of `from`, which is either the row at the cursor or the buffered row
-    /// `unwritten`.
+    /// Visits the first row at or after `from` in the same group. That is either the row that `cursor` finds in
+    /// RocksDB, or the buffered row `buffer`, whichever sorts first.
     fn first_with(
         &self,
         cursor: &mut DBRawIterator<'_>,
@@ -223,7 +225,8 @@ impl RocksTables {
     fn check_background_writes(&self) -> Result<(), TablesError> {
         let sound = self.sound();
         if sound.is_err() {
-            // If RocksDB has not recovered, it returns the reason for every write, even for an empty one.
+            // Find out the cause: until RocksDB has recovered, it fails every write with the background error, even an
+            // empty write.
             self.db
                 .write_opt(WriteBatch::default(), &self.unlogged)
                 .map_err(|error| self.rocks_error("written", &error))?;
@@ -435,8 +438,8 @@ impl Tables for RocksTables {
 
     fn interrupt(&self) {
         self.interrupted.store(true, Ordering::Relaxed);
-        // After the next call, RocksDB accepts rows but writes no more files. An error is ignored, because the journal
-        // replays lost rows.
+        // Write the buffered rows now, because RocksDB writes no more files once its background work is cancelled. An
+        // error is ignored, because lost rows are replayed from the journal.
         let _ = self.flush_buffer();
         // Cancel any manual compaction, without waiting for it to stop.
         self.db.cancel_all_background_work(false);

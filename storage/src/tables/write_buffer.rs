@@ -1,10 +1,11 @@
 //! A write buffer for rows that are not in RocksDB yet.
 //!
-//! For a small row, RocksDB spends most of its time finding the row's position among some hundred thousand others. When
-//! rows arrive in key order, each search can start where the last one ended. Rows are therefore collected here, and
-//! written together in order. A row that changes with every batch is also written only once.
+//! Inserting a small row into RocksDB mostly costs the search for its position among the several hundred thousand rows
+//! of the memtable. When rows arrive in key order, each search can start where the last one ended. Rows are therefore
+//! collected here, and written together in key order. A row that changes with every batch is then also written only
+//! once.
 //!
-//! The buffer is invisible to readers: point reads check it first, and scans merge its rows with RocksDB's. Rows are
+//! The buffer is transparent to readers: point reads check it first, and scans merge its rows with RocksDB's. Rows are
 //! not durable before a flush, whether they are here or in RocksDB.
 
 use std::collections::BTreeMap;
@@ -61,8 +62,8 @@ struct BufferState {
 }
 
 impl WriteBuffer {
-    /// Adds the rows of a batch, which become visible to readers atomically. Returns `None`, and adds nothing, unless
-    /// the batch has only short puts.
+    /// Adds the rows of a batch, which become visible to readers atomically. If the batch contains deletions or large
+    /// rows, adds nothing and returns `None`.
     pub(super) fn add(&self, batch: &WriteBatch) -> Option<FillLevel> {
         if batch.size_in_bytes() > MAX_AVERAGE_ROW_BYTES * batch.len() {
             return None;
@@ -97,8 +98,8 @@ impl WriteBuffer {
         rows.newest.get(key).or_else(in_flight).cloned()
     }
 
-    /// Returns the first row at or after `from` in its group, and the number of completed writes. Rows that left the
-    /// buffer by then are in RocksDB.
+    /// Returns the first buffered row at or after `from` in the same group, and the number of completed writes to
+    /// RocksDB. A RocksDB cursor that is created after those writes sees all rows that have left the buffer.
     pub(super) fn first_in_group(&self, from: &[u8]) -> (Option<Row>, u64) {
         let rows = self.read();
         let first = |rows: &SortedRows| {
@@ -115,9 +116,9 @@ impl WriteBuffer {
         (found, rows.generation)
     }
 
-    /// Returns the rows in the range `from..to`, and the number of completed writes. `to` must be above `from`. Only
-    /// the newest rows are copied under the lock, because the applier needs the lock and the caller may have a low
-    /// priority.
+    /// Returns the buffered rows in the range `from..to`, and the number of completed writes to RocksDB. `to` must be
+    /// above `from`. The rows that are being written are copied after the lock is released, because the applier needs
+    /// the lock and the caller may have a low priority.
     pub(super) fn between(&self, from: &[u8], to: Option<&[u8]>) -> (Vec<Row>, u64) {
         let bounds = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
         let within = |rows: &SortedRows| {

@@ -224,8 +224,8 @@ impl TestNode {
     }
 }
 
-/// Returns a journal with five votes, of which only the first has a row in RocksDB, and the value log's synced mark
-/// from before the last three.
+/// Returns a node with five votes, of which only the first has a row in RocksDB. Also returns the content of the value
+/// log's synced mark as it was before the last three votes.
 fn voted() -> (TestNode, Vec<u8>) {
     let mut node = TestNode::new();
     (1..=2).for_each(|slot| node.commit(vec![vote(slot, 1)]));
@@ -435,7 +435,7 @@ fn every_kind_of_put_is_written_once_and_gives_the_state_of_any_other_node() {
     node.store.machine.flusher().flush().expect("a healthy disk");
     let size = node.store.machine.tables().size() as usize;
     assert!((6 * VALUE_BYTES..7 * VALUE_BYTES).contains(&size), "{size}");
-    // Deleting the file shows that it held all the values.
+    // Delete the file. Every read must then fail, which shows that the values were stored only there.
     fs::remove_file(first_file(&node.dir, "state")).expect("it is there");
     for key in 1..=6 {
         let key = put(key, 0).key;
@@ -454,7 +454,7 @@ fn a_trimmed_file_is_deleted_when_it_is_half_garbage_or_old() {
     let mut node = TestNode::new();
     node.fill(0..3 * VALUES_PER_FILE);
     assert_eq!((node.files("journal"), node.files("state")), (vec![], vec![1, 2, 3]));
-    // All of the first file is replaced, most of the second, and little of the third.
+    // Overwrite all values in the first file, most of those in the second, and one in the third.
     for key in (0..VALUES_PER_FILE + 7).chain([2 * VALUES_PER_FILE]) {
         node.run(&Command::Put(put(key, 100 + key)));
     }

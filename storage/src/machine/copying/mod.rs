@@ -121,7 +121,7 @@ pub(super) fn decode(row: &[u8]) -> Result<CopyProgress, TablesError> {
 /// Returns whether a row contains the progress of an import, which has no meaning in another store.
 ///
 /// # Errors
-/// Returns [`TablesError::Damaged`] if the import is unfinished, because no other store may be created from such a state.
+/// Returns [`TablesError::Damaged`] if the import is unfinished, because no store may be created from such a state.
 pub(super) fn is_finished_copy(table_key: &[u8], value: &[u8]) -> Result<bool, TablesError> {
     if table_key == keys::COPY && !decode(value)?.open {
         let what = "it was saved in the middle of a restore or a migration; use a backup of the source".to_owned();

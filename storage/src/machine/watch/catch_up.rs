@@ -1,5 +1,5 @@
-//! Serves past events to lagging watches: those that begin in the past, are too slow, or whose changes were not
-//! collected.
+//! Serves past events to lagging watches. A watch lags if it begins in the past, if its client reads too slowly, or if
+//! the change feed did not collect its events.
 //!
 //! The watches are served round-robin, one chunk each, from the recent events. Older events are read from the tables by
 //! history scans. No watch therefore blocks another, and the total memory is bounded.
@@ -13,11 +13,13 @@ use super::mutant::{StorageMutant, mutated};
 use super::recent::ChunkLimits;
 use crate::tables::{Tables, TablesError};
 
-/// The maximum number of events in one chunk. The lower limit applies if previous versions must be read.
+/// The maximum number of events in one chunk. `MAX_CHUNK_LOOKUPS` applies instead if the previous version of each key
+/// must be read.
 const MAX_CHUNK_EVENTS: usize = 4096;
 const MAX_CHUNK_LOOKUPS: usize = 512;
 
-/// The maximum number of windows that are kept for groups with lagging watches.
+/// The maximum number of windows in memory. A window is the result of a history scan, and is kept for the lagging
+/// watches of one group.
 const MAX_WINDOWS: usize = 8;
 
 impl<T: Tables> WatchHub<T> {
@@ -90,7 +92,7 @@ impl<T: Tables> WatchHub<T> {
         }
         let floor = self.shared.oldest_watchable_revision();
         if next < floor && !mutated(StorageMutant::CompactionMissed) {
-            // Garbage collection may have removed the previous versions.
+            // The store was compacted during the read, so garbage collection may have removed the previous versions.
             drop(events);
             self.cancel_compacted(number, floor);
             return Ok(());
@@ -108,8 +110,9 @@ impl<T: Tables> WatchHub<T> {
         Ok(())
     }
 
-    /// Returns the next history scan to run on a blocking thread, or `None` if there is none or the maximum number is
-    /// already running. The caller must hand it back with [`return_scan`](WatchHub::return_scan).
+    /// Returns the next history scan to run on a blocking thread. Returns `None` if no scan is queued, or if the
+    /// maximum number of scans is already running. The caller must pass the scan to
+    /// [`return_scan`](WatchHub::return_scan) after running a step.
     pub fn next_scan(&mut self) -> Option<Box<HistoryScan<T>>> {
         while self.running < self.bounds.passes {
             let scan = match self.scans.pop_front()? {
@@ -124,7 +127,8 @@ impl<T: Tables> WatchHub<T> {
         None
     }
 
-    /// Starts a scan for the group's watch that has waited longest. The scan may serve other watches too.
+    /// Starts a scan at the next revision of the watch that has waited longest in this group. The result may serve
+    /// other watches of the group too.
     fn start_scan(&mut self, number: u64) -> Option<Box<HistoryScan<T>>> {
         let group = self.groups.all.get_mut(&number)?;
         while let Some(first) = group.waiting.front() {
@@ -154,8 +158,8 @@ impl<T: Tables> WatchHub<T> {
         }
         let from = scan.from();
         let window = scan.finish();
-        // There is no window if the store was compacted during the scan. Each watch then checks at its next turn
-        // whether it is affected.
+        // The scan has no result if the store was compacted while it ran. All waiting watches are then requeued, and
+        // each is checked for compaction when it is next served.
         let served = |next| {
             window
                 .as_ref()
@@ -167,8 +171,8 @@ impl<T: Tables> WatchHub<T> {
             .drain(..)
             .filter_map(|number| Some((number, watches.get(&number)?.next)))
             .partition::<Vec<_>, _>(|(_, next)| served(*next));
-        // Serve the watches that this window covers next, before another scan replaces it. The others request a new
-        // scan when they are served.
+        // Put the watches that this window covers at the front of the queue, so that they are served before another
+        // scan replaces the window. The other watches request a new scan when they are served.
         for (number, _) in ready.into_iter().rev() {
             self.lagging.push_front(number);
         }

@@ -12,7 +12,7 @@ use crate::machine::reply::KeyValue;
 use crate::machine::view::{ReadView, ValueMode};
 use crate::tables::{RowFinder, Tables, TablesError};
 
-/// A change of one key, shared by all its watches.
+/// A change of one key, shared by all watches that receive it.
 #[derive(Debug)]
 pub struct WatchEvent {
     /// The key after the change. For a deleted key, only `key` and `mod_revision` are set.
@@ -83,7 +83,8 @@ impl WatchEvent {
             .clone()
     }
 
-    /// Returns the approximate size in memory: key and value, and both again when it is encoded.
+    /// Returns the approximate size in memory. The key and the value count twice, because the encoded event contains
+    /// them again.
     #[must_use]
     pub fn size(&self) -> usize {
         2 * (self.kv.key.len() + self.kv.value.len()) + 256

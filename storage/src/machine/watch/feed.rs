@@ -1,15 +1,16 @@
 //! Passes changes from the applier to the watches.
 //!
-//! Without watches no changes are collected, and the applier only checks a flag for each batch. The flag is set before the
-//! first watch reads the store's revision, and checked after a revision is published: so either the watch begins after a
-//! batch, or it is notified of the batch.
+//! Without watches no changes are collected, and the applier only checks a flag for each batch. The flag is set before
+//! the first watch reads the store's revision, and the applier checks it after publishing a revision. No batch is
+//! therefore missed: either the watch begins after the batch, or the hub is notified of the batch.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering, fence};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
-/// Maximum size of queued changes. Beyond it, they are dropped, and read from the tables instead.
+/// The maximum size of the queued changes. If the queue grows larger, the changes are dropped, and the watches read
+/// them from the tables instead.
 const MAX_QUEUED_BYTES: usize = 32 << 20;
 
 /// Wakes the receiver of the changes.
@@ -97,8 +98,8 @@ impl ChangeFeed {
         }
     }
 
-    /// Starts or stops collecting changes. Once started, all changes after a later read of the store's revision are
-    /// included.
+    /// Starts or stops collecting changes. If the caller enables the feed and then reads the store's revision, the feed
+    /// reports every batch after that revision.
     pub(super) fn set_enabled(&self, wanted: bool) {
         self.wanted.store(wanted, Ordering::Release);
         fence(Ordering::SeqCst);

@@ -109,7 +109,8 @@ impl WatchGroups {
         number
     }
 
-    /// Removes a group if it has no watches, and frees its window if none of them is lagging.
+    /// Removes a group if it has no watches. If none of its watches is lagging, frees the result of its last history
+    /// scan.
     pub(super) fn prune(&mut self, number: u64) {
         let Some(group) = self.all.get_mut(&number) else {
             return;

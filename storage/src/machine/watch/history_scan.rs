@@ -1,8 +1,8 @@
 //! History scans, which read past events from the tables.
 //!
 //! The tables are sorted by key, but events are sent in revision order. A scan therefore reads every version of the
-//! watched keys, and keeps the oldest changes that fit into its memory limit. The next scan begins after those. A scan
-//! runs in steps, so that many scans can share a few threads.
+//! watched keys, and keeps the oldest changes that fit into its memory limit. The next scan begins at the first
+//! revision that did not fit. A scan runs in steps, so that many scans can share a few threads.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,8 @@ pub struct HistoryScan<T: Tables> {
     end: Vec<u8>,
     found: BTreeMap<i64, Vec<WatchEvent>>,
     bytes: usize,
-    /// The events, once all versions were read. `known` counts those whose previous version is loaded.
+    /// The events, or `None` until all versions were read. `known` is the number of these events whose previous version
+    /// is already loaded.
     events: Option<Vec<Arc<WatchEvent>>>,
     known: usize,
 }
@@ -106,7 +107,7 @@ impl<T: Tables> HistoryScan<T> {
         Ok(())
     }
 
-    /// Reads the next versions; returns whether they were the last.
+    /// Reads up to `rows` more versions. Returns whether the end of the key range was reached.
     fn scan(&mut self, rows: usize) -> Result<bool, TablesError> {
         let (mut seen, mut steps, mut ended) = (0, 0, true);
         let mut damage = None;

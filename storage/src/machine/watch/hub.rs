@@ -16,9 +16,10 @@ use crate::machine::progress::SharedState;
 use crate::machine::span::KeySpan;
 use crate::tables::Tables;
 
-/// Distributes applied changes to clients. The hub has no clock, thread or socket. Its driver calls it for new changes
-/// ([`set_waker`](WatchHub::set_waker), [`process_changes`](WatchHub::process_changes)), for client requests, and as
-/// long as watches are lagging ([`catch_up`](WatchHub::catch_up), [`next_scan`](WatchHub::next_scan)).
+/// Distributes applied changes to clients. The hub has no clock, thread or socket, so its owner must drive it. The
+/// owner calls it when there are new changes ([`set_waker`](WatchHub::set_waker),
+/// [`process_changes`](WatchHub::process_changes)) or client requests, and repeatedly while any watch is lagging
+/// ([`catch_up`](WatchHub::catch_up), [`next_scan`](WatchHub::next_scan)).
 pub struct WatchHub<T: Tables> {
     pub(super) shared: Arc<SharedState<T>>,
     pub(super) bounds: WatchLimits,
@@ -26,7 +27,8 @@ pub struct WatchHub<T: Tables> {
     pub(super) position: i64,
     /// Whether the applier collects changes.
     pub(super) listening: bool,
-    /// The size of the events received since the last watch ended, in bytes.
+    /// The size of the events received since the last watch ended, in bytes. Once it exceeds the size of the recent
+    /// events buffer, the hub stops collecting changes.
     pub(super) unwatched_bytes: usize,
     pub(super) recent: RecentEvents,
     pub(super) groups: WatchGroups,
@@ -39,7 +41,7 @@ pub struct WatchHub<T: Tables> {
     pub(super) scans: VecDeque<QueuedScan<T>>,
     /// The number of running history scans.
     pub(super) running: usize,
-    /// The groups that have a window, oldest first.
+    /// The groups that keep the result of a history scan (a window), oldest first.
     pub(super) windows: VecDeque<u64>,
     pub(super) counts: WatchStats,
     /// The client tasks to wake before the current call returns.
@@ -65,7 +67,7 @@ pub struct WatchLimits {
     pub mailbox_bytes: usize,
     /// The size of one chunk of past events.
     pub portion_bytes: usize,
-    /// Size of the recent events, for watches that lag slightly.
+    /// The size of the buffer of recent events, from which slightly lagging watches are served.
     pub recent_bytes: usize,
     /// The maximum size of the events that one history scan keeps.
     pub pass_bytes: usize,
@@ -321,7 +323,7 @@ impl<T: Tables> WatchHub<T> {
         self.wake();
     }
 
-    /// Ends the watch with this number, if it exists.
+    /// Ends the client's watch with this id, if it exists.
     pub fn cancel(&mut self, stream: u64, watch: i64) {
         let revision = self.position;
         let Some(client) = self.streams.get_mut(&stream) else {
@@ -337,8 +339,8 @@ impl<T: Tables> WatchHub<T> {
         self.wake();
     }
 
-    /// Requests one progress notification for all of a client's watches. It is sent as soon as they all have the same
-    /// progress.
+    /// Requests one progress notification for all of a client's watches. It is sent as soon as all of those watches
+    /// have caught up.
     pub fn request_progress(&mut self, stream: u64) {
         if let Some(client) = self.streams.get_mut(&stream) {
             client.progress_requested = !client.watches.is_empty();
@@ -347,8 +349,8 @@ impl<T: Tables> WatchHub<T> {
         self.wake();
     }
 
-    /// Sends a progress notification to each of a client's watches that requested them and has received no events since
-    /// the last call.
+    /// Sends a progress notification for each of a client's watches that has enabled them and has received no events
+    /// since the last call.
     pub fn send_periodic_progress(&mut self, stream: u64) {
         let Some(client) = self.streams.get(&stream) else {
             return;
@@ -367,7 +369,7 @@ impl<T: Tables> WatchHub<T> {
         self.wake();
     }
 
-    /// Sends a stream's requested progress notification, if all its watches have the same progress.
+    /// Sends a stream's requested progress notification, if all its watches have caught up.
     pub(super) fn send_requested_progress(&mut self, stream: u64) {
         let Some(client) = self.streams.get_mut(&stream).filter(|client| client.progress_requested) else {
             return;
@@ -383,7 +385,7 @@ impl<T: Tables> WatchHub<T> {
         }
     }
 
-    /// Sends the requested progress notifications of all streams whose watches have the same progress.
+    /// Sends the requested progress notification of each stream whose watches have all caught up.
     pub(super) fn send_all_requested_progress(&mut self) {
         let asking = self.streams.iter().filter(|(_, stream)| stream.progress_requested);
         let asking: Vec<u64> = asking.map(|(number, _)| *number).collect();
@@ -421,7 +423,7 @@ impl<T: Tables> WatchHub<T> {
         self.recent.restart(i64::MAX);
     }
 
-    /// Makes a watch live.
+    /// Marks a watch as up to date, so that it receives new events directly from now on.
     pub(super) fn go_live(&mut self, number: u64) {
         let Some(watch) = self.watches.get_mut(&number) else {
             return;
@@ -486,7 +488,8 @@ impl WatchState {
     }
 }
 
-/// Removes the watch at index `place` from the live ones, and moves the last one to that index.
+/// Removes the watch at `live_index` from a group's live watches. The last watch moves into that position, and its
+/// stored index is updated.
 pub(super) fn remove_live(live: &mut Vec<u64>, live_index: usize, watches: &mut HashMap<u64, WatchState>) {
     live.swap_remove(live_index);
     if let Some(moved) = live.get(live_index).and_then(|number| watches.get_mut(number)) {

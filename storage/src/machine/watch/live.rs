@@ -8,8 +8,8 @@ use super::hub::{WatchHub, remove_live};
 use super::mutant::{StorageMutant, mutated};
 use crate::tables::{RowFinder, Tables, TablesError};
 
-/// The factor by which the buffer of recent events grows while a watch is lagging, because a history scan covers only
-/// the events up to its start.
+/// The factor by which the buffer of recent events grows while a watch is lagging. A history scan finds only the events
+/// from before it started, so the buffer must keep those that arrive while the watch catches up.
 const LAGGING_BUFFER_FACTOR: usize = 4;
 
 impl<T: Tables> WatchHub<T> {
@@ -58,7 +58,8 @@ impl<T: Tables> WatchHub<T> {
         let shared = Arc::clone(&self.shared);
         let mut finder: Option<RowFinder<'_>> = None;
         let (mut touched, mut watching) = (Vec::new(), Vec::new());
-        // A lagging watch needs the recent events once its client has read the older ones.
+        // Keep more recent events while a watch is lagging, because it will need them once its client has read the
+        // older ones.
         let factor = if self.counts.behind > 0 {
             LAGGING_BUFFER_FACTOR
         } else {

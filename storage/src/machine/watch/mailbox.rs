@@ -20,7 +20,7 @@ struct MailboxState {
     bytes: usize,
     /// The highest revision of any message so far.
     revision: i64,
-    /// Whether some events did not fit.
+    /// Whether some events did not fit, so that the hub must be notified when there is space again.
     more: bool,
     closed: Option<CloseReason>,
     waker: Option<Waker>,
@@ -29,7 +29,8 @@ struct MailboxState {
 /// One message to a client.
 #[derive(Clone, Debug)]
 pub struct WatchMessage {
-    /// The store's revision for this client. It is never lower than in an earlier message.
+    /// The revision that the message reports to the client. It is never lower than in an earlier message of the same
+    /// stream.
     pub revision: i64,
     /// The content of the message.
     pub told: WatchPayload,
@@ -115,8 +116,8 @@ impl Mailbox {
         wakes.extend(inner.waker.take());
     }
 
-    /// Returns whether `bytes` of events fit; they always fit into an empty mailbox. If not, the client's task reports
-    /// when there is space again.
+    /// Returns whether `bytes` of events fit. Any size fits into a mailbox without events. After a `false` result,
+    /// `poll` tells the client's task when there is space again.
     pub(super) fn has_space(&self, bytes: usize, most: usize) -> bool {
         let mut inner = self.inner();
         let fits = inner.bytes == 0 || inner.bytes + bytes <= most;

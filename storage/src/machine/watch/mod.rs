@@ -6,15 +6,16 @@
 //!                                     tables ─▶ scan ─┘
 //! ```
 //!
-//! A watch has received all events before some revision, and this revision is its only state. As long as it keeps up,
-//! it is *live*: the changes of a batch are distributed once, and all watches of a change share the same list of
-//! events. A watch that begins in the past, or whose client reads slowly, is *lagging*: it is served in chunks from the
-//! recent events or from the tables, until it has caught up. Only the mailbox stores events for a client, so a slow
-//! client costs little.
+//! The only state of a watch is the next revision that it must receive. As long as a watch keeps up, it is *live*: the
+//! changes of a batch are distributed once, and all watches of the same keys share one list of events. A watch that
+//! begins in the past, or whose client reads slowly, is *lagging*: it is served in chunks from the recent events or
+//! from the tables, until it has caught up. The mailbox is the only per-client buffer, so a slow client costs little
+//! memory.
 //!
-//! No event is therefore missed, repeated or reordered, even though buffers drop data: the feed when it is full, the
-//! recent events when there are too many, and both when the node restarts or installs a peer's snapshot. A watch whose
-//! next revision is compacted is cancelled, and its client is told the oldest revision at which it can begin.
+//! Because a watch can always resume from the tables, no event is missed, repeated or reordered when a buffer drops
+//! data. The feed and the recent events drop data when they are full, and when the node restarts or installs a peer's
+//! snapshot. A watch whose next revision is compacted is cancelled, and its client is told the oldest revision at which
+//! a new watch can begin.
 
 mod catch_up;
 mod event;

@@ -1,5 +1,5 @@
-//! A reference model that keeps the whole history in a list, and the store, hub and clients that are checked against
-//! it.
+//! A reference model for watches, which keeps the whole history in a list. This module also simulates a store, a hub
+//! and clients, and checks them against the model.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +35,8 @@ pub(super) enum Action {
     Txn(u8),
     Compact(i64),
     CollectGarbage,
-    /// A client begins a watch: client, first key, end, age of the start in revisions, options.
+    /// A client begins a watch. The fields are the client, the first key, the range end, how many revisions in the past
+    /// the watch starts, and option bits.
     Watch(usize, u8, u8, i64, u8),
     Cancel(usize, i64),
     RequestProgress(usize),
@@ -45,7 +46,7 @@ pub(super) enum Action {
     /// Runs one step of a history scan, and returns the scan to the hub.
     Scan(usize),
     Read(usize),
-    /// The applier's changes are lost.
+    /// The change feed drops its queued changes.
     DropChanges,
     /// The node restarts with its own state or a peer's snapshot, and clients reconnect.
     Restart(bool),

@@ -44,7 +44,8 @@ impl RangeEnd {
 }
 
 impl IntervalTree {
-    /// Adds the range from `from` on and before `end`, if it has one. Numbers are unique.
+    /// Adds the range that begins at `from` and ends before `end`, or is unbounded if `end` is `None`. `number` must be
+    /// unique.
     pub(super) fn insert(&mut self, from: Bytes, end: Option<Bytes>, number: u64) {
         let end = end.map_or(RangeEnd::Never, RangeEnd::Before);
         let (left, right) = split(self.root.take(), &from, number);
@@ -111,7 +112,7 @@ fn split(tree: Subtree, from: &[u8], number: u64) -> (Subtree, Subtree) {
     }
 }
 
-/// Joins two trees; the first must be before the second.
+/// Joins two trees. All nodes of `left` must sort before those of `right`.
 fn merge(left: Subtree, right: Subtree) -> Subtree {
     match (left, right) {
         (None, tree) | (tree, None) => tree,

@@ -15,7 +15,7 @@ pub(super) struct RecentEvents {
     bytes: usize,
 }
 
-/// All events of a watch group in a range of revisions.
+/// The result of a history scan: all events of a watch group in a range of revisions.
 pub(super) struct EventWindow {
     pub(super) from: i64,
     pub(super) through: i64,

@@ -107,8 +107,8 @@ fn scans_for_the_same_keys_do_not_block_each_other() {
     run_scenario(scenario.into());
 }
 
-/// Returns actions in which a compaction and its garbage collection overtake a history scan. The random tests rarely
-/// reach this case.
+/// Returns actions in which a compaction and its garbage collection remove versions while a history scan is still
+/// running. The random tests rarely reach this case.
 fn overtaken() -> Vec<Action> {
     let puts = || (0..4).map(Action::Put);
     let watch = Action::Watch(0, 0, 5, 20, 4);

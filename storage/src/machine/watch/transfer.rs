@@ -45,8 +45,8 @@ impl<T: Tables> WatchHub<T> {
         }
     }
 
-    /// Attaches the clients of another hub, whose state belonged to the same log. Must be called before any other
-    /// method.
+    /// Takes over the streams and watches that were detached from another hub of the same keyspace. Must be called
+    /// before any other method.
     pub fn attach(&mut self, open: OpenWatches) {
         self.numbers = open.numbers;
         self.streams = open.streams;

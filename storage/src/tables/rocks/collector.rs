@@ -1,9 +1,9 @@
 //! Garbage collection of the [value log](crate::values) files that the journal has trimmed but the state still links
 //! to.
 //!
-//! Most files are deleted whole, because a compaction has dropped all their values. If a file is half garbage or old,
-//! its live values are moved into ordinary rows. RocksDB compresses those rows and collects their garbage, and the
-//! number of files stays small.
+//! Most files can simply be deleted, because a compaction has dropped all their values. If a file is old or at least
+//! half garbage, its live values are first moved into ordinary rows. RocksDB compresses those rows and collects their
+//! garbage, and the number of files stays small.
 
 use std::fs;
 use std::sync::Weak;
@@ -50,7 +50,7 @@ impl RocksTables {
         self.empty_due_files()
     }
 
-    /// Empties all files that the journal has trimmed so far.
+    /// Moves the live values out of all files that the journal has trimmed so far, and deletes those files.
     pub(super) fn collect_all_files(&self) -> Result<(), TablesError> {
         self.mark_due_files(Duration::ZERO)?;
         // Ignore files that become due in the meantime, so that the loop terminates.
@@ -60,7 +60,8 @@ impl RocksTables {
         Ok(())
     }
 
-    /// Moves some values, and removes the files that nothing needs; returns whether any file was due.
+    /// Moves some values into rows, and deletes the files that are no longer needed. Returns whether any file was
+    /// marked for collection.
     fn empty_due_files(&self) -> Result<bool, TablesError> {
         let emptied = {
             let mut files = self.links.files();
@@ -97,7 +98,8 @@ impl RocksTables {
         Ok(())
     }
 
-    /// Moves some values; returns the files that have none left, or `None` if no file is due.
+    /// Moves some values into rows. Returns the files that have no live values left, or `None` if no file is marked for
+    /// collection.
     fn empty_files(&self, files: &mut LinkedFiles) -> Result<Option<Vec<u64>>, TablesError> {
         let due = files.moving();
         if due.is_empty() {
@@ -147,8 +149,8 @@ impl RocksTables {
         Ok(ended)
     }
 
-    /// C6: deletes the retired files that no reader needs any more. Files are deleted in order, because an earlier
-    /// reader may also need any later file.
+    /// C6: deletes the emptied files that no reader needs any more. Files are deleted in the order in which they were
+    /// emptied, because a reader that may need one file may also need every file that was emptied later.
     fn remove_retired(&self) -> Result<(), TablesError> {
         loop {
             let is_unread = |(readers, _): &mut (Weak<()>, _)| {

@@ -40,7 +40,7 @@ impl TablesSnapshot for RocksSnapshot<'_> {
             return Ok(());
         }
         let mut options = walk::options(to);
-        // Keep clients' data in the block cache, and read the disk in large blocks.
+        // Do not evict the data that clients read from the block cache, and read the disk in large blocks.
         options.fill_cache(false);
         options.set_readahead_size(READ_AHEAD_BYTES);
         let cursor = self.snapshot.raw_iterator_opt(options);

@@ -69,7 +69,7 @@ pub(super) struct ValueLogLinks {
     pub(super) journal: OnceLock<Arc<SharedValueLog>>,
     /// Locked while references are added, removed or replaced.
     files: Mutex<LinkedFiles>,
-    /// The pin that new readers take.
+    /// The guard that each new reader clones, which keeps the files that it may read from being deleted.
     pin: RwLock<FilePin>,
     live: AtomicU64,
     garbage: AtomicU64,
@@ -78,9 +78,11 @@ pub(super) struct ValueLogLinks {
 #[derive(Default)]
 pub(super) struct LinkedFiles {
     pub(super) linked: BTreeMap<u64, LinkedFile>,
-    /// The journal's files that these tables have tried to link since they were opened, and whether that worked.
+    /// For each of the journal's files that these tables have tried to hard-link since they were opened, whether that
+    /// succeeded.
     tried: BTreeMap<u64, bool>,
-    /// The files without references, oldest first, each with the readers that may still see references to it.
+    /// The files that no row refers to any more, oldest first. Each list of files comes with a handle that stays alive
+    /// as long as an earlier reader may still see references to them.
     pub(super) retired: VecDeque<(Weak<()>, Vec<u64>)>,
 }
 
@@ -221,7 +223,8 @@ impl RocksTables {
             files.linked.entry(place.file).or_default().live += u64::from(place.length);
         }
         for key in removed {
-            // The value may have been moved into the row since the garbage collector saw it.
+            // Read the row again, because its value may have been moved from the value log into the row since the
+            // garbage collector saw it.
             let row = self.get_raw(&key)?;
             if let Some(reference) = row.as_deref().and_then(|row| ValueReference::decode(&key, row)) {
                 rows.delete(back_ref_key(reference.place.file, &key));

@@ -71,10 +71,10 @@ pub(crate) fn options(settings: StateSettings) -> Options {
     options.set_memtable_prefix_bloom_ratio(1.0 / f64::from(MEMTABLE_FILTER_DIVISOR));
     options.set_write_buffer_size(settings.memtable_bytes);
     options.set_max_write_buffer_number(3);
-    // The reported size counts whole blocks.
+    // RocksDB reports a memtable's size in whole arena blocks, so small blocks keep that size accurate.
     options.set_arena_block_size(64 << 10);
-    // The state flusher flushes before memtables are full, so there are more files, and each compaction should include
-    // more of them.
+    // The state flusher flushes memtables before they are full, which produces many small level 0 files. Each
+    // compaction should therefore merge more of them than the default.
     options.set_level_zero_file_num_compaction_trigger(8);
     // Garbage collection leaves files that consist mostly of deletions. Compact such a file even if its level is not
     // full.

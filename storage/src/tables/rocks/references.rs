@@ -90,7 +90,8 @@ pub(super) fn value_log_error(dir: &Path, fault: ValueLogError) -> TablesError {
     }
 }
 
-/// A guard that prevents the deletion of any file that the tables refer to when the guard is taken, or later (C6).
+/// A guard that keeps value log files from being deleted (C6). It covers every file that the tables refer to when the
+/// guard is taken or at any later time.
 pub(super) type FilePin = Arc<()>;
 
 /// Reads the values of references.

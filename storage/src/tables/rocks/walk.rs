@@ -38,8 +38,8 @@ impl RocksTables {
             let mut options = options(to);
             options.fill_cache(caching == CachePolicy::Again);
             let cursor = self.db.raw_iterator_opt(options);
-            // Retry if the buffer was written in between, because the cursor's rows may then be newer than the copied
-            // ones.
+            // Retry if the buffer was written to RocksDB in the meantime, because the cursor may then see newer rows
+            // than those copied from the buffer.
             if self.buffer.generation() == moves {
                 return self.walk(cursor, &unwritten, from, visit);
             }
