@@ -1,10 +1,10 @@
 //! Deterministic simulation of a cluster of real replicas, with fault injection and checkers that see every event.
 //!
 //! A seed determines a run exactly. The simulator has one thread, one event queue ordered by (time, sequence number),
-//! one random stream per concern, no randomly ordered map and no real clock. A [`Plan`] holds everything that is drawn
-//! from the seed: the cluster, its quorum system and options, the network profile, the faults and the workload (swarm
-//! testing). [`run()`] executes a plan in two phases. In the fault phase, any fault may occur. In the recovery phase, a
-//! healed subset of the nodes must make progress.
+//! and a separate random stream for each subsystem. It uses no randomly ordered map and no real clock. A [`Plan`] holds
+//! everything that is generated from the seed: the cluster, its quorum system and options, the network profile, the
+//! faults and the workload (swarm testing). [`run()`] executes a plan in two phases. In the fault phase, any fault may
+//! occur. In the recovery phase, the faults of a subset of the nodes are repaired, and that subset must make progress.
 //!
 //! The network, disks, clocks, process lifecycles and clients are simulated. The `Replica` and its recovery, the codec
 //! that every message passes through, and the key-value store are the real code.

@@ -1,4 +1,4 @@
-//! Random numbers that are the same on every machine. Each concern has its own stream, so shrinking one part of a run
+//! Random numbers that are the same on every machine. Each subsystem has its own stream, so shrinking one part of a run
 //! does not change the others.
 
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub enum RandomStream {
     Operator,
     /// Whether leases are enabled, and their length.
     Leases,
-    /// The limit on unwritten bytes.
+    /// The limit on the bytes queued for a disk.
     Backlog,
     /// The actions of watchers.
     Watches,

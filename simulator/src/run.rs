@@ -92,7 +92,7 @@ pub fn to_tla_trace(plan: &Plan, steps: usize) -> String {
     plan.local_reads = None;
     let mut cluster = Cluster::new(plan.clone(), u64::MAX);
     cluster.spec = Some(SpecTrace::new(plan.nodes(), steps));
-    // After a violation the trace ends there, and the model validates that much.
+    // A violation only ends the trace early. The model still validates the steps up to that point.
     let _ = catch_panic(|| cluster.run());
     let mutant = plan.mutant.map(|mutant| format!(", {}", mutant.name()));
     let title = format!("Seed {}, {}{}.", plan.seed, plan.system(), mutant.unwrap_or_default());
@@ -124,7 +124,7 @@ fn run_once(plan: &Plan, lines_from: u64) -> RunResult {
         };
     }
     let mut cluster = Cluster::new(plan.clone(), lines_from);
-    // The cluster is only read for its trace after a panic, never stepped again.
+    // Catching the panic is safe: afterwards only the cluster's trace is read, and the cluster is never stepped again.
     let result = catch_panic(|| cluster.run()).flatten();
     RunResult {
         result,

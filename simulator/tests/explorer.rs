@@ -101,7 +101,8 @@ fn a_change_of_configuration_is_explored_to_the_end() {
         ]
         .concat(),
     );
-    // Heartbeat acknowledgements report which slots are durable at a node.
+    // Deliver heartbeats too, because the leader learns from their acknowledgements which slots are durable at each
+    // node, and needs that to retire a configuration.
     let retired = Bounds {
         ballots: 1,
         courtesies: true,
@@ -110,7 +111,8 @@ fn a_change_of_configuration_is_explored_to_the_end() {
     exhaust(&retired, &[&moved[..], &[CoverageGoal::Retired]].concat());
 }
 
-/// Checks that the reductions lose no outcome: the same values can be chosen in the same ballots without them.
+/// Checks that the state-space reductions lose no outcome. Explorations with and without them must choose the same
+/// values in the same ballots.
 fn compare_with_plain(bounds: &Bounds) {
     let reduced = exhaust(bounds, &[CoverageGoal::Chosen]);
     let plain = exhaust(
@@ -166,7 +168,8 @@ fn an_exploration_is_deterministic() {
     assert_eq!(counts(), counts());
 }
 
-/// Mutants of the core: unsafe ones are killed, and those of rules that are sufficient but not necessary survive.
+/// Explores mutants of the core. Unsafe mutants must be killed, and mutants that break a rule that safety does not
+/// require must survive.
 #[cfg(feature = "mutants")]
 mod mutants {
     use super::exhaust;
@@ -228,7 +231,8 @@ mod mutants {
         kill(CoreMutant::InForceAtOnce, change(3), Property::Claims, 11);
     }
 
-    /// The supporting invariants fail early. The agreement check alone detects the same mutants later.
+    /// The invariants that imply agreement normally detect a mutant first. With only the agreement check enabled, the
+    /// same mutants are still detected, after more steps.
     #[test]
     fn broken_rules_are_found_by_agreement_alone() {
         let only = || Bounds {

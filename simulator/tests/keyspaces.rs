@@ -14,8 +14,8 @@ fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
             Err(failure) => panic!("{failure}"),
         }
     }
-    // This needs a lagging leader just after another leader has made a change. The mutant of that rule has its own
-    // seed.
+    // This coverage point is too rare for the smoke test: it needs a lagging leader just after another leader has made
+    // a change. The mutant of the corresponding rule covers it with a recorded seed.
     let rare = [CoveragePoint::FollowRefused];
     for seen in CoveragePoint::OF_KEYSPACES.iter().filter(|seen| !rare.contains(seen)) {
         assert!(
@@ -26,8 +26,9 @@ fn seeds_with_keyspaces_pass_and_hit_the_coverage_points() {
     }
 }
 
-/// Regression test: a keyspace replaced a disk and promoted a learner, while it kept a member that was to be removed.
-/// One zone then held a quorum, so the leader rejected the step for ever (R7).
+/// Regression test: a keyspace replaced a disk and promoted a learner in one step, while it kept a member that was due
+/// to be removed. In the resulting configuration a single zone would have formed a quorum, so the leader rejected the
+/// step on every attempt (R7).
 #[test]
 fn a_seed_with_keyspaces_that_once_failed_holds() {
     if let Err(failure) = run(&Plan::new(1_798_225_443_000_408).with_keyspaces()) {

@@ -8,9 +8,10 @@ use simulator::{book, book_file, entries, recorded};
 /// The number of events that a mutant must survive, or be killed within. `simulate mutants` uses more.
 const MAX_EVENTS: u64 = 300_000;
 
-/// Each scenario violates its property with the mutant, and nothing without it. A mutant without a scenario must be
-/// killed in the simulated cluster. Recorded seeds become stale whenever the simulator draws an additional random
-/// number, so a stale seed of a mutant with a scenario is only reported, and does not fail the test.
+/// Each scenario must violate its property with the mutant enabled, and no property without it. A mutant without a
+/// scenario must be killed in the simulated cluster. Recorded seeds become stale whenever the simulator draws an
+/// additional random number. For a mutant with a scenario, a stale seed is therefore only reported and does not fail
+/// the test.
 #[test]
 fn every_mutant_has_its_expected_result() {
     let seeds = recorded().expect("the recorded seeds");

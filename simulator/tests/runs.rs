@@ -11,13 +11,14 @@ const MAX_SEEDS_PER_MUTANT: u64 = 1200;
 
 /// Seeds that found bugs, which are now fixed:
 ///
-/// - 500952 read a prefix that was confirmed before its node was paused. The checker was wrong.
-/// - 1795240545015131 adopted a vote from the first page of a promise whose second page never arrived. The checker was
-///   wrong.
-/// - 1795241896000287 had no leader for a long time: with slow disks, the next candidate interrupted each multi-page
-///   phase 1.
-/// - In 1797841517001126, followers skipped each value that arrived with the news that the previous one was chosen,
-///   because the two did not fit into their memory.
+/// - In 500952, a node served a read from a prefix that was confirmed before the node was paused. The bug was in the
+///   checker.
+/// - In 1795240545015131, a leader adopted a vote from the first page of a promise whose second page never arrived. The
+///   bug was in the checker.
+/// - In 1795241896000287, there was no leader for a long time. With slow disks, every phase 1 that needed several pages
+///   was interrupted by the next candidate.
+/// - In 1797841517001126, followers dropped each value whose message also announced that the previous value was chosen,
+///   because the two values together exceeded their memory limit.
 const REGRESSION_SEEDS: [u64; 6] = [
     1815,
     10_852,
@@ -37,8 +38,8 @@ fn seeds_that_once_failed_hold() {
 }
 
 /// Reduced runs that found bugs. In the first, a member returned with its old identity on a rolled-back disk (R9). In
-/// the second, the promise of a node without a state made every candidate wait for a slot that the node could not serve
-/// (C3). In the third, nodes with full memory accepted only one slot per election timeout (E6).
+/// the second, a node had lost its state, and its promise made every candidate wait for a slot that this node could not
+/// send (C3). In the third, nodes at their memory limit accepted only one slot per election timeout (E6).
 const REDUCED_REGRESSION_SEEDS: [(u64, &str); 3] = [
     (
         1_797_947_253_017_356,
@@ -70,7 +71,7 @@ fn smoke_seeds_pass_and_hit_all_coverage_points() {
             Err(failure) => panic!("{failure}"),
         }
     }
-    // A run in which nothing happened proves nothing.
+    // Passing is only meaningful if every kind of fault and every crash point actually occurred.
     for fault in Fault::ALL {
         assert!(
             tally.faults.get(*fault) > 0,
@@ -85,8 +86,8 @@ fn smoke_seeds_pass_and_hit_all_coverage_points() {
             step.name()
         );
     }
-    // A node that has trimmed slots that a candidate lacks denies its pre-vote (E1), so this needs peers that have not
-    // trimmed them.
+    // This coverage point is too rare for the smoke test. A node denies a pre-vote if it has trimmed slots that the
+    // candidate lacks (E1), so the candidate must get its pre-votes from peers that still have those slots.
     let rare = [CoveragePoint::InstalledInPhase1];
     let here = |seen: &&CoveragePoint| !rare.contains(seen) && !CoveragePoint::OF_KEYSPACES.contains(seen);
     for seen in CoveragePoint::ALL.iter().filter(here) {
@@ -126,8 +127,8 @@ fn a_shrunk_failure_is_reproduced_from_its_reduction() {
     assert_eq!(again.violation.detail, shrunk.failure.violation.detail, "{words}");
 }
 
-/// Returns the seed, property and event count at which a safety property (`only`, if given) kills the mutant. Tries the
-/// recorded seed first.
+/// Searches for a seed in which the mutant violates a safety property, or the property `only` if given. Tries the
+/// recorded seed first. Returns the seed, the violated property and the number of events.
 fn kill(mutant: Mutant, only: Option<Property>) -> Option<(u64, Property, u64)> {
     let deaths = recorded().expect("the recorded seeds");
     let known = deaths.get(mutant.name()).map(|death| death.seed);
@@ -159,8 +160,8 @@ fn every_mutant_is_killed() {
     }
 }
 
-/// Even without the checkers of messages, lost disk data must show in the chosen values, and wrong reads must show to
-/// clients.
+/// Mutants must be detected by their consequences, even if the checks of individual messages are disabled. Lost disk
+/// data must lead to a violation in the chosen values, and wrong reads to one that clients can observe.
 #[test]
 fn mutants_are_caught_by_their_consequences_alone() {
     let hunts = [

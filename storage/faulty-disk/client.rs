@@ -16,9 +16,9 @@ pub(crate) struct FaultyDisk {
 }
 
 impl FaultyDisk {
-    /// Mounts a disk with a capacity of `bytes` on a new directory, and builds the binary with `cargo` if necessary.
-    /// Without FUSE, returns `None` and prints the reason directly to the terminal, because the test harness hides
-    /// output.
+    /// Mounts a disk with a capacity of `bytes` on a new directory, and builds the binary with `cargo` if necessary. If
+    /// FUSE is unavailable, returns `None` and prints the reason. It writes directly to the terminal, because the test
+    /// harness would hide normal output.
     pub(crate) fn mount(cargo: &str, bytes: Option<u64>) -> Option<FaultyDisk> {
         if let Some(reason) = unsupported_reason() {
             let name = std::thread::current().name().unwrap_or("a test").to_owned();
@@ -52,7 +52,7 @@ impl FaultyDisk {
         &self.directory
     }
 
-    /// Sends a command, which must be valid; returns the answer.
+    /// Sends a command and returns the response. Panics if the command fails.
     pub(crate) fn order(&mut self, order: &str) -> String {
         let orders = self.orders.as_mut().expect("it is mounted");
         writeln!(orders, "{order}").expect("the disk's process is running");
@@ -77,7 +77,7 @@ impl Drop for FaultyDisk {
         // The process unmounts the disk when its input is closed.
         drop(self.orders.take());
         if !self.process.wait().is_ok_and(|status| status.success()) {
-            // A process still holds a file open.
+            // Unmounting failed because a process still has a file open, so detach the mount lazily.
             let _ = Command::new("umount").arg("--lazy").arg(&self.directory).status();
         }
         let _ = std::fs::remove_dir(&self.directory);
@@ -96,7 +96,7 @@ fn unsupported_reason() -> Option<String> {
 /// Builds the binary, which has its own workspace, and returns its path.
 fn build_binary(cargo: &str) -> PathBuf {
     static BUILT: Once = Once::new();
-    // TARGET/release/deps/this-test
+    // The test binary is at `TARGET/release/deps/NAME`, so the target directory is three levels up.
     let test = std::env::current_exe().expect("this test");
     let target = test.ancestors().nth(3).expect("a target directory").join("faulty-disk");
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/faulty-disk/Cargo.toml");

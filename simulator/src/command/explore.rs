@@ -67,7 +67,8 @@ pub(super) struct Arguments {
     /// Enable this mutant on every node.
     #[arg(long, value_name = "NAME", value_parser = plan_options::parse_core_mutant)]
     mutant: Option<Mutant>,
-    /// Run every mutant of the core through small instances, with at most 600,000 states each, and print a table.
+    /// Explore each mutant of the core on a series of small cluster instances, with at most 600,000 states each, and
+    /// print the results as a table.
     #[arg(long, conflicts_with_all = ["mutant", "output"])]
     mutants: bool,
     /// Check only the property whose name starts with this prefix (for example I1).

@@ -22,7 +22,7 @@ pub(super) struct PlanOptions {
     /// Skip the property whose name starts with this prefix; may be repeated.
     #[arg(long, value_name = "PROPERTY", value_parser = parse_property)]
     ignore: Vec<Property>,
-    /// Remove these parts from the run, as printed in a failure report.
+    /// Remove parts of the run, such as nodes or faults. A failure report prints the value to pass here.
     #[arg(long, value_name = "WORDS", default_value = "", hide_default_value = true)]
     reduce: Reduction,
 }

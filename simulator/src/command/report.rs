@@ -43,7 +43,8 @@ impl fmt::Display for FailureReport {
     }
 }
 
-/// The number of seeds after which every coverage point should have been hit.
+/// The minimum number of seeds from which the report expects every coverage point to be hit, and lists those that were
+/// not.
 const MIN_SEEDS_FOR_FULL_COVERAGE: u64 = 200;
 
 /// The accumulated results of all runs so far.

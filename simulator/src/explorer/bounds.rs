@@ -13,7 +13,7 @@ pub struct Bounds {
     pub nodes: usize,
     /// The quorum system.
     pub system: SystemSpec,
-    /// The number of nodes that may campaign for leadership, counted from the first node.
+    /// The number of nodes that may campaign for leadership. These are the nodes with the lowest indexes.
     pub proposers: usize,
     /// The maximum number of campaigns, over all nodes.
     pub ballots: u8,
@@ -31,7 +31,7 @@ pub struct Bounds {
     pub reminders: u8,
     /// The maximum number of times that a node fetches missed slots.
     pub fetches: u8,
-    /// Whether each page of a promise holds only one vote (L9).
+    /// Whether each page of a promise is limited to one vote, so that promises span several messages (L9).
     pub pages: bool,
     /// Whether heartbeats and rejections are delivered. Safety does not depend on them, so they are dropped by default.
     pub courtesies: bool,
@@ -65,7 +65,7 @@ pub enum BoundsError {
 }
 
 impl Bounds {
-    /// Returns the smallest instance with `nodes` nodes in which two proposers compete for one slot.
+    /// Returns the smallest bounds for `nodes` nodes: two proposers compete for one slot.
     #[must_use]
     pub fn smallest(nodes: usize) -> Bounds {
         Bounds {

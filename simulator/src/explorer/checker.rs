@@ -1,7 +1,8 @@
 //! Checks the global history of an execution against the protocol. Chosen values are computed from the votes that were
 //! ever durable, never from what a node reports.
 //!
-//! The history is part of a state: two states are equal only if their histories permit the same futures.
+//! The history is part of the explored state. Two states are therefore merged only if the checks would give the same
+//! results for every continuation of either.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -71,7 +72,8 @@ impl HistoryChecker {
         &self.proposed
     }
 
-    /// Records and checks the observations of one node, in order. Checks the property `only`, or all properties.
+    /// Adds one node's observations to the history in order, and checks each. If `only` is set, violations of other
+    /// properties are ignored.
     pub(super) fn observe(
         &mut self,
         host: NodeIndex,
@@ -149,7 +151,7 @@ impl HistoryChecker {
         }
     }
 
-    /// I3, I4: each ballot has one value per slot, and a client submitted that value.
+    /// I3, I4: checks that a ballot proposes only one value per slot, and that a client submitted that value.
     fn check_proposal(
         &mut self,
         slot: Slot,
@@ -188,8 +190,8 @@ impl HistoryChecker {
         matches!(self.chosen.get(&Slot(1)), Some((_, Value::Reconfigure(_))))
     }
 
-    /// R1: returns the configuration that governs `slot`. A change that is chosen in slot 1 takes effect one window
-    /// later.
+    /// R1: returns the configuration that governs `slot`. A change that is chosen in slot 1 takes effect α slots later,
+    /// where α is the window size.
     fn configuration<'a>(&self, slot: Slot, asked: ConfigurationPair<'a>) -> &'a Configuration {
         asked
             .next
@@ -197,8 +199,8 @@ impl HistoryChecker {
             .unwrap_or(asked.first)
     }
 
-    /// R6: a configuration may be retired only when a phase-2 quorum of the next one has durably recorded its last slot
-    /// as chosen.
+    /// R6: the old configuration may be retired only after a phase-2 quorum of the new configuration has durably
+    /// recorded that all slots of the old one are chosen.
     fn check_retirement(&self, host: NodeIndex, asked: ConfigurationPair<'_>) -> CheckResult {
         let keeps = |host: &NodeIndex| self.durable_chosen[host.index()].next() >= asked.next_from();
         let keepers = NodeIndex::all(self.votes.len()).filter(keeps);
@@ -239,7 +241,7 @@ impl HistoryChecker {
             .collect()
     }
 
-    /// I9: every later ballot proposes the chosen value.
+    /// I9: once a value is chosen in a slot, every higher ballot must propose that value in the slot.
     fn check_chosen_stays(&self, slot: Slot, ballot: Ballot, value: &Value) -> CheckResult {
         if let Some((first, chosen)) = self.chosen.get(&slot) {
             ensure!(
@@ -344,7 +346,8 @@ impl HistoryChecker {
         )
     }
 
-    /// I8 (P2c): some phase-1 quorum has promised the ballot, and that quorum's earlier votes permit this value.
+    /// I8 (P2c): checks that some phase-1 quorum has promised `ballot`, and that the quorum either has no earlier vote
+    /// in the slot or has its highest earlier vote for `value`.
     fn check_adoption(&self, slot: Slot, ballot: Ballot, value: &Value, asked: ConfigurationPair<'_>) -> CheckResult {
         let promised: Vec<NodeIndex> = NodeIndex::all(self.votes.len())
             .filter(|host| self.durable_promise(*host) >= ballot)
@@ -361,7 +364,8 @@ impl HistoryChecker {
             is_quorum(configuration, Phase::One, members.iter().copied())
                 && bound.is_none_or(|bound| self.proposed.get(&(slot, bound)) == Some(value))
         });
-        // The leader may have learned a chosen value in another way. Proposing it is safe in any ballot.
+        // The leader may also have learned that the value is chosen, without seeing votes for it. Proposing a chosen
+        // value is safe in any ballot.
         let known = self.chosen.get(&slot).is_some_and(|(_, chosen)| chosen == value);
         ensure!(
             permits || known,
@@ -421,7 +425,7 @@ fn check_promise_grows(host: NodeIndex, before: Ballot, ballot: Ballot) -> Check
     Ok(())
 }
 
-/// I6: a node never votes below a promise that it has sent.
+/// I6: a node never votes in a ballot lower than one for which it has sent a promise.
 fn below(host: NodeIndex, slot: Slot, ballot: Ballot, told: Ballot) -> CheckResult {
     ensure!(
         ballot >= told,

@@ -1,4 +1,5 @@
-//! The coverage of an exploration. An exploration in which nothing happens proves nothing.
+//! Counts the significant events that an exploration reaches. An exploration that finds no violation is only meaningful
+//! if these events occurred.
 
 use paxos::{Ballot, Event, Slot};
 
@@ -21,9 +22,9 @@ counted! {
         Differed = "two ballots propose different values in one slot",
         /// A leader or candidate steps down for a higher ballot.
         SteppedDown = "a proposer gives way to a higher ballot",
-        /// A leader discovers that it was deposed only by learning a different chosen value.
+        /// A leader discovers that it was deposed because it learns that a value other than its proposal was chosen.
         Overtaken = "a leader learns that it was overtaken",
-        /// A crash loses records that were written and not durable.
+        /// A crash loses records that were written but not yet synced.
         LostWrites = "a crash loses writes",
         /// A node crashes after a value is chosen.
         CrashedAfter = "a node crashes after something is chosen",

@@ -91,7 +91,7 @@ impl Hasher for IdentityHasher {
 /// Builds an [`IdentityHasher`], for maps whose keys are fingerprints.
 pub(super) type BuildIdentityHasher = BuildHasherDefault<IdentityHasher>;
 
-/// Stores each distinct value once and identifies it by a number.
+/// Stores each distinct value once and assigns it a numeric ID.
 pub(super) struct Interner<T> {
     values: Vec<T>,
     numbers: HashMap<Fingerprint, u32, BuildIdentityHasher>,
@@ -107,7 +107,7 @@ impl<T> Default for Interner<T> {
 }
 
 impl<T> Interner<T> {
-    /// Returns the number of the value with this fingerprint, and stores the value if it is new.
+    /// Returns the ID of the value with this fingerprint. If the fingerprint is new, stores `value` under a new ID.
     pub(super) fn intern_by(&mut self, fingerprint: Fingerprint, value: T) -> u32 {
         let next = u32::try_from(self.values.len()).expect("the state limit keeps the count within u32");
         let intern_by = *self.numbers.entry(fingerprint).or_insert(next);

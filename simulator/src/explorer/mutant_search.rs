@@ -1,5 +1,5 @@
-//! Searches for an instance that kills a mutant. Small instances come first, and each raises the bound on one kind of
-//! event.
+//! Searches for an instance (a set of exploration bounds) in which a mutant violates a property. The smallest instances
+//! are tried first, and each one raises the bound on one kind of event.
 
 use quorum::SystemSpec;
 
@@ -8,7 +8,7 @@ use crate::explorer::search::{SearchOutcome, explore};
 use crate::mutant::Mutant;
 use crate::verification::checker::{Property, Violation};
 
-/// The result of running a mutant through all instances.
+/// The result of exploring a mutant on all instances.
 #[derive(Clone, Debug)]
 pub enum MutantSearchResult {
     /// An instance killed the mutant.
@@ -112,8 +112,8 @@ pub fn instances() -> Vec<(&'static str, Bounds)> {
     ]
 }
 
-/// Runs a mutant through the instances, exploring at most `states` states in each. Checks the property `only`, or all
-/// properties.
+/// Explores a mutant on each instance in turn until one finds a violation, visiting at most `states` states per
+/// instance. If `only` is set, only that property is checked.
 ///
 /// # Errors
 /// [`BoundsError`] if an instance is invalid.

@@ -3,8 +3,8 @@
 //! Every timeout in the replica's options is zero and its clock does not advance. So every timer is always due, the
 //! explorer decides whether it fires, and random numbers have no effect.
 //!
-//! This is not a node of the `stage` crate. A search clones and fingerprints millions of nodes, so a node holds no
-//! history and no clients.
+//! The explorer does not use the nodes of the `stage` crate, because a search clones and fingerprints millions of
+//! nodes. To keep that cheap, this node type stores no history and no clients.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -25,8 +25,8 @@ use crate::world::store::JournalContents;
 /// The payload of every command. Commands differ only in their IDs.
 pub(super) const PAYLOAD: &[u8] = b"x";
 
-/// The constant time of every step. A process starts at time zero, so its initial timeouts, which apply until it has
-/// measured a round trip of zero, have already expired.
+/// The fixed time at which every step happens. A process starts at time zero with nonzero initial timeouts, which apply
+/// until it has measured a round trip of zero. This time is late enough for those timeouts to have expired.
 const NOW: Time = Time(1_000_000_000);
 
 /// An observable event of a node.
@@ -36,7 +36,7 @@ pub(super) enum Observation {
     Sent(Envelope),
     /// A record became durable.
     Durable(Record),
-    /// The node passed an entry to its state machine. The slot is that of the previous entry.
+    /// The node passed an entry to its state machine. The second field is the slot of the previously applied entry.
     Applied(Entry, Slot),
     /// A client submitted a command.
     Submitted(CommandId),
@@ -46,7 +46,7 @@ pub(super) enum Observation {
     Crashed(usize),
 }
 
-/// The data that all processes of a node share.
+/// The settings of a node that stay the same across restarts.
 #[derive(Clone)]
 struct NodeEnvironment {
     slots: u64,
@@ -58,7 +58,7 @@ struct NodeEnvironment {
     next: Option<Configuration>,
 }
 
-/// A node between two steps.
+/// A replica together with its disk and its unsynced writes.
 #[derive(Clone)]
 pub(super) struct Node {
     pub(super) host: NodeIndex,
@@ -192,9 +192,10 @@ impl Node {
         self.step(Input::Persisted(write.id), facts);
     }
 
-    /// Expires the election timeout. The node sends a pre-vote to `peers`, and campaigns if enough of them grant it. A
-    /// candidate abandons its current campaign first. Requests and replies are a single step, and the messages to all
-    /// other peers are lost. Returns whether the node is now a candidate or the leader.
+    /// Lets the election timeout expire. The node sends a pre-vote request to `peers`, and campaigns if enough of them
+    /// grant it. A node that is already a candidate abandons its current campaign first. The requests and their replies
+    /// form a single step, and the requests to all other peers are lost. Returns whether the node is now a candidate or
+    /// the leader.
     pub(super) fn campaign(&mut self, peers: &[&Node], facts: &mut Vec<Observation>) -> bool {
         for _ in 0..2 {
             let mut said = Vec::new();
@@ -218,8 +219,8 @@ impl Node {
                 for answer in answers {
                     if let Observation::Sent(mut envelope) = answer {
                         if let Message::CanvassReply(message::CanvassReply { others, .. }) = &mut envelope.message {
-                            // Disks never lose data here, so the disk watermarks that peers remember have no effect
-                            // (A10).
+                            // In an exploration, disks never lose synced data. The disk watermarks that peers remember
+                            // (A10) therefore have no effect and can be dropped.
                             others.clear();
                         }
                         self.step(Input::Receive(envelope), facts);
@@ -251,7 +252,8 @@ impl Node {
         self.replica.step(NOW, input);
         if self.drain(facts) {
             self.request_change(facts);
-            // Clients were waiting for a leader. Submit one command for every free slot.
+            // The node has just become the leader. Act as clients that were waiting for a leader, and submit one
+            // command for every free slot.
             for _ in self.last_used_slot().0..self.environment.slots {
                 let id = self.next_id();
                 facts.push(Observation::Submitted(id));
@@ -324,7 +326,8 @@ impl Node {
                     leads |= matches!(event, Event::Leading(_));
                     facts.push(Observation::Reported(event));
                 }
-                // Client replies are not checked, and nothing is evicted or trimmed, so no node needs a snapshot.
+                // These outputs can be ignored: client replies are not checked, and no node needs a snapshot because
+                // log entries are never evicted or trimmed.
                 Output::Answer(..)
                 | Output::Question(_)
                 | Output::Load { .. }

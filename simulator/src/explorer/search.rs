@@ -39,10 +39,10 @@ pub struct Exploration {
     pub node_states: usize,
     /// The number of distinct messages.
     pub messages: usize,
-    /// How often each [`CoverageGoal`](super::CoverageGoal) was reached, counted over distinct pairs of a history and a
-    /// node transition.
+    /// How often each [`CoverageGoal`](super::CoverageGoal) was reached. A node transition is counted once for each
+    /// distinct history to which it was applied.
     pub reached: Counts,
-    /// Every distinct assignment of chosen values and ballots to slots, as text.
+    /// The distinct outcomes, as text. An outcome lists the chosen value and its ballot for each slot.
     pub outcomes: BTreeSet<String>,
     /// How often the mutated code ran.
     pub mutant_hits: u64,

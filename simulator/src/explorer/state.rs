@@ -1,4 +1,5 @@
-//! The global state of the cluster, as a few numbers that refer to interned values, and the actions that change it.
+//! The global state of the cluster, and the actions that change it. A state is small because it stores only the IDs of
+//! interned values.
 
 use std::hash::Hash;
 
@@ -23,7 +24,8 @@ pub(super) struct Budget {
 pub(super) struct GlobalState {
     pub(super) nodes: [u32; MAX_NODES],
     pub(super) history: u32,
-    /// The messages in flight, sorted. Loss needs no action of its own, because any message may never be delivered.
+    /// The IDs of the messages in flight, sorted. There is no action for losing a message, because a lost message is
+    /// equivalent to one that is never delivered.
     pub(super) network: Vec<u32>,
     pub(super) budget: Budget,
 }
@@ -37,7 +39,7 @@ pub(super) enum Action {
     Duplicate(u32),
     /// A node's oldest write becomes durable.
     Sync(NodeIndex),
-    /// A node campaigns, with the pre-votes of the peers in this bit mask.
+    /// A node campaigns after requesting pre-votes from the peers in this bit mask.
     Campaign(NodeIndex, u8),
     /// A leader retransmits unanswered messages.
     Retransmit(NodeIndex),

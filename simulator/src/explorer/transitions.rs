@@ -28,7 +28,7 @@ enum NodeInput {
     Crash,
 }
 
-/// A node's next state, and the events that it produced on the way.
+/// The result of one input to a node: the node's next state, and the events that it produced.
 struct NodeTransition {
     node: u32,
     facts: Vec<Observation>,
@@ -36,7 +36,7 @@ struct NodeTransition {
     sent: Vec<u32>,
 }
 
-/// The properties of a node state that the exploration needs often.
+/// The frequently needed properties of a node state, cached so that they are computed only once.
 struct NodeSummary {
     active_ballot: Option<(Ballot, bool)>,
     promised: Ballot,
@@ -57,7 +57,8 @@ pub(super) struct TransitionTable {
     transition_cache: HashMap<Fingerprint, Result<u32, Violation>, BuildIdentityHasher>,
     transitions: Vec<NodeTransition>,
     check_cache: HashMap<Fingerprint, Result<u32, Violation>, BuildIdentityHasher>,
-    /// How often each coverage goal was reached, counted over distinct pairs of a history and a node transition.
+    /// How often each coverage goal was reached. A node transition is counted once for each distinct history to which
+    /// it was applied.
     pub(super) reached: Counts,
 }
 
@@ -181,7 +182,8 @@ impl TransitionTable {
             return self.violated(violation);
         }
         if matches!(action, Action::Crash(_)) && self.syncs_immediately(&after) {
-            // No further crash can lose a write, so sync everything now. The network can still delay the messages.
+            // This was the last allowed crash, so no write can be lost any more and all nodes can sync now. That omits
+            // no execution, because the network can still delay the messages that waited for the writes.
             for host in NodeIndex::all(self.bounds.nodes) {
                 if self.summaries[after.nodes[host.index()] as usize].has_writes {
                     let flushed = match self.transition(after.nodes[host.index()], NodeInput::Sync, true) {
@@ -221,7 +223,7 @@ impl TransitionTable {
         }
     }
 
-    /// Removes from a state the message or the unit of budget that an action consumes.
+    /// Removes from the state what an action consumes: the delivered message, or one unit of the action's budget.
     fn consume_budget(&self, world: &mut GlobalState, action: Action) {
         match action {
             Action::Deliver(message) => {
@@ -264,7 +266,8 @@ impl TransitionTable {
     }
 
     fn violated(&self, violation: Violation) -> StepResult {
-        // If only another property is checked, a step that panics is skipped.
+        // When `only` selects a different property, a violation such as a panic is not reported. The step is treated as
+        // impossible instead.
         match self.bounds.only {
             Some(only) if only != violation.property => StepResult::Disabled,
             _ => StepResult::Violated(violation),
@@ -350,7 +353,7 @@ impl TransitionTable {
         }
     }
 
-    /// Returns every distinct assignment of chosen values and ballots to slots, as text.
+    /// Returns the distinct outcomes, as text. An outcome lists the chosen value and its ballot for each slot.
     pub(super) fn outcomes(&self) -> BTreeSet<String> {
         self.histories
             .all()
@@ -374,7 +377,8 @@ impl TransitionTable {
         number
     }
 
-    /// Checks a transition against a history, only once for each pair, and returns the resulting history.
+    /// Checks a transition against a history, and returns the ID of the resulting history. The result is cached for
+    /// each pair of history and transition.
     fn check_transition(&mut self, check_transition: u32, host: NodeIndex, transition: u32) -> Result<u32, Violation> {
         let observations = &self.transitions[transition as usize].facts;
         if observations.is_empty() {
@@ -402,10 +406,10 @@ impl TransitionTable {
         verdict
     }
 
-    /// Removes the messages that have no effect now and never will. These are replies for a ballot that the receiver
-    /// has abandoned or can never campaign in again, and requests with a ballot below the receiver's durable promise.
-    /// That a message has no effect now is verified by delivering it. That this stays true follows from two checked
-    /// properties: ballots are never reused, and promises never decrease.
+    /// Removes the messages that can never have an effect. There are two kinds: replies for a ballot that the receiver
+    /// has abandoned or can never campaign in again, and requests with a ballot below the receiver's durable promise. A
+    /// trial delivery verifies that the message has no effect now. It cannot have one later either, because ballots are
+    /// never reused and promises never decrease, and both of these properties are checked.
     fn drop_obsolete_messages(&mut self, world: &mut GlobalState) {
         let mut network = std::mem::take(&mut world.network);
         network.retain(|message| !self.is_obsolete(world, *message));

@@ -207,7 +207,8 @@ fn normal_case_diagram() -> Result<String, CatalogueError> {
     Ok(format!("```mermaid\n{}```\n\n", played.transcript.mermaid()))
 }
 
-/// Returns the section of one mutant. `again` means that it violates the same property as the previous one.
+/// Returns the section of one mutant. `again` means that the mutant has the same expected result as the previous
+/// mutant.
 fn section(
     entry: &CatalogueEntry,
     protocol: &str,
@@ -250,8 +251,8 @@ fn describe_result(entry: &CatalogueEntry, violation: Option<Violation>) -> Resu
     }
 }
 
-/// Describes the expected violation of a mutant without a scenario. Returns an empty string if `before`, which means
-/// that the previous section states the same violation.
+/// Describes the expected violation of a mutant that has no scenario. If `before` is set, the previous section already
+/// states the same violation, and the description is empty.
 fn expected(entry: &CatalogueEntry, before: bool) -> String {
     match entry.expected {
         ExpectedResult::Stuck => "**Broken: progress.** A healed cluster makes no progress. ".to_owned(),
@@ -274,7 +275,8 @@ fn owning_crate(entry: &CatalogueEntry) -> &'static str {
     }
 }
 
-/// Capitalizes the first letter, unless the first word is a value. Values are single lowercase letters.
+/// Capitalizes the first letter, unless the first word is the name of a proposed value. Those names are single
+/// lowercase letters, such as x.
 fn capitalize(words: &str) -> String {
     let first = words.split(' ').next().unwrap_or_default();
     if first.len() == 1 && first != "a" {

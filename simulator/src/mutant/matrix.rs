@@ -1,5 +1,5 @@
-//! Tests each mutant twice: on the stage, where its scenario must violate the expected property, and in the simulated
-//! cluster, where a checker must detect it under random faults.
+//! Tests each mutant twice. On the scripted cluster of the `stage` crate, the mutant's scenario must violate the
+//! expected property. In the simulated cluster, a checker must detect the mutant under random faults.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -18,8 +18,8 @@ use crate::verification::checker::Property;
 const MAX_SEARCH_ATTEMPTS: u64 = 20_000;
 /// A search stops after finding this many scenarios, and keeps the shortest.
 const SCENARIOS_PER_SEARCH: usize = 20;
-/// A mutant whose mutated code has not run yet gets this many times as many events, because few runs may reach that
-/// code.
+/// The factor by which a mutant's event budget grows as long as its mutated code has not run. Some mutated code is
+/// reached by only a few runs.
 const UNTRIGGERED_EVENT_FACTOR: u64 = 20;
 
 /// The run in which a checker killed a mutant.
@@ -57,7 +57,7 @@ fn data_file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(name)
 }
 
-/// A kill as recorded in `mutants.csv`.
+/// A row of `mutants.csv`: the seed that killed a mutant, and the property that detected it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecordedKill {
     /// The seed.
@@ -155,7 +155,8 @@ impl CatalogueEntry {
     fn plan(&self, seed: u64, mutant: Mutant) -> Plan {
         let plan = Plan::new(seed).with_mutant(Some(mutant));
         match self.expected {
-            // A node whose clock is set back is also slow to answer, and that liveness failure is unrelated to leases.
+            // A node whose clock is set back also responds slowly. Ignore the resulting liveness failure, because this
+            // mutant is meant to test leases.
             ExpectedResult::Killed(_) if mutant == Mutant::WallClock => plan.ignoring(Property::Liveness),
             ExpectedResult::Killed(_) | ExpectedResult::Elsewhere(_) => plan,
             ExpectedResult::Stuck => plan.checking_only(Property::Liveness),
@@ -171,14 +172,14 @@ impl CatalogueEntry {
                 property == harm || !matches!(property, Property::Liveness | Property::Bounds | Property::NoPanic)
             }
             ExpectedResult::Stuck => property == Property::Liveness,
-            // Any violation contradicts these expectations.
+            // No violation is expected for these mutants, so every violation must be reported.
             ExpectedResult::Survives(_) | ExpectedResult::Elsewhere(_) => true,
         }
     }
 
-    /// Tests the mutant, first with its scenario and then in the simulated cluster. There it tries the recorded `seed`
-    /// first, and then other seeds for up to `events` events. A mutant that has a scenario but no recorded seed runs in
-    /// the simulated cluster only if `thorough`.
+    /// Tests the mutant, first with its scenario and then in the simulated cluster. The simulation tries the recorded
+    /// `seed` first, and then other seeds for up to `events` events. If the mutant has a scenario but no recorded seed,
+    /// the simulation is skipped unless `thorough` is set.
     ///
     /// # Errors
     /// [`CatalogueError::InvalidScenario`] or [`CatalogueError::NotBuilt`].
@@ -210,7 +211,8 @@ impl CatalogueEntry {
             }
             match run(&self.plan(seed, mutant)) {
                 Ok(summary) => row.survived += summary.events,
-                // A mutant without a scenario must show its expected violation here, so other violations do not count.
+                // For a mutant without a scenario, the simulation is the only evidence of the expected violation, so
+                // unrelated violations do not count as a kill.
                 Err(failure) if row.scenario.is_none() && !self.is_killed_by(failure.violation.property) => {
                     row.survived += failure.events;
                 }

@@ -24,16 +24,16 @@ use storage::machine::mutant::StorageMutant;
 pub enum Mutant {
     /// Breaks A3: messages are sent when their write is queued, not when it is durable.
     AcknowledgeBeforeSync,
-    /// Breaks A3: a sync also releases the messages of the first write that it does not cover.
+    /// Breaks A3: a sync also sends the messages that wait for the next write, which is not yet durable.
     SyncOffByOne,
     /// Breaks A1: recovery forgets the promise, but keeps the votes.
     ForgetPromise,
     /// Breaks A2: recovery forgets some votes, as if it treated damaged entries as absent.
     ForgetVotes,
-    /// Breaks C4: the state machine reports its effects as durable when they are not.
+    /// Breaks C4: the state machine reports its changes as durable when they are not.
     ClaimFlushed,
-    /// Breaks C2: the applied slot is not written together with its effects, so the last entry before a flush is
-    /// applied again.
+    /// Breaks C2: the applied slot is not stored atomically with the entry's changes, so the last entry before a flush
+    /// is applied again after a restart.
     ApplyTwice,
     /// Breaks C2: a restarted state machine skips its first entry.
     SkipEntry,
@@ -43,7 +43,7 @@ pub enum Mutant {
     UnknownIsRefused,
     /// Breaks X1: a command that is chosen again is applied again.
     RepeatApplied,
-    /// Breaks X1: a command from an earlier process of its node starts a new session.
+    /// Breaks X1: a command that its origin node submitted before a restart is applied, and starts a new session.
     EarlierProcessApplied,
     /// Breaks A2 and A3: the disk loses synced writes in a crash.
     LoseSynced,
@@ -61,7 +61,7 @@ pub enum Mutant {
     ClockReadEarly,
     /// Breaks D5: the process uses the wall clock, which is sometimes set back.
     WallClock,
-    /// Bends D5, harmlessly: a read is served long after the lease was checked.
+    /// Departs from D5 without causing harm: a read is served long after the lease was checked.
     ReadServedLate,
     /// A mutant of the core.
     Core(paxos::mutant::Mutant),

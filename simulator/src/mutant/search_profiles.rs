@@ -3,7 +3,8 @@
 
 use crate::scenario::{EventWeights, Scenario, ScenarioSearch};
 
-/// Returns the search for a mutant. The default is competing candidates on three nodes.
+/// Returns the settings of the scenario search for a mutant. By default, the search lets candidates compete in a
+/// cluster of three nodes.
 pub(super) fn search_profile(name: &str) -> ScenarioSearch {
     let scene = initial_scenario(name);
     let weights = weights(name);

@@ -9,7 +9,8 @@ use crate::random::{Random, RandomStream};
 pub(crate) struct ClientLeasePlan {
     /// The number of clients that hold leases.
     pub(crate) holders: usize,
-    /// The simulated length of one second of a lease's TTL. It is scaled because runs are short.
+    /// The simulated duration that stands for one second of a lease's TTL. A real second would be too long for leases
+    /// to expire within a run.
     pub(crate) second: Duration,
     /// Whether these clients also change users and authentication.
     pub(crate) users: bool,
@@ -26,7 +27,8 @@ impl ClientLeasePlan {
         })
     }
 
-    /// Returns settings with many clients, whose leases expire soon after a leader change.
+    /// Returns the settings for a focused run: many clients, with TTLs so short that leases expire soon after a leader
+    /// change.
     pub(crate) fn focused(election_timeout: Duration) -> ClientLeasePlan {
         ClientLeasePlan {
             holders: 8,
@@ -36,7 +38,8 @@ impl ClientLeasePlan {
     }
 }
 
-/// Returns the random stream of the lease clients. Adding a concern does not shift it, so recorded seeds stay valid.
+/// Returns the random stream of the lease clients. It does not depend on the number of `RandomStream` variants, so
+/// recorded seeds stay valid when a variant is added.
 pub(crate) fn stream(seed: u64) -> Random {
     Random::new(seed ^ 0x4565_5e35_489e_2a2a, RandomStream::Swarm)
 }

@@ -1,7 +1,7 @@
 //! The kinds of faults, and their timing.
 //!
-//! Each kind has its own random stream, from which each fault forks another. So omitting one fault leaves all others
-//! unchanged, which shrinking relies on.
+//! Each kind of fault has its own random stream, and each individual fault gets a new stream forked from that one.
+//! Omitting one fault therefore leaves all others unchanged, which shrinking relies on.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -32,7 +32,7 @@ counted! {
         Split = "split",
         /// The cluster is split in two, except for one node that can reach both sides.
         Bridge = "bridge",
-        /// Every node can reach a majority, but no two nodes the same one.
+        /// Every node can reach a majority of the nodes, but each node reaches a different majority.
         Ring = "ring",
         /// One region is cut off, in one direction or both.
         Region = "region",
@@ -40,7 +40,7 @@ counted! {
         Scramble = "scramble",
         /// A link goes down and up again, many times.
         Flap = "flap",
-        /// Links are clogged one by one, and unclogged in another order.
+        /// Links are blocked one by one, and then unblocked in a different order.
         Swizzle = "swizzle",
         /// All messages in flight between two nodes are lost.
         Reset = "reset",

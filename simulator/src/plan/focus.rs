@@ -1,5 +1,5 @@
-//! Focused runs, which contain few faults besides those that lead to one kind of violation. Some mutants fail only when
-//! several events coincide, which is too rare in runs with all kinds of faults.
+//! Focused runs, which concentrate on the faults that lead to one kind of violation and omit most others. Some mutants
+//! fail only when several events coincide, which is too rare in runs with all kinds of faults.
 
 use paxos::mutant::Mutant as CoreMutant;
 use storage::machine::mutant::StorageMutant;
@@ -15,18 +15,19 @@ use crate::world::workload::WorkloadKind;
 /// The combination of faults and workload on which a run focuses.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FaultFocus {
-    /// Long leases on drifting clocks, isolated leaders and restarted followers. Some violations need several of these
-    /// within one lease.
+    /// Leases are long, clocks drift, leaders are isolated and followers restart. Some violations require several of
+    /// these faults within the duration of one lease.
     Leases,
     /// One leader after another is isolated, so commands are retried and the proposals of earlier leaders reappear. In
-    /// some runs each isolation closely follows the previous one, and the load is low, so that few slots are used in
-    /// between.
+    /// some runs the isolations follow each other closely under a low load, so that few slots are used between two of
+    /// them.
     UnknownOutcomes,
     /// Processes restart repeatedly.
     Restarts,
     /// Configuration changes follow each other, while leaders are isolated and restarted.
     Changes,
-    /// Leadership is transferred repeatedly, and the request reaches the successor after the leader has given up on it.
+    /// Leadership is transferred repeatedly, and the transfer request reaches the successor after the leader has
+    /// aborted the transfer.
     LateTransfers,
     /// Disks are rolled back to earlier contents.
     OldDisks,
@@ -43,7 +44,8 @@ pub(crate) enum FaultFocus {
 }
 
 impl FaultFocus {
-    /// Returns the focus of the runs that test this mutant. Later entries override earlier ones.
+    /// Returns the focuses to apply, in order, to the runs that test this mutant. A later focus overrides the settings
+    /// of an earlier one.
     pub(crate) fn for_mutant(mutant: Mutant) -> &'static [FaultFocus] {
         use FaultFocus::{
             Authentication, Changes, ClientLeases, LateTransfers, Leases, LocalReads, LongReadLeases, OldDisks,
@@ -78,7 +80,7 @@ impl FaultFocus {
             Mutant::Core(CoreMutant::MemoryIgnored | CoreMutant::UntoldVotes | CoreMutant::JudgedLate) => &[OldDisks],
             Mutant::Core(CoreMutant::ReleaseForEver) => &[Leases, LateTransfers],
             Mutant::Core(CoreMutant::DoubtForgotten) | Mutant::RepeatApplied => &[UnknownOutcomes],
-            // The origin node must have restarted by the time that its commands reappear.
+            // The node that submitted a command must restart before the command reappears in the log.
             Mutant::EarlierProcessApplied => &[UnknownOutcomes, Restarts],
             Mutant::Core(CoreMutant::EarlierProcessRefuses) => &[Stragglers],
             Mutant::Core(
@@ -152,7 +154,8 @@ fn unknown_outcomes(plan: &mut Plan) {
     (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * if sparse { 2 } else { 3 }, 900);
     // Delay the proposals of earlier leaders.
     (plan.network.straggle, plan.network.straggle_mean) = (150, timeout * 3);
-    // Some clients outwait many leaders; others give up while the outcome is unknown.
+    // Vary the timeout: in some runs clients wait through many leader changes, and in others they give up while the
+    // outcome is still unknown.
     plan.load.timeout = timeout * (2 + plan.seed as u32 % 11);
     (plan.load.abandons, plan.load.reads) = (0, 100);
     if sparse {
@@ -219,7 +222,7 @@ fn holders(plan: &mut Plan) {
     let kinds = [(FaultKind::Isolate, 4), (FaultKind::OneWay, 6), (FaultKind::Crash, 12)];
     plan.faults.every = kinds.map(|(kind, every)| (kind, timeout * every)).into();
     (plan.faults.mean_duration, plan.faults.aim_at_leader) = (timeout * 3, 900);
-    // Leave time for the commands of an earlier leader to reappear.
+    // Use a long client timeout, so that the commands of an earlier leader have time to reappear.
     plan.load.timeout = timeout * 16;
     (plan.leader_leases, plan.client_leases) = (LeaderLeasePlan::default(), Some(ClientLeasePlan::focused(timeout)));
 }

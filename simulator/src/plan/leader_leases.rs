@@ -16,13 +16,14 @@ pub(crate) struct LeaderLeasePlan {
     pub(crate) lease: Option<LeaseOptions>,
     /// Whether clocks may drift more than leases allow for, so that reads may be stale (D7).
     pub(crate) excess_drift: bool,
-    /// The time after which a leader transfers leadership to a less reluctant node.
+    /// The time after which a leader transfers leadership to a node with a higher leader priority (a lower reluctance).
     pub(crate) hand_back: Option<Duration>,
 }
 
 impl LeaderLeasePlan {
-    /// Draws the settings for a seed. `drift` is the maximum clock drift without clock faults, in parts per million.
-    /// With leases it may be raised, so that the allowance for drift matters.
+    /// Generates the settings for a seed. `drift` is the maximum clock drift without clock faults, in parts per
+    /// million. If leases are enabled, this function may raise `drift`, so that the run exercises the leases' safety
+    /// margin for drift.
     pub(crate) fn new(
         seed: u64,
         drift: &mut u64,
@@ -40,8 +41,8 @@ impl LeaderLeasePlan {
         let lease = random.chance(500).then(|| {
             *drift = *random.pick(&[*drift, 10_000, 50_000, 150_000]);
             LeaseOptions {
-                // Some leases are longer than the election timeout, so that a grant outlasts the detection of a
-                // failure.
+                // Some leases are longer than the election timeout, so that a lease is still valid when the followers
+                // detect that the leader has failed.
                 duration: election_timeout * *random.pick(&[2, 4, 4, 8, 16, 16]) / 4,
                 drift_ppm: *drift as u32,
             }
@@ -69,7 +70,8 @@ impl LeaderLeasePlan {
         }
     }
 
-    /// Returns the maximum drift that a clock fault may cause, if leases depend on clocks.
+    /// Returns the maximum drift that a clock fault may cause. Returns `None` if there is no limit, because leases are
+    /// disabled or the run deliberately exceeds their drift bound.
     pub(crate) fn drift_bound(&self) -> Option<u64> {
         self.lease
             .filter(|_| !self.excess_drift)

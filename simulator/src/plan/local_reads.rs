@@ -10,8 +10,8 @@ use crate::plan::focus::FaultFocus;
 use crate::plan::swarm::Plan;
 use crate::random::{Random, RandomStream};
 
-/// The residues modulo 16 of the seeds that enable local reads if they have leases. The regression seeds have other
-/// residues, so their runs stay the same.
+/// A seed with leader leases enables local reads if `seed % 16` is one of these values. The seeds of the regression
+/// tests have other remainders, so their runs do not use local reads.
 const LOCAL_READ_RESIDUES: [u64; 8] = [0, 1, 2, 3, 9, 10, 13, 14];
 
 /// How the leaders of a run grant read leases (D10 to D15).
@@ -21,7 +21,7 @@ pub(crate) struct LocalReadPlan {
     pub(crate) write_within: Duration,
     /// The minimum margin that is added to the length of a read lease.
     pub(crate) margin: Duration,
-    /// The longest round trip for which a read lease is extended.
+    /// The maximum round-trip time to a member that still gets a read lease.
     pub(crate) farthest: Duration,
     /// Whether nodes use leader leases only while local reads are enabled.
     pub(crate) implicit_leases: bool,
@@ -32,8 +32,8 @@ pub(crate) struct LocalReadPlan {
 }
 
 impl LocalReadPlan {
-    /// Draws the settings for an unfocused seed. Nothing else in the plan depends on them, so runs with mutants can
-    /// drop them.
+    /// Generates the settings for a run without a fault focus. Nothing else in the plan depends on these settings, so
+    /// runs with mutants can remove them without changing the rest.
     pub(crate) fn for_plan(plan: &Plan) -> Option<LocalReadPlan> {
         let lends = plan.leader_leases.lease.is_some() && LOCAL_READ_RESIDUES.contains(&(plan.seed % 16));
         lends.then(|| LocalReadPlan::draw(plan, &mut Random::new(plan.seed, RandomStream::Lending)))
@@ -68,7 +68,8 @@ pub(super) fn enable_local_reads(plan: &mut Plan) {
             drift_ppm: plan.drift as u32,
         });
     }
-    // An election outlasts a normal read lease, so make some read leases as long as the leader's lease allows.
+    // A normal read lease expires before an election completes. So in some runs, make read leases as long as the
+    // leader's lease allows.
     if random.chance(400) {
         lending.margin = timeout * *random.pick(&[2, 4]);
         lending.write_within *= 8;

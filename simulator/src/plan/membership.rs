@@ -24,7 +24,7 @@ pub(crate) fn members(nodes: usize, regions: usize) -> Vec<Member> {
     NodeIndex::all(nodes).map(member).collect()
 }
 
-/// Returns a configuration with a random quorum system. Draws again if the system does not fit the members.
+/// Returns a configuration with a random quorum system. If the system does not fit the members, another one is tried.
 pub(crate) fn configuration(random: &mut Random, members: &[Member], alpha: u32) -> Configuration {
     for _ in 0..8 {
         let proposal = Proposal {

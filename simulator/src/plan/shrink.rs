@@ -1,4 +1,4 @@
-//! Shrinks a failed run while the same property keeps failing.
+//! Shrinks a failed run: removes parts of its plan for as long as the run still violates the same property.
 //!
 //! The shrinker first tries the reductions that change the whole run (nodes, clients, requests, network profile), then
 //! whole kinds of faults, then individual faults (halves, quarters and so on, as in delta debugging), and finally the
@@ -65,7 +65,8 @@ pub fn shrink(plan: &Plan, failure: &RunFailure, more: impl FnMut() -> bool) -> 
 }
 
 impl<More: FnMut() -> bool> Shrinker<'_, More> {
-    /// Keeps a reduction if the same property still fails within twice as many events. Returns whether it was kept.
+    /// Applies `change` to the best reduction so far and runs the result. The change is kept if the same property still
+    /// fails within twice the previous number of events. Returns whether it was kept.
     fn try_reduction(&mut self, change: impl FnOnce(&mut Reduction)) -> bool {
         let mut reduction = self.best.clone();
         change(&mut reduction);

@@ -56,8 +56,8 @@ pub struct Plan {
     pub(crate) client_leases: Option<ClientLeasePlan>,
     /// The number of keyspaces besides `default`, each with its own log.
     pub(crate) keyspaces: usize,
-    /// Whether a disk may be rolled back while a message as old as the restored contents is in flight. That is outside
-    /// the assumptions of A10.
+    /// Whether a disk may be rolled back while a message from the time of the restored contents is still in flight.
+    /// Rule A10 assumes that this does not happen.
     pub(crate) restores_despite_old_messages: bool,
 }
 
@@ -86,8 +86,8 @@ pub(crate) struct FaultPlan {
 }
 
 impl FaultPlan {
-    /// Adds configuration changes and disk rollbacks to some runs. These use their own random stream, so they do not
-    /// shift other draws.
+    /// Adds configuration changes and disk rollbacks to some runs. They use their own random stream, so they do not
+    /// affect the other random choices of the plan.
     fn with_admin_faults(mut self, seed: u64, election_timeout: Duration) -> FaultPlan {
         let random = &mut Random::new(seed, RandomStream::Operator);
         for kind in [FaultKind::Change, FaultKind::OldDisk] {
@@ -121,8 +121,8 @@ pub(crate) struct LoadPlan {
 }
 
 impl LoadPlan {
-    /// Returns how long a client waits for a reply. This exceeds any request's timeout, allowing for the slowest clock
-    /// and for the longest interval at which a replica checks deadlines.
+    /// Returns how long a client waits for a reply. This is longer than the request's own timeout, even on the node
+    /// with the slowest clock and with the longest interval between deadline checks.
     pub(crate) fn client_timeout(&self) -> Duration {
         self.timeout * 2 + Duration::from_millis(500)
     }
@@ -156,7 +156,7 @@ pub(crate) struct NodeTuning {
     pub(crate) measures: bool,
 }
 
-/// A limit for unwritten bytes that no run reaches.
+/// A limit on the bytes queued for a disk that is so high that no run reaches it.
 const UNLIMITED_BACKLOG: usize = 1 << 30;
 
 impl Plan {
@@ -265,7 +265,7 @@ impl Plan {
         Plan { seed, ..self.clone() }
     }
 
-    /// Checks only this property, to see what it detects when no other checker fails first.
+    /// Disables all checks except this property's. This shows what the check detects when no other check fails first.
     #[must_use]
     pub fn checking_only(mut self, property: Property) -> Plan {
         self.checked_properties = PropertySet(1 << property as u32);
@@ -328,7 +328,8 @@ impl Plan {
         }))
     }
 
-    /// Returns the maximum drift that a clock fault may cause, if leader or client leases depend on clocks.
+    /// Returns the maximum drift that a clock fault may cause, or `None` if neither leader leases nor client leases
+    /// require a limit.
     pub(crate) fn drift_bound(&self) -> Option<u64> {
         self.leader_leases
             .drift_bound()
@@ -349,7 +350,7 @@ impl Plan {
         self.mutant == Some(mutant)
     }
 
-    /// A round that no correct run reaches. Reaching it means that rounds grow without bound.
+    /// A ballot round that no correct run reaches. A run that reaches it is treated as campaigning endlessly.
     pub(crate) const HIGHEST_ROUND: u64 = 1_000_000 + Ballot::ZERO.round;
 }
 

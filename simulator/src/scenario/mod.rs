@@ -1,5 +1,5 @@
-//! Scenarios: the shortest scripts with which a mutant violates a property on the `stage`. They are stored in
-//! `simulator/scenes/`.
+//! A scenario is the shortest known script with which a mutant violates a property on the scripted cluster of the
+//! `stage` crate. Scenarios are stored in `simulator/scenes/`.
 //!
 //! - `search` finds scenarios at random, and shrinks them.
 //! - `narration` describes the steps of a scenario.
@@ -20,8 +20,8 @@ use crate::mutant::Mutant;
 use crate::run::catch_panic;
 use crate::verification::checker::{Property, Violation};
 
-/// A stage script without expected output. It runs both with and without its mutant, so commands that are impossible in
-/// a run are skipped.
+/// A script for the `stage` crate, without expected output. The same script runs both with and without its mutant, so a
+/// command that cannot be executed in the current run is skipped.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// The arguments of the `cluster` command, as text and parsed.
@@ -125,7 +125,8 @@ pub fn play(scene: &Scenario, mutant: Option<Mutant>, checked: Option<Property>)
 struct ScenarioRun {
     cluster: Cluster,
     checked: Option<Property>,
-    /// The commands that were possible, in their explicit form.
+    /// The commands that were executed, without those that were skipped as impossible. Delivery commands are expanded
+    /// to describe the delivered message in full.
     played: Vec<String>,
     violation: Option<Violation>,
     /// The error of a command that the stage could not parse.
@@ -177,8 +178,8 @@ impl ScenarioRun {
     }
 }
 
-/// Removes the line number from a panic message, so that a transcript does not change when code above the assertion
-/// does.
+/// Removes the line number from a panic message, so that a transcript stays the same when the failing assertion moves
+/// within its file.
 fn without_line(panic: &str) -> String {
     let (place, words) = panic.split_once(": ").unwrap_or((panic, ""));
     format!("{}: {words}", place.rsplitn(3, ':').last().unwrap_or(place))

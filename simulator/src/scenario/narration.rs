@@ -1,5 +1,5 @@
-//! Describes the steps of a scenario. A diagram shows less than a script: messages only when they arrive, and records
-//! only when they are durable.
+//! Turns the steps of a scenario into a transcript. The transcript is less detailed than a script's output: it shows a
+//! message only when it arrives, and a record only when it becomes durable.
 
 use paxos::{Ballot, Event, JournalEntry, Outcome, Record, Slot};
 use quorum::NodeId;

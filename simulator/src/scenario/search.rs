@@ -26,13 +26,14 @@ pub(crate) struct EventWeights {
     pub(crate) wake: u32,
     /// The percentage of deliveries that leave a duplicate in the network.
     pub(crate) duplicate: u32,
-    /// The percentage of drawn heartbeats, heartbeat acknowledgements, commits and pre-votes that are delivered.
+    /// The probability, in percent, that a background message is delivered when the search picks it. Background
+    /// messages are heartbeats, heartbeat acknowledgements, commits and pre-votes.
     pub(crate) background_messages: u32,
     pub(crate) commands: usize,
 }
 
 impl EventWeights {
-    /// Competing candidates and a few writes, with no other events.
+    /// Weights for runs with competing candidates and a few writes, and no other events.
     pub(crate) const DUEL: EventWeights = EventWeights {
         campaign: 16,
         write: 12,
@@ -58,8 +59,8 @@ pub(crate) struct ScenarioSearch {
 }
 
 impl ScenarioSearch {
-    /// Makes up to `attempts` attempts, and returns the shortest of the first `enough` scenarios that violate the
-    /// property.
+    /// Tries up to `attempts` random scenarios, and stops early once `enough` of them have violated the property.
+    /// Returns the shortest violating scenario.
     pub(crate) fn search(&self, mutant: Mutant, property: Property, attempts: u64, enough: usize) -> Option<Scenario> {
         let mut best: Option<(usize, Scenario)> = None;
         let mut found = 0;
@@ -184,7 +185,8 @@ pub(crate) fn shrink(scene: Scenario, mutant: Mutant, property: Property) -> Sce
     let mut best = scene.commands.clone();
     loop {
         let before = best.clone();
-        // Drop the impossible commands, and replace the others by their explicit form.
+        // Replay the scenario, which drops the commands that cannot be executed and expands each delivery command to
+        // describe its message in full.
         best = dies(&best).unwrap_or(best);
         let mut span = best.len() / 2;
         while span > 0 {

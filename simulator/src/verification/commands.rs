@@ -34,7 +34,7 @@ pub(crate) struct CommandFacts {
     pub(crate) returned: Vec<Ballot>,
     /// A slot in which the command is chosen.
     pub(crate) chosen: Option<Slot>,
-    /// The slot in which the command takes effect, known once all slots up to that one are chosen (X1).
+    /// The slot in which the command takes effect (X1). It is set once all slots up to that slot are chosen.
     pub(crate) effect: Option<Slot>,
     /// The expected reply, known once all slots up to the command's slot are chosen.
     pub(crate) reply: Option<CommandResult>,

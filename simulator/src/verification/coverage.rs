@@ -1,5 +1,5 @@
 //! Counters for the events of a run: the injected faults by kind, and the coverage points that every long run must hit.
-//! A run in which nothing happens proves nothing.
+//! They show whether a passing run actually exercised the protocol.
 
 /// Defines an enum of counted events, each with the name under which reports show it.
 macro_rules! counted {
@@ -61,11 +61,11 @@ counted! {
         Scramble = "scrambled links",
         /// The cluster was split, except for one node that could reach both sides.
         Bridge = "bridges",
-        /// Every node could reach a majority, but no two nodes the same one.
+        /// Every node could reach a majority of the nodes, but each reached a different majority.
         Ring = "majority rings",
         /// A link went down and up many times.
         Flap = "flapping links",
-        /// Links were clogged and unclogged one by one.
+        /// Links were blocked one by one, and then unblocked one by one.
         Swizzle = "swizzles",
         /// All messages in flight between two nodes were lost.
         Reset = "connections reset",
@@ -87,7 +87,7 @@ counted! {
         Wiped = "wiped disks",
         /// A state was restored from a backup.
         OldState = "states restored from backups",
-        /// A state was lost, and its journal was not.
+        /// A node lost its state but kept its journal.
         LostState = "states lost",
         /// A whole disk was rolled back to earlier contents.
         OldDisk = "disks put back",
@@ -119,15 +119,15 @@ counted! {
         LeaderCrashed = "a leader crashed",
         /// The leader's process was paused.
         LeaderPaused = "a leader was paused",
-        /// A new leader proposed again what an old one had proposed.
+        /// A new leader proposed a value that an earlier leader had proposed in the same slot.
         Recovered = "a value was recovered",
-        /// A new leader proposed an old value again, where votes for different values existed.
+        /// A new leader proposed an earlier leader's value in a slot that also had votes for a different value.
         ConflictRecovered = "a conflicting value was recovered",
-        /// A different value was chosen in a slot in which an old leader had proposed.
+        /// An earlier leader's proposal lost its slot to a different value.
         Superseded = "a proposal lost its slot to another value",
         /// A hole was filled with a no-op.
         HoleFilled = "a hole was filled with a no-op",
-        /// A vote was refused for a higher promise.
+        /// An acceptor refused to vote or promise because it had promised a higher ballot.
         Refused = "a vote or promise was refused",
         /// A leader reported that it had lost its quorum.
         QuorumLost = "a leader missed its quorum",
@@ -137,7 +137,7 @@ counted! {
         PagedPromise = "a promise took several pages",
         /// A promise reported chosen slots that its candidate did not have.
         AheadPromise = "a promise was ahead of its candidate",
-        /// An acceptor answered that a slot was decided long ago.
+        /// An acceptor answered a proposal by reporting that the slot was already chosen.
         Decided = "an accept met a decided slot",
         /// A node fetched chosen slots.
         CaughtUp = "a node caught up from a peer",
@@ -147,7 +147,7 @@ counted! {
         JournalTrimmed = "a journal was trimmed",
         /// A crash kept some unsynced writes and lost others.
         SyncTorn = "a crash cut a group of writes in two",
-        /// A node recovered votes that it had not known to be chosen.
+        /// A restarted node recovered votes for slots above its chosen prefix.
         OpenVotesRecovered = "a node restarted with open votes",
         /// A restarted state machine had to replay entries from the journal.
         StateReplayed = "a state machine replayed entries",
@@ -171,7 +171,7 @@ counted! {
         CorruptionDetected = "a rotten entry was noticed when read",
         /// A process could not start because its disk was full.
         StartOnFullDisk = "a start found no room",
-        /// A node with an empty disk came back as a new incarnation, which no configuration has.
+        /// A node that had lost its disk restarted as a new incarnation, which is not a member of any configuration.
         NewIncarnation = "a wiped node came back as another incarnation",
         /// A client retried a request that had failed or had an unknown outcome.
         Retried = "a request was retried",
@@ -201,7 +201,7 @@ counted! {
         Misaddressed = "a misaddressed message was ignored",
         /// Several commands shared a slot.
         Batched = "commands shared a slot",
-        /// Only nodes without a phase-2 quorum ran for a while, and completed no request.
+        /// For a while, the running nodes contained no phase-2 quorum, and they completed no request.
         NoQuorumPhase = "too few nodes went on, in vain",
         /// A journal was trimmed beyond the flushed state of some member.
         TrimmedPastMember = "a journal was trimmed past a member",
@@ -225,7 +225,8 @@ counted! {
         ChangeRefused = "a change of configuration was refused",
         /// A configuration change had an unknown outcome.
         ChangeUnknown = "a change of configuration ended unknown",
-        /// A leader completed phase 1 with the members of a new configuration (R3).
+        /// A leader completed phase 1 with the members of a new configuration, so it can propose in that
+        /// configuration's slots (R3).
         OpenedLater = "a leader opened a new configuration's slots",
         /// A configuration was retired.
         Retired = "a configuration was retired",
@@ -241,7 +242,7 @@ counted! {
         LeaseRead = "a read was served under a lease",
         /// With leases enabled, a leader without a lease confirmed a read with a heartbeat round.
         ReadWithoutLease = "a leader without a lease asked around",
-        /// A node's reported staleness was checked, because clock drift was within its bound.
+        /// The staleness that a node reported was checked. This is possible only if clock drift is within its bound.
         StalenessChecked = "a node said how old its state is",
         /// A leader was paused until its lease had expired.
         LeaseExpiredInPause = "a lease ran out in a pause",
@@ -263,15 +264,15 @@ counted! {
         KeyspaceJoined = "a node began in a keyspace",
         /// A node joined a keyspace again, as a new incarnation.
         KeyspaceRejoined = "a node began in a keyspace as another member",
-        /// S1: a node with a new disk stayed out of a keyspace.
+        /// S1: a node did not join a keyspace because its disk had been replaced.
         DiskReplaced = "a node with another disk stayed out of a keyspace",
-        /// S2: a node that had lost a keyspace's directory stayed out of that keyspace.
+        /// S2: a node did not rejoin a keyspace because it had lost that keyspace's directory.
         DirectoryLost = "a node whose folder was lost stayed out of a keyspace",
-        /// S3: a node stayed out of a keyspace until peers had confirmed that its disk was not rolled back.
+        /// S3: a node delayed joining a keyspace until peers had confirmed that its disk was not rolled back.
         DiskUnproven = "a node stayed out until its disk was known to be whole",
         /// S4: a keyspace changed its members to follow those of `default`.
         MembersFollowed = "the members of a keyspace followed those of its cluster",
-        /// S4: a keyspace refused to follow an older configuration of `default`.
+        /// S4: a keyspace refused to go back to the members of an older configuration of `default`.
         FollowRefused = "a keyspace refused to follow older members",
     }
 }

@@ -1,5 +1,5 @@
-//! The global facts of a run, which no single node can know: all proposals and durable votes, and from them the chosen
-//! values.
+//! The global facts of a run, which no single node can know: all proposals, all durable votes, and the chosen values
+//! that result from those votes.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ pub(crate) struct QuorumTable {
 }
 
 impl QuorumTable {
-    /// Tabulates the quorums of a configuration over `nodes` node indexes. An index stands for the incarnation that the
-    /// configuration names.
+    /// Computes the quorum tables of a configuration for a cluster of `nodes` nodes. Each node index stands for the
+    /// incarnation of that node that is a member of the configuration.
     fn new(configuration: &Configuration, nodes: usize) -> QuorumTable {
         let members = |hosts: NodeSet| -> NodeSet {
             let member = |host: u8| configuration.member(NodeIndex(host).node());
@@ -60,12 +60,12 @@ impl QuorumTable {
     }
 }
 
-/// One ballot's value in one slot, and the members that have ever voted for it durably.
+/// The value that one ballot proposed in one slot, and the members that have ever durably voted for it.
 pub(crate) struct Proposal {
     pub(crate) ballot: Ballot,
     pub(crate) value: Value,
     pub(crate) voters: NodeSet,
-    /// The voters whose incarnation is the one that the slot's configuration names.
+    /// The voters that count towards a quorum, because their incarnation is a member of the slot's configuration.
     counted: NodeSet,
 }
 
@@ -95,7 +95,7 @@ impl SlotFacts {
 /// Everything that is known about one ballot.
 #[derive(Default)]
 pub(crate) struct BallotFacts {
-    /// The nodes that have sent their complete promise, and the candidate if its own is durable.
+    /// The nodes that have sent their complete promise. This includes the candidate once its own promise is durable.
     pub(crate) promised: NodeSet,
     /// For each node, the highest slot covered by the pages of its promise, even if the promise is incomplete (L9).
     pub(crate) pages: BTreeMap<u8, Slot>,
@@ -130,7 +130,7 @@ pub(crate) struct Ledger {
     /// The configurations that were requested, and may still be chosen.
     requested: Vec<(Configuration, QuorumTable)>,
     nodes: usize,
-    /// Each node's latest incarnation that some configuration names.
+    /// For each node, the latest incarnation that is or was a member of a configuration.
     incarnations: Vec<Incarnation>,
     /// R6: all configurations before this epoch are retired.
     retired: Epoch,
@@ -188,12 +188,12 @@ impl Ledger {
         Configurations::from_entries(entries).expect("the epochs are consecutive")
     }
 
-    /// Records that a node has a new disk, whose incarnation a configuration names.
+    /// Records that a node starts on a new disk, as an incarnation that has been added to a configuration.
     pub(crate) fn begin_incarnation(&mut self, host: NodeIndex, incarnation: Incarnation) {
         self.incarnations[host.index()] = incarnation;
     }
 
-    /// Returns a node's latest incarnation that a configuration has named.
+    /// Returns the latest incarnation of a node that is or was a member of a configuration.
     pub(crate) fn incarnation(&self, host: NodeIndex) -> Incarnation {
         self.incarnations[host.index()]
     }
@@ -222,7 +222,7 @@ impl Ledger {
         last.any(|each| each.configuration.index_of(who.node, who.incarnation).is_some())
     }
 
-    /// Returns a member of the configuration that was in an earlier configuration and had been removed since.
+    /// Returns a member of `configuration` that had been removed earlier and was added again, if there is one.
     pub(crate) fn readded_member(&self, configuration: &Configuration) -> Option<MemberId> {
         let all = self.governing.iter().rev().map(|each| &each.configuration);
         let earlier = all.filter(|each| each.epoch() < configuration.epoch());
@@ -256,8 +256,8 @@ impl Ledger {
         all.any(|each| each.from == from && each.configuration == *configuration)
     }
 
-    /// R6: returns whether a phase-2 quorum of the configuration `epoch` holds all slots before that configuration's
-    /// first one.
+    /// R6: returns whether the configurations before `epoch` may be retired. That requires a phase-2 quorum of
+    /// configuration `epoch` to store all slots before the first slot that it governs.
     pub(crate) fn could_retire(&self, epoch: Epoch, keepers: impl Fn(Slot) -> NodeSet) -> Option<bool> {
         let each = self.governing.iter().find(|each| each.configuration.epoch() == epoch)?;
         Some(each.quorums.is_phase2(keepers(each.from)))
@@ -353,7 +353,8 @@ impl Ledger {
         self.ballots.get(&ballot).map_or(NodeSet::EMPTY, |facts| facts.promised)
     }
 
-    /// Returns the nodes whose promise for `ballot` covers `slot`. They may never have sent the rest of the promise.
+    /// Returns the nodes that have sent the page of their promise for `ballot` that covers `slot`, even if they never
+    /// sent the remaining pages.
     pub(crate) fn promised_for(&self, ballot: Ballot, slot: Slot) -> NodeSet {
         let Some(facts) = self.ballots.get(&ballot) else {
             return NodeSet::EMPTY;

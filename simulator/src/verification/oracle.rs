@@ -40,7 +40,7 @@ pub(crate) struct Oracle {
     reference_slot: Slot,
     /// The durable slot of each node's state machine.
     flushed: Vec<Slot>,
-    /// The size of the window.
+    /// The window α: the number of slots above its chosen prefix in which a leader may propose.
     alpha: u64,
 }
 
@@ -89,7 +89,7 @@ impl Oracle {
         self.commands.get(id)?.effect
     }
 
-    /// Returns the leases that the log has expired since the last call.
+    /// Returns the leases whose expiry has been chosen since the last call.
     pub(crate) fn expired_leases(&mut self) -> Vec<i64> {
         self.reference.expired_leases()
     }
@@ -101,7 +101,7 @@ impl Oracle {
 
     // ---- processes ----
 
-    /// Records that a node has a new disk, whose incarnation a configuration names.
+    /// Records that a node starts on a new disk, as an incarnation that has been added to a configuration.
     pub(crate) fn begin_incarnation(&mut self, host: NodeIndex, life: Incarnation) {
         self.ledger.begin_incarnation(host, life);
         self.promises.begin_incarnation(host);
@@ -328,8 +328,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// Records that a state machine is durable up to `slot`. The recorded slot never decreases: if the state is
-    /// restored from a backup, the journal still has the later slots.
+    /// Records that a state machine is durable up to `slot`. The recorded slot does not decrease even if the state is
+    /// restored from a backup, because the journal still has the later slots.
     pub(crate) fn on_flushed(&mut self, host: NodeIndex, slot: Slot) {
         let flushed = &mut self.flushed[host.index()];
         *flushed = slot.max(*flushed);
@@ -368,8 +368,8 @@ impl Oracle {
         self.ledger.on_requested(configuration);
     }
 
-    /// Checks the reply `told` to a successful write. `held` are the nodes that have the write on disk, or had it on a
-    /// disk that was lost.
+    /// Checks the reply that a client received for a successful write. `held` are the nodes that have the write on
+    /// disk, or had it on a disk that was lost.
     pub(crate) fn on_done(&mut self, id: CommandId, reference_slot: &Reply, begun: Slot, held: NodeSet) -> CheckResult {
         let Some(facts) = self.commands.get_mut(id) else {
             return Ok(());

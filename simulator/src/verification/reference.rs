@@ -40,7 +40,7 @@ pub(crate) struct ReferenceStore {
     now: RevisionRange,
     /// The slots in which the revision range changed, each with the new range.
     bounds: Vec<(Slot, RevisionRange)>,
-    /// Every command that took effect. `newest` has the newest process of each node.
+    /// Every command that took effect. The next field, `newest`, has the boot number of each node's latest process.
     done: BTreeSet<CommandId>,
     newest: BTreeMap<NodeId, u64>,
     /// The slot in which each lease was granted, by lease ID.
@@ -49,7 +49,7 @@ pub(crate) struct ReferenceStore {
     term: Ballot,
     expired: Vec<i64>,
     users: ReferenceUsers,
-    /// S4: the newest epoch of `default` that the members have followed.
+    /// S4: the highest epoch of `default` whose members this keyspace has copied.
     followed: u64,
 }
 
@@ -90,8 +90,9 @@ impl ReferenceStore {
         self.bounds[after - 1].1
     }
 
-    /// Applies the next command of the log and returns the expected reply. Returns `None` if the command has no effect,
-    /// because it is a duplicate or a later process of its node has already submitted a command (X1).
+    /// Applies the next command of the log and returns the expected reply. Returns `None` if the command has no effect
+    /// (X1). That is the case if it is a duplicate, or if the log already contains a command that its node submitted
+    /// after a later restart.
     pub(crate) fn apply(&mut self, slot: Slot, id: CommandId, payload: &Bytes) -> Option<CommandResult> {
         let newest = self.newest.entry(id.origin).or_default();
         *newest = id.boot.max(*newest);
@@ -193,7 +194,8 @@ impl ReferenceStore {
             }
             Command::LeaseExpire(LeaseExpire { term, leases }) => {
                 let mut ended = 0;
-                // Use the core's own decision, so that a bug in it shows up as a lease that expires early (K1).
+                // Call the core's function instead of reimplementing it, so that a bug in that function shows up as a
+                // lease that expires early (K1).
                 let heeded = paxos::is_expiry_valid(self.term, ballot(*term));
                 for (id, born) in leases.iter().filter(|_| heeded) {
                     if self.leases.get(id) == Some(&Slot(*born)) {
@@ -213,8 +215,8 @@ impl ReferenceStore {
         }
     }
 
-    /// Applies a keyspace change. The reference store has no catalogue, because the simulated supervisor requests only
-    /// valid changes.
+    /// Applies a keyspace change. The reference store keeps no catalogue of keyspaces to validate the change against,
+    /// because the simulated supervisor requests only valid changes.
     fn keyspace(&mut self, change: &KeyspaceChange) -> Result<Reply, KvError> {
         if let KeyspaceChange::Follow { cluster } = change {
             if cluster.0 < self.followed {
@@ -225,7 +227,7 @@ impl ReferenceStore {
         Ok(Reply::Keyspace(None))
     }
 
-    /// Deletes the keys attached to a lease, in a revision of their own.
+    /// Deletes the keys attached to a lease, all in one new revision.
     fn delete_keys_of(&mut self, id: i64) {
         let next = self.now.revision + 1;
         for versions in self.history.values_mut() {
@@ -470,7 +472,7 @@ enum TxnStep<'t> {
     Nested(TxnPath<'t>),
 }
 
-/// Checks that every read on the path names a readable revision.
+/// Checks that no read in the selected branches of a transaction requests a compacted or future revision.
 fn check_ranges(path: &TxnPath<'_>, bounds: RevisionRange) -> Result<(), KvError> {
     path.steps.iter().try_for_each(|step| match step {
         TxnStep::Plain(Op::Range(range)) if range.revision > bounds.revision => Err(KvError::FutureRevision),

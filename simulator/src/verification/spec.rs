@@ -52,7 +52,8 @@ impl SpecTrace {
 
     fn record(&mut self, host: NodeIndex, kind: &str, fields: &str) {
         let line = format!("[e |-> \"{kind}\", n |-> {}{fields}]", host.node());
-        // Record a broadcast only once. Identical writes or syncs are separate steps, however.
+        // A broadcast produces the same line once per receiver, so consecutive duplicates are dropped. Writes and syncs
+        // are exempt, because identical ones are separate steps of the model.
         let is_repeated = !matches!(kind, "write" | "persist") && self.lines.last() == Some(&line);
         if !self.is_full() && !is_repeated {
             self.lines.push(line);
@@ -232,7 +233,8 @@ impl SpecTrace {
         }
     }
 
-    /// Formats a message as TLA+, if it is of a kind that waits for a write.
+    /// Formats a message as TLA+ if it is a `Prepare`, `Promise` or `Accepted`, which are the kinds that are sent only
+    /// after a write is durable.
     fn message(&mut self, from: NodeIndex, message: &Message) -> Option<String> {
         let from = from.node();
         Some(match message {

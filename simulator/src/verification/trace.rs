@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 /// The maximum number of lines that a trace keeps.
 const MAX_LINES: usize = 400_000;
 
-/// The fingerprint, event count and lines of a run.
+/// The fingerprint and event count of a run, and the formatted lines that describe its events.
 pub(crate) struct Trace {
     hash: u64,
     events: u64,

@@ -50,8 +50,8 @@ pub(crate) struct Client {
     pub(crate) open: Option<OpenOp>,
     /// A failed request that the client will retry as a new operation.
     pub(crate) retry: Option<Request>,
-    /// The remaining operations of a fixed script, last first. A client without a script runs random operations until
-    /// the recovery phase.
+    /// The remaining operations of a fixed script, in reverse order. A client without a script runs random operations
+    /// until the recovery phase.
     pub(crate) script: Option<Vec<OpKind>>,
 }
 

@@ -1,9 +1,9 @@
 //! A node's simulated journal. Writes are queued and synced in groups, in FIFO order (A4), and a crash may lose the
 //! unsynced ones.
 //!
-//! A crash always falls between two writes. Each write is one checksummed batch, so the real recovery keeps a prefix of
-//! whole writes even if the last one is torn. As in `storage::journal`, corruption is detected by checksum when the
-//! data is read, and a journal whose integrity cannot be verified is not opened (A6).
+//! A crash never leaves part of a write. This matches the real journal, where each write is one checksummed batch and
+//! recovery keeps a prefix of whole writes even if the last one is torn. As in `storage::journal`, corruption is
+//! detected by checksum when the data is read, and a journal whose integrity cannot be verified is not opened (A6).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -128,8 +128,8 @@ impl Disk {
         done
     }
 
-    /// Empties the queue in a crash. Returns a random prefix of the jobs, which reached the disk, and the number of
-    /// lost writes.
+    /// Empties the queue in a crash. A random prefix of the queued jobs counts as having reached the disk. Returns
+    /// those jobs, and the number of lost writes.
     pub(crate) fn crash(&mut self, random: &mut Random) -> (Vec<DiskJob>, usize) {
         self.syncing = 0;
         let kept = random.index(self.queue.len() + 1);
@@ -223,7 +223,7 @@ impl Disk {
         if store.metadata_corrupt {
             return Err(RecoveryError::CorruptRecord);
         }
-        // The slots that a snapshot covers were never recorded as chosen in this journal (C3).
+        // Treat the slots of an installed snapshot as trimmed, because this journal never recorded them as chosen (C3).
         let trimmed = store.trimmed.max(installed);
         let chosen = store.chosen.max(applied);
         let mut log = Vec::new();

@@ -34,7 +34,7 @@ pub(crate) struct Machine {
 /// A mutant that makes the state machine treat duplicate or outdated commands as new (X1).
 struct DeduplicationMutant {
     mutant: Mutant,
-    /// The commands that were applied. `newest` has the newest process of each node.
+    /// The commands that were applied. The next field, `newest`, has the boot number of each node's latest process.
     done: BTreeSet<CommandId>,
     newest: BTreeMap<NodeId, u64>,
     renamed: u64,
@@ -91,8 +91,8 @@ impl Machine {
         self.store.progress().revision
     }
 
-    /// Returns the payload to propose for a client. If authentication is enabled, it carries the auth revision at which
-    /// it was authorized (U1).
+    /// Returns the payload to propose for a client's command. If authentication is enabled, the command is wrapped with
+    /// the auth revision at which it was authorized (U1).
     pub(crate) fn guarded(&self, payload: Bytes) -> Bytes {
         users::guarded(&self.reader.auth(), payload)
     }
@@ -175,7 +175,8 @@ impl Machine {
 }
 
 impl DeduplicationMutant {
-    /// Returns the entry with a new ID for each command that the mutant wrongly applies.
+    /// Returns a copy of the entry in which the commands that the mutant wrongly applies have new IDs, so that the real
+    /// state machine does not recognize them as duplicates.
     fn rename(&mut self, entry: &Entry) -> Entry {
         let Value::Commands(batch) = &entry.value else {
             return entry.clone();

@@ -1,11 +1,11 @@
 //! The simulated cluster: the environment in which the real code runs.
 //!
-//! In runs with short logs, members need snapshots, which the code of `storage` reads, verifies and rebuilds on
-//! in-memory tables. A node whose state is lost, or older than the start of its journal, counts as intact again only
-//! after it installs a snapshot.
+//! In runs that keep only a short log, lagging members need snapshots. The real code of `storage` reads, verifies and
+//! rebuilds these on in-memory tables. A node whose state is lost, or older than the start of its journal, counts as
+//! intact again only after it installs a snapshot.
 //!
-//! Every chosen configuration change must finish in the recovery phase. Runs for the TLA+ model, and for mutants of
-//! other rules, have fixed members.
+//! Every chosen configuration change must finish in the recovery phase. Membership is fixed in runs for the TLA+ model,
+//! and in runs with a mutant that is unrelated to configuration changes.
 //!
 //! | module | content |
 //! |---|---|

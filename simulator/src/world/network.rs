@@ -56,7 +56,7 @@ pub(crate) struct Network {
     nodes: usize,
     /// The links, indexed by `from * nodes + to`.
     links: Vec<Link>,
-    /// For each link, whether its first node has a pending notification of a loss.
+    /// For each directed link, whether a loss notification is already scheduled for the link's source node.
     pending_loss_reports: Vec<bool>,
     profile: NetworkProfile,
     random: Random,
@@ -184,7 +184,7 @@ impl Network {
         *cuts = cuts.saturating_sub(1);
     }
 
-    /// Holds all messages on a directed link until the given time.
+    /// Delays all messages on a directed link until the given time.
     pub(crate) fn clog(&mut self, from: NodeIndex, to: NodeIndex, until: TrueTime) {
         let clogged = &mut self.link_mut(from, to).clogged;
         *clogged = until.max(*clogged);

@@ -43,7 +43,7 @@ pub(crate) struct Node {
     pub(crate) shut_down: bool,
     /// A complete snapshot, which the next start installs (C3).
     pub(crate) incoming: Option<DiskTables>,
-    /// The number of further starts soon after which the process crashes.
+    /// The number of upcoming process starts that are each followed by an early crash.
     pub(crate) crash_loop: u32,
     /// A backup of the state, and its applied slot.
     pub(crate) backup: Option<(DiskTables, Slot)>,
@@ -53,7 +53,7 @@ pub(crate) struct Node {
     pub(crate) rolled_back: bool,
     /// Whether any process of this node has had local reads enabled (D12).
     pub(crate) had_local_reads: bool,
-    /// Only with a mutant that loses synced writes: older contents of the disk.
+    /// Only with a mutant that loses synced writes: the older disk contents to which the next crash reverts.
     pub(crate) old_store: Option<JournalContents>,
 }
 
@@ -72,7 +72,7 @@ pub(crate) struct PendingRequest {
     pub(crate) op: OpenOp,
 }
 
-/// The parts of a node that a crash loses.
+/// A running process: the parts of a node that are lost in a crash.
 pub(crate) struct Process {
     /// The number of the process, unique over all nodes.
     pub(crate) boot: u64,
@@ -81,7 +81,8 @@ pub(crate) struct Process {
     pub(crate) machine: Machine,
     pub(crate) to_apply: VecDeque<Entry>,
     pub(crate) pending: BTreeMap<u64, PendingRequest>,
-    /// Tracks the expiry of client leases. `tasks` holds the pending requests outside the normal workload.
+    /// Tracks the expiry of client leases. The next field, `tasks`, has the pending requests for leases, authentication
+    /// and keyspaces.
     pub(crate) lessor: Lessor,
     pub(crate) tasks: BTreeMap<u64, PendingTask>,
     pub(crate) transfers: SnapshotTransfers,
@@ -89,12 +90,14 @@ pub(crate) struct Process {
     pub(crate) may_write: bool,
     /// The IDs of the unanswered configuration changes.
     pub(crate) changes: BTreeSet<u64>,
-    /// The time of the scheduled wake-up. `deadline` is the replica's deadline that it is for.
+    /// The time of the scheduled wake-up. The next field, `deadline`, is the replica's deadline for which it was
+    /// scheduled.
     pub(crate) wake: TrueTime,
     pub(crate) deadline: (Time, WakeReason),
     /// The number of consecutive wake-ups during which no time passed.
     pub(crate) idle_wakes: u32,
-    /// The crash point at which the process will crash, and how often it passes that point first.
+    /// The crash point at which the process will crash, and the number of times that it passes that point before
+    /// crashing.
     pub(crate) crash_point: Option<(CrashPoint, u32)>,
     /// The last time that the process resumed from a pause.
     pub(crate) resumed: TrueTime,
@@ -114,9 +117,9 @@ impl Node {
         self.process.as_ref().map(|process| process.boot)
     }
 
-    /// Returns the longest chosen prefix that was ever durable on this node. A node may report a prefix and lose its
-    /// disk before the leader receives the report. The cluster is designed to survive that, because the node is then in
-    /// no phase-1 quorum any more (R6).
+    /// Returns the longest chosen prefix that was ever durable on this node, even on a disk that was since lost. The
+    /// check of R6 needs this because a node may report a prefix and then lose its disk before the leader receives the
+    /// report. The cluster is designed to survive that, because such a node is no longer part of any phase-1 quorum.
     pub(crate) fn max_durable_chosen(&self) -> Slot {
         self.disk
             .store()

@@ -44,7 +44,7 @@ impl DiskTables {
         }
     }
 
-    /// Returns tables with the same mutant setting and these contents.
+    /// Returns new tables that contain `memory`, with the same mutant enabled as in `self`.
     pub(crate) fn with_contents(&self, memory: MemoryTables) -> DiskTables {
         DiskTables {
             memory: Arc::new(memory),

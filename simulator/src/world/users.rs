@@ -1,5 +1,6 @@
-//! Changes of users and authentication while clients write (U1, U2): the administrator's requests, the guard that a
-//! node adds to its clients' commands, and the reference model of both.
+//! Changes of users and authentication while clients write (U1, U2). This module generates the administrator's
+//! requests, and wraps clients' commands with the auth revision as a node does. It also has the reference model that
+//! predicts the results of both.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use storage::machine::{Command, GuardedCommand, KvError};
 
 use crate::random::Random;
 
-/// Draws an administrator's request. It often fails, because it is premature or already done.
+/// Generates a random request of an administrator. Many of these fail, because a prerequisite is missing or the change
+/// was already made.
 pub(crate) fn change(random: &mut Random) -> AuthChange {
     let add = |name: &str| AuthChange::AddUser {
         name: name.to_owned(),

@@ -30,7 +30,7 @@ pub(crate) const WATCH_LIMITS: WatchLimits = WatchLimits {
     passes: 2,
 };
 
-/// The number of versions that a pass over the tables reads in one step.
+/// The number of key versions that a catch-up scan of the tables reads in one step.
 const VERSIONS_PER_STEP: usize = 9;
 
 /// The watched key ranges.
@@ -55,7 +55,7 @@ struct Connection {
     mailbox: Arc<Mailbox>,
 }
 
-/// The process that serves watches, with the data needed to check its events.
+/// A process that serves watches, together with the reference store against which its events are checked.
 pub(crate) struct WatchServer<'t> {
     pub(crate) host: NodeIndex,
     pub(crate) boot: u64,
@@ -163,7 +163,7 @@ impl Watchers {
 }
 
 impl WatchServer<'_> {
-    /// Runs one step of a pass over the tables.
+    /// Runs one step of a scan of the tables, through which lagging watches catch up.
     fn step_pass(&mut self) {
         if let Some(mut pass) = self.hub.next_scan() {
             pass.step(VERSIONS_PER_STEP).expect("tables in memory do not fail");

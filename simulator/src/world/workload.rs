@@ -115,8 +115,8 @@ impl OperationMix {
         Request::Command(command.encode())
     }
 
-    /// Occasionally returns a compaction, whose revision may be too old or too new. Only workloads that read old
-    /// revisions compact.
+    /// Occasionally returns a compaction, whose revision may be too old or too new. Compactions occur only in workloads
+    /// that read old revisions.
     fn compact(&self, op: OpId) -> Option<Compact> {
         let due = self.kind == WorkloadKind::Wide && op.0 % 23 == 22;
         due.then(|| Compact {
@@ -142,8 +142,8 @@ impl OperationMix {
         Request::Query(Rc::new(query))
     }
 
-    /// Returns the length of an operation's value. It depends only on the ID, so that other operations can compare with
-    /// the value.
+    /// Returns the length of an operation's value. The length depends only on the operation's ID, so a later
+    /// transaction can reconstruct the value for a comparison.
     fn len(&self, op: OpId) -> u64 {
         8 + (op.0.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 32) % (self.largest - 7)
     }

@@ -9,20 +9,20 @@ use ring::digest::{Context, SHA256};
 use crate::error::EtcdBackupError;
 use crate::page::{BRANCH, HEADER_LEN, LEAF, LeafElement, MetaPage, Page, has_magic, u64_at};
 
-/// Length of the checksum at the end.
+/// The length of the SHA-256 checksum at the end of a backup.
 pub(crate) const CHECKSUM_LEN: u64 = 32;
 /// The largest page size on any platform.
 const MAX_PAGE_SIZE: usize = 64 << 10;
-/// Size of reads for the checksum.
+/// The size of each read while the checksum is computed.
 const READ_BUFFER_BYTES: usize = 1 << 20;
-/// Maximum depth of a tree, because each branch has at least two children.
+/// The maximum depth of a tree. A valid tree cannot be deeper, because each branch has at least two children.
 const MAX_DEPTH: u32 = 64;
-/// Maximum length of a key with its value.
+/// The maximum combined length of a key and its value.
 const MAX_ROW_BYTES: u64 = 1 << 30;
 /// The length of a bucket's header. A small bucket's only page is stored inline after it.
 const BUCKET_HEADER_LEN: usize = 16;
 
-/// Magic bytes of compression tools.
+/// The magic bytes at the start of compressed files, each with the name of the compression format.
 const COMPRESSION_MAGICS: [(&[u8], &str); 4] = [
     (&[0x1f, 0x8b], "gzip"),
     (&[0x28, 0xb5, 0x2f, 0xfd], "zstd"),
@@ -30,12 +30,13 @@ const COMPRESSION_MAGICS: [(&[u8], &str); 4] = [
     (b"PK\x03\x04", "zip"),
 ];
 
-/// How to treat the checksum at the end.
+/// Whether to verify the checksum at the end of a backup.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub enum ChecksumMode {
     /// The checksum must exist and match.
     Checked,
-    /// The checksum may be wrong or missing, because `etcdctl snapshot save` did not create the file.
+    /// The checksum is not verified, and may be wrong or missing. This is for files that `etcdctl snapshot save` did
+    /// not create.
     Skipped,
 }
 
@@ -72,7 +73,8 @@ impl Backup {
         if sum == ChecksumMode::Checked {
             match len {
                 _ if len == whole => verify_checksum(&file, end, progress)?,
-                // A file in use by etcd is longer than its content, by whole pages.
+                // A database file from etcd's data directory has no checksum, and may have whole unused pages after its
+                // content.
                 _ if len % meta.page_size == 0 => return Err(EtcdBackupError::MissingChecksum),
                 _ => return Err(EtcdBackupError::TrailingData { end: whole }),
             }
@@ -80,7 +82,7 @@ impl Backup {
         Ok(Backup { file, meta })
     }
 
-    /// Returns the size of all pages: approximately the length of the file.
+    /// Returns the total size of all pages, which is approximately the length of the file.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.meta.pages * self.meta.page_size
@@ -153,7 +155,7 @@ fn read_meta(file: &File, len: u64) -> Result<MetaPage, EtcdBackupError> {
     })
 }
 
-/// Compares the checksum at `end` with that of the bytes before it.
+/// Verifies that the checksum stored at offset `end` matches the bytes before that offset.
 fn verify_checksum(file: &File, end: u64, progress: &mut dyn FnMut(u64, u64)) -> Result<(), EtcdBackupError> {
     let (mut sum, mut at, mut buffer) = (Context::new(&SHA256), 0, vec![0; READ_BUFFER_BYTES]);
     while at < end {
@@ -175,7 +177,7 @@ fn verify_checksum(file: &File, end: u64, progress: &mut dyn FnMut(u64, u64)) ->
 struct TreeWalker<'w> {
     backup: &'w Backup,
     take: &'w mut dyn FnMut(&LeafElement<'_>) -> Result<(), EtcdBackupError>,
-    /// Maximum number of remaining pages, because a damaged tree may have a cycle.
+    /// The number of pages that may still be visited. This limit ends the traversal of a damaged tree that has a cycle.
     left: u64,
     last: Option<Vec<u8>>,
 }

@@ -1,8 +1,8 @@
-//! Errors of reading a backup.
+//! The errors that can occur when a backup is read.
 
 use thiserror::Error;
 
-/// A file cannot be read as an etcd backup.
+/// The reason why a file cannot be read as an etcd backup.
 #[derive(Debug, Error)]
 pub enum EtcdBackupError {
     /// The file is empty.
@@ -47,7 +47,7 @@ pub enum EtcdBackupError {
     /// The file cannot be read.
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    /// The caller's callback has stopped the read, for this reason.
+    /// The caller's callback aborted the read, with this error message.
     #[error("{0}")]
     Refused(String),
 }

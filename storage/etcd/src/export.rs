@@ -20,13 +20,13 @@ const PUT: u8 = 0;
 const DELETED: u8 = 1;
 const BUMPED: u8 = 2;
 
-/// Collects the content of a store, in any order.
+/// Builds an etcd backup from the content of a store, which may be added in any order.
 pub struct BackupExporter {
     sorter: ExternalSorter,
 }
 
 impl BackupExporter {
-    /// Creates an export that sorts in `dir`, using about `limit` bytes of memory.
+    /// Creates an exporter that writes its temporary files to `dir`, and uses about `limit` bytes of memory.
     #[must_use]
     pub fn new(dir: &Path, limit: usize) -> BackupExporter {
         BackupExporter {
@@ -41,7 +41,7 @@ impl BackupExporter {
         BackupExporter { sorter }
     }
 
-    /// Adds a version of a key, put in `kv.mod_revision`.
+    /// Adds a version of a key, which was written in revision `kv.mod_revision`.
     ///
     /// # Errors
     /// Returns the I/O error if a temporary file cannot be written. The same holds for all following methods.
@@ -62,7 +62,7 @@ impl BackupExporter {
         self.change(revision, &deleted.key, &value)
     }
 
-    /// Raises the store's revision to `revision`, in which no key was changed.
+    /// Raises the store's revision to `revision` without changing any key.
     pub fn bump(&mut self, revision: i64) -> io::Result<()> {
         self.change(revision, b"", &[BUMPED])
     }
@@ -96,8 +96,8 @@ impl BackupExporter {
 
     /// Computes the layout of the file, so that its length and its meta pages are known.
     pub fn finish(mut self) -> io::Result<PreparedBackup> {
-        // `etcdutl snapshot restore` overwrites this index. If the bucket is missing, it exits without an error
-        // message.
+        // The value of this index is irrelevant, because `etcdutl snapshot restore` overwrites it. The row ensures that
+        // the `meta` bucket exists. Without that bucket, the restore fails with no error message.
         self.row(META, INDEX, &1_u64.to_be_bytes())?;
         let sorted = self.sorter.finish()?;
         let mut nowhere = io::sink();
@@ -189,7 +189,7 @@ fn write_buckets(sorted: &SortedRuns, pages: &mut PageWriter<'_>) -> io::Result<
     pages.root(buckets)
 }
 
-/// Numbers the changes of each revision, in the order of their keys.
+/// Assigns sub-revisions: numbers the changes within each revision, in the order of their keys.
 #[derive(Default)]
 struct SubRevisionCounter {
     last: [u8; 8],
@@ -233,7 +233,7 @@ mod tests {
     use super::*;
     use crate::{Backup, ChecksumMode};
 
-    /// Without the bucket `meta`, etcd fails to restore a file and gives no reason.
+    /// If the `meta` bucket is missing, etcd fails to restore the file and gives no reason.
     #[test]
     fn a_store_that_was_never_compacted_still_has_the_meta_bucket() {
         let dir = tempfile::tempdir().expect("a directory");

@@ -1,7 +1,7 @@
-//! Reads and writes etcd's backups, without etcd and without a database.
+//! Reads and writes etcd's backup files directly, without running etcd or using a database library.
 //!
-//! A backup is a bbolt file, a tree of pages, followed by the SHA-256 of all its bytes. It is read or written once from beginning to
-//! end, so no database is needed, and memory does not grow with the file.
+//! A backup is a bbolt file, which is a tree of pages, followed by the SHA-256 checksum of those pages. A backup is
+//! read or written in a single pass, so no database library is needed and memory use does not grow with the file.
 //!
 //! ```text
 //! FILE ─▶ Backup: pages, checksum ─▶ messages: changes, leases, users, roles

@@ -1,4 +1,4 @@
-//! The content of rows: etcd's messages, with its field numbers.
+//! The protobuf messages that etcd stores in the rows of a backup, with etcd's field numbers.
 
 use prost::Message;
 
@@ -78,10 +78,10 @@ pub struct Role {
 /// A permission for a range of keys.
 #[derive(Clone, PartialEq, Message)]
 pub struct Permission {
-    /// 0: read, 1: write, 2: both.
+    /// The kind of access: 0 for read, 1 for write, and 2 for both.
     #[prost(int32, tag = "1")]
     pub access: i32,
-    /// The key, or the first of the range.
+    /// The key, or the first key of the range.
     #[prost(bytes = "vec", tag = "2")]
     pub key: Vec<u8>,
     /// The exclusive end of the range. An empty end selects only `key`, and a zero byte selects all keys from `key` on.
@@ -95,7 +95,7 @@ pub struct Alarm {
     /// The affected member.
     #[prost(uint64, tag = "1")]
     pub member: u64,
-    /// 1: no space, 2: corrupt.
+    /// The kind of alarm: 1 for `NOSPACE`, and 2 for `CORRUPT`.
     #[prost(int32, tag = "2")]
     pub kind: i32,
 }

@@ -7,11 +7,12 @@
 //! meta:           magic 4 | version 4 | page size 4 | flags 4 | root 8 | sequence 8 | free list 8 | pages 8 | transaction 8 | sum 8
 //! ```
 //!
-//! Overflow is the number of further pages that belong to a page.
+//! The numbers in the diagram are field sizes in bytes. `overflow` is the number of following pages into which the
+//! page's content extends.
 
 pub(crate) const HEADER_LEN: usize = 16;
 pub(crate) const ELEMENT_LEN: usize = 16;
-/// The size of written pages.
+/// The page size of the files that this crate writes.
 pub(crate) const PAGE_SIZE: usize = 4096;
 
 pub(crate) const BRANCH: u16 = 1;
@@ -23,7 +24,7 @@ pub(crate) const BUCKET_FLAG: u32 = 1;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// Without a list of free pages, bbolt finds them itself.
+/// The marker for a file without a list of free pages. bbolt then finds the free pages by scanning the file.
 const NO_FREE_LIST: u64 = u64::MAX;
 /// Length of a meta page's content, with its checksum.
 const META_BYTES: usize = 64;
@@ -32,7 +33,7 @@ const META_BYTES: usize = 64;
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub(crate) struct MetaPage {
     pub(crate) page_size: u64,
-    /// The page with the names of all buckets.
+    /// The number of the root page, which lists all buckets.
     pub(crate) root: u64,
     /// The number of pages.
     pub(crate) pages: u64,
@@ -57,7 +58,7 @@ impl MetaPage {
         page
     }
 
-    /// Decodes the beginning of a page; `None` if it is no valid meta page.
+    /// Decodes a meta page from the start of `page`. Returns `None` if it is not a valid meta page.
     pub(crate) fn decode(page: &[u8]) -> Option<MetaPage> {
         let content = page.get(HEADER_LEN..HEADER_LEN + META_BYTES)?;
         let sound = has_magic(page) && u32_at(content, 4)? == VERSION && u64_at(content, 56)? == fnv(&content[..56]);
@@ -71,12 +72,12 @@ impl MetaPage {
     }
 }
 
-/// Returns whether a page begins like a meta page, valid or not.
+/// Returns whether a page has the magic number of a meta page, even if the rest of it is invalid.
 pub(crate) fn has_magic(page: &[u8]) -> bool {
     u32_at(page, HEADER_LEN) == Some(MAGIC)
 }
 
-/// Returns the first 16 bytes of a page.
+/// Encodes the 16-byte header of a page.
 pub(crate) fn header(id: u64, kind: u16, count: u16, overflow: u32) -> [u8; HEADER_LEN] {
     let mut bytes = [0; HEADER_LEN];
     bytes[..8].copy_from_slice(&id.to_le_bytes());
@@ -141,7 +142,7 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// FNV-1a with 64 bits.
+/// Computes the 64-bit FNV-1a hash, which bbolt uses as the checksum of a meta page.
 fn fnv(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, step)

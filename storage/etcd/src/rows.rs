@@ -16,15 +16,15 @@ pub(crate) const META: &str = "meta";
 
 pub(crate) const ENABLED: &[u8] = b"authEnabled";
 pub(crate) const REVISION: &[u8] = b"authRevision";
-/// The finished and the scheduled compaction.
+/// The keys of the two rows that store the revisions of the last finished and the last scheduled compaction.
 pub(crate) const COMPACTED: [&[u8]; 2] = [b"finishedCompactRev", b"scheduledCompactRev"];
 
-/// The applied index of etcd's own log.
+/// The key of the row that stores the last applied index of etcd's Raft log.
 pub(crate) const INDEX: &[u8] = b"consistent_index";
 
-/// The separator of the two numbers of a revision.
+/// The byte between the main revision and the sub-revision in an encoded revision.
 const REVISION_SEPARATOR: u8 = b'_';
-/// The mark after the revision of a deletion.
+/// The byte that is appended to an encoded revision to mark a deletion.
 const TOMBSTONE_MARK: u8 = b't';
 const REVISION_BYTES: usize = 17;
 

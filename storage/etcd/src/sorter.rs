@@ -1,8 +1,8 @@
 //! An external merge sort of rows by key, in bounded memory.
 //!
-//! Rows are collected up to a memory limit, sorted, and written to an anonymous temporary file, called a run. Many
-//! short runs are merged into a longer one, and each read of the result merges all remaining runs. The system removes
-//! the files when the process exits for any reason.
+//! Rows are collected up to a memory limit, sorted, and written to an anonymous temporary file, called a run. Whenever
+//! enough short runs have accumulated, they are merged into a longer one. Reading the result merges all remaining runs
+//! on the fly. The operating system removes the files when the process exits for any reason.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -22,14 +22,14 @@ const ROW_OVERHEAD: usize = size_of::<RowLocation>();
 /// A callback that is called with the size of each write to a run. An error aborts the sort.
 pub type SpaceCheck = Arc<dyn Fn(u64) -> io::Result<()> + Send + Sync>;
 
-/// Accepts rows in any order. If two rows have the same key, the later one wins.
+/// Sorts rows by key, using temporary files. If two rows have the same key, only the one that was added later is kept.
 pub struct ExternalSorter {
     dir: PathBuf,
     space_check: SpaceCheck,
     limit: usize,
     bytes: Vec<u8>,
     places: Vec<RowLocation>,
-    /// The runs by level, shortest first, and within a level oldest first.
+    /// The runs, grouped by level. Higher levels have longer runs, and within a level the oldest run comes first.
     runs: Vec<Vec<File>>,
 }
 
@@ -41,7 +41,7 @@ struct RowLocation {
 }
 
 impl ExternalSorter {
-    /// Writes runs to `dir`, and uses about `limit` bytes of memory.
+    /// Creates a sorter that writes its runs to `dir`, and uses about `limit` bytes of memory.
     #[must_use]
     pub fn new(dir: &Path, limit: usize) -> ExternalSorter {
         ExternalSorter {
@@ -199,7 +199,7 @@ impl SortedRuns {
     }
 }
 
-/// Reads a shared file at its own offset.
+/// Reads a shared file with a private offset, so that several readers do not interfere.
 struct OffsetReader<'f>(&'f File, u64);
 
 impl Read for OffsetReader<'_> {
@@ -225,7 +225,7 @@ struct RunHead {
 
 impl Ord for RunHead {
     fn cmp(&self, other: &RunHead) -> Ordering {
-        // Of equal keys, the row of the newest run is first.
+        // Among rows with equal keys, the one from the newest run sorts first.
         self.key.cmp(&other.key).then(other.run.cmp(&self.run))
     }
 }
@@ -245,7 +245,7 @@ impl PartialEq for RunHead {
 impl Eq for RunHead {}
 
 impl MergeReader<'_> {
-    /// The next row; `None` after the last one.
+    /// Returns the next row, or `None` after the last one.
     ///
     /// # Errors
     /// Returns the I/O error if a run cannot be read.
@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Uses so little memory that there are runs on several levels.
+        /// The memory limit is so low that the sorter creates runs on several levels.
         #[test]
         fn rows_come_sorted_and_the_later_of_two_counts(
             rows in prop::collection::vec((prop::collection::vec(0u8..4, 0..4), any::<u16>()), 0..600),

@@ -1,4 +1,4 @@
-//! Writes sorted rows as a tree of pages, from its leaves to its root, front to back.
+//! Builds a tree of pages from sorted rows. The file is written sequentially, with each page before its parent.
 
 use std::io::{self, Write};
 
@@ -40,7 +40,7 @@ impl<'o> PageWriter<'o> {
         PageWriter { out, next: 2 }
     }
 
-    /// Writes a page with the overflow pages that its elements need; returns its number.
+    /// Writes a page, including any overflow pages that its elements need. Returns the page's number.
     fn write(&mut self, kind: u16, elements: &[PageElement]) -> io::Result<u64> {
         let data: usize = elements.iter().map(PageElement::data).sum();
         let len = (HEADER_LEN + elements.len() * ELEMENT_LEN + data).next_multiple_of(PAGE_SIZE);
@@ -73,7 +73,8 @@ impl<'o> PageWriter<'o> {
         Ok(id)
     }
 
-    /// Writes the page with the names and first pages of all buckets; returns its number.
+    /// Writes the file's root page, which maps the name of each bucket to the bucket's root page. Returns the page's
+    /// number.
     pub(crate) fn root(&mut self, buckets: Vec<(Vec<u8>, u64)>) -> io::Result<u64> {
         // The second number is the bucket's sequence, which etcd does not use.
         let rows = buckets.into_iter().map(|(name, first)| {
@@ -84,12 +85,12 @@ impl<'o> PageWriter<'o> {
     }
 }
 
-/// A bucket that is being written; its rows must be in order.
+/// Writes the pages of one bucket. Rows must be added in key order.
 #[derive(Default)]
 pub(crate) struct BucketWriter {
     leaf: Vec<PageElement>,
     leaf_bytes: usize,
-    /// For each level, starting with the leaves: the pages that have no parent yet.
+    /// For each level of the tree, starting with the leaves, the pages that have been written but have no parent yet.
     levels: Vec<Vec<PageElement>>,
 }
 
@@ -105,7 +106,7 @@ impl BucketWriter {
         Ok(())
     }
 
-    /// Writes the remaining pages, and returns the bucket's root page. The bucket must have a row.
+    /// Writes the remaining pages, and returns the number of the bucket's root page. The bucket must not be empty.
     pub(crate) fn finish(mut self, pages: &mut PageWriter<'_>) -> io::Result<u64> {
         self.finish_leaf(pages)?;
         let mut level = 0;
@@ -141,7 +142,8 @@ impl BucketWriter {
             key: first,
             rest: page.to_le_bytes().to_vec(),
         });
-        // Keep two elements for the last branch, because etcd panics when it empties the only child of a branch.
+        // Write a branch only if at least two elements remain for the next one, so that no branch has a single child.
+        // etcd panics when it empties the only child of a branch.
         let fitting = fitting(waiting);
         if waiting.len() < fitting + 2 {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Files of real etcds can be read, written files can be read again, and damaged ones are refused.
+//! Tests that backups made by real etcd versions can be read, that written backups can be read back, and that damaged
+//! files are rejected.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,7 +14,7 @@ use ring::digest::{SHA256, digest};
 /// The whole content of a file.
 #[derive(Clone, PartialEq, Debug, Default)]
 struct BackupContent {
-    /// By revision, in the order of their keys.
+    /// The changes, sorted by revision and then by key.
     changes: Vec<(i64, Change)>,
     compacted: i64,
     auth: (bool, u64),
@@ -59,7 +60,7 @@ fn read(path: &Path, sum: ChecksumMode) -> Result<BackupContent, EtcdBackupError
 
 fn write(store: &BackupContent, path: &Path, limit: usize) -> std::io::Result<()> {
     let mut export = BackupExporter::new(path.parent().expect("a directory"), limit);
-    // Any order will do.
+    // Add the changes in reverse, because the exporter must accept any order.
     for (revision, change) in store.changes.iter().rev() {
         match change {
             Change::Put(kv) => export.put(kv)?,
@@ -118,11 +119,11 @@ fn files_of_real_etcds_are_understood() {
             put("b", "2", [12, 12, 1]),
         ];
         let mut found = store.changes.clone();
-        // The remaining rows after a compaction at 5 depend on etcd.
+        // Ignore revisions up to the compaction at 5, because it is up to etcd which of those rows remain.
         found.retain(|(revision, _)| *revision > 5);
         let bumped = name.contains("bumped");
         if bumped {
-            // The bump has compacted the store, so these keys are gone.
+            // Bumping the revision also compacted the store, which removed the history of the deleted keys.
             let gone = |key: &[u8]| key == b"a" || key == b"gone";
             changes.retain(|(_, change)| match change {
                 Change::Put(kv) => !gone(&kv.key),
@@ -162,9 +163,9 @@ fn files_of_real_etcds_are_understood() {
     }
 }
 
-/// Random stores whose rows are as etcd's: each key at most once in a revision.
+/// Generates random stores in which each key changes at most once per revision, as in etcd.
 fn stores() -> impl Strategy<Value = BackupContent> {
-    // Lengths around what fits into a page, and some far above.
+    // Most values are small, some are about the size of a page, and a few span many pages.
     let value = prop_oneof![8 => 0usize..200, 2 => 1000usize..5000, 1 => 20_000usize..30_000];
     let change = (0u8..30, 1i64..40, prop::option::weighted(0.8, value), 0i64..3);
     let name = "[a-z]{1,5}";
@@ -240,7 +241,8 @@ fn stores() -> impl Strategy<Value = BackupContent> {
     )
 }
 
-/// Returns the pages of a file: number, kind, elements, and how many pages they take.
+/// Lists the pages of a file. Each entry has the page's number, its kind, its element count, and its length in pages
+/// including overflow.
 fn pages(bytes: &[u8]) -> Vec<(usize, u8, u16, usize)> {
     let (mut found, mut at) = (Vec::new(), 0);
     while (at + 1) * 4096 <= bytes.len() {
@@ -262,7 +264,8 @@ proptest! {
         let path = dir.path().join("a.db");
         write(&store, &path, limit).expect("enough disk space");
         prop_assert_eq!(read(&path, ChecksumMode::Checked).expect("what was written"), store);
-        // etcd panics when it empties the only child of a branch.
+        // Check that every branch has at least two children, because etcd panics when it empties the only child of a
+        // branch.
         let bytes = fs::read(&path).expect("a file");
         for (number, kind, count, _) in pages(&bytes) {
             prop_assert!(kind != 1 || count >= 2, "page {} has {} children", number, count);
@@ -370,7 +373,7 @@ fn pages_of_64_kib_are_read() {
     };
     write(&store, &path, 1 << 20).expect("enough disk space");
     let small = fs::read(&path).expect("a file");
-    // The same pages, further apart.
+    // Convert the file to 64 KiB pages: copy each page to its new offset, and update the page size in the meta pages.
     let count = small.len() / 4096;
     let mut large = vec![0; count << 16];
     for (number, _, _, len) in pages(&small) {
@@ -388,7 +391,7 @@ fn pages_of_64_kib_are_read() {
     large.extend_from_slice(sum.as_ref());
     fs::write(&path, &large).expect("enough disk space");
     assert!(read(&path, ChecksumMode::Checked).expect("a backup") == store);
-    // The second meta page is found without the first.
+    // Damage the first meta page. The reader must then find the second one without knowing the page size.
     large[16] = 0;
     fs::write(&path, &large).expect("enough disk space");
     assert!(read(&path, ChecksumMode::Skipped).expect("a backup") == store);

@@ -25,7 +25,7 @@ OP is read, write, sync or name (create, rename, remove); PATH is a part of a pa
   flip PATH OFFSET BIT              flip one bit of a file
   count                             changes so far, faults so far, bytes used, whether the power is cut";
 
-/// Executes a line, and returns the answer.
+/// Executes one command line, and returns the response.
 pub(crate) fn handle_command(line: &str, disk: &mut Disk) -> String {
     let words: Vec<&str> = line.split_whitespace().collect();
     execute(&words, disk).unwrap_or_else(|| format!("error: \"{line}\" is not a valid command"))

@@ -1,4 +1,4 @@
-//! The disk: files, names, and their faults.
+//! The in-memory disk: its files and directories, its capacity, and the effect of a crash.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -36,7 +36,7 @@ pub(crate) struct Disk {
     nodes: BTreeMap<InodeNumber, Inode>,
     names: Namespace,
     next: InodeNumber,
-    /// Its capacity in bytes.
+    /// The capacity in bytes.
     space: u64,
     pub(crate) faults: FaultInjector,
 }
@@ -46,13 +46,15 @@ pub(crate) struct Disk {
 pub(crate) enum CrashMode {
     /// All unsynced data is lost.
     Everything,
-    /// Each file keeps its first writes, and the next write may be torn. The first changes of names survive.
+    /// Each file keeps a random prefix of its unsynced writes, and the next write may be torn. A random prefix of the
+    /// unsynced directory changes survives. The field is the random seed.
     Tail(u64),
-    /// Any subset of pages survives. The first changes of names survive.
+    /// A random subset of the unsynced pages survives, and a random prefix of the unsynced directory changes. The field
+    /// is the random seed.
     Scattered(u64),
 }
 
-/// The losses of a crash.
+/// Counts of the unsynced data that a crash lost.
 #[derive(Copy, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CrashLosses {
     pub(crate) writes: usize,
@@ -102,7 +104,7 @@ impl Disk {
         format!("{parent}{slash}{}", name.to_string_lossy())
     }
 
-    /// Looks up the file or directory at a path that a command names.
+    /// Looks up a file or directory by its path relative to the mount point.
     pub(crate) fn by_path(&self, path: &str) -> Option<InodeNumber> {
         path.split('/')
             .filter(|part| !part.is_empty())
@@ -148,7 +150,7 @@ impl Disk {
         Ok(number)
     }
 
-    /// Creates a hard link. Fault rules still match the file's first path.
+    /// Creates a hard link. Fault rules are still matched against the file's original path.
     pub(crate) fn link(&mut self, number: InodeNumber, directory: InodeNumber, name: &OsStr) -> FsResult<()> {
         if self.find(directory, name).is_ok() {
             return Err(EEXIST);
@@ -157,7 +159,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Returns how many names a file has.
+    /// Returns the number of hard links to a file.
     pub(crate) fn names_of(&self, number: InodeNumber) -> u32 {
         self.names.count(number) as u32
     }
@@ -200,7 +202,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Returns a write without enough space fails, and leaves the file unchanged.
+    /// Writes to a file. If there is not enough space, the write fails and leaves the file unchanged.
     pub(crate) fn write(&mut self, number: InodeNumber, offset: u64, data: &[u8]) -> FsResult<()> {
         let end = offset + data.len() as u64;
         let grows = end.saturating_sub(self.file(number)?.size() as u64);
@@ -321,7 +323,7 @@ impl Disk {
         number
     }
 
-    /// Drops files that have no name, will have none after a crash, and are not open.
+    /// Drops the files that are neither open nor linked from a directory, unless a crash could restore a link to them.
     fn drop_unreachable(&mut self) {
         let reachable = self.names.reachable();
         self.nodes
@@ -363,7 +365,8 @@ fn surviving_writes(
     kept
 }
 
-/// Applies the faults to an operation; `Ok(true)`: execute it, `Ok(false)`: only report success.
+/// Decides how an operation proceeds under a fault. Returns `Ok(true)` if it must be executed, `Ok(false)` if it must
+/// only report success, or the error with which it must fail.
 pub(crate) fn should_execute(effect: Option<FaultEffect>) -> FsResult<bool> {
     match effect {
         Some(FaultEffect::Fail(error)) => Err(error),

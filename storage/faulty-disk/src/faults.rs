@@ -1,4 +1,4 @@
-//! Faults: their kinds, times and files.
+//! Fault injection: the rules that decide which operations fail, on which files, and when.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ pub(crate) enum FsOp {
     Write,
     /// Syncing a file or a directory.
     Sync,
-    /// Creating, renaming or removing a name.
+    /// Creating, renaming or removing a directory entry.
     Name,
 }
 
@@ -39,14 +39,15 @@ pub(crate) enum FaultEffect {
     Lie,
 }
 
-/// A rule for a fault.
+/// A rule that injects a fault into matching operations.
 #[derive(Clone, Debug)]
 pub(crate) struct FaultRule {
     /// The operation.
     pub(crate) op: FsOp,
-    /// The pattern of the path: parts in this order, with `*` between them; empty matches any.
+    /// The pattern that the path must match. Its parts are separated by `*`, and must occur in the path in that order.
+    /// An empty pattern matches every path.
     pub(crate) path: String,
-    /// Number of matching operations to skip.
+    /// The number of matching operations that succeed before the rule takes effect.
     pub(crate) skip: u64,
     /// The number of times that the rule applies.
     pub(crate) times: u64,
@@ -58,12 +59,12 @@ pub(crate) struct FaultRule {
 #[derive(Debug, Default)]
 pub(crate) struct FaultInjector {
     rules: Vec<FaultRule>,
-    /// Number of further changes before the power is cut.
+    /// The number of further changes (operations other than reads) before the power is cut.
     countdown: Option<u64>,
     cut: bool,
-    /// How often a rule was applied.
+    /// The total number of faults that rules have injected.
     pub(crate) struck: u64,
-    /// Changes that the disk has accepted or refused.
+    /// The number of operations other than reads so far, including those that failed.
     pub(crate) changes: u64,
 }
 
@@ -75,7 +76,7 @@ impl FaultInjector {
         self.rules.push(rule);
     }
 
-    /// Cuts the power after this number of further changes: then all operations fail, including reads.
+    /// Cuts the power after this number of further changes. From then on all operations fail, including reads.
     pub(crate) fn cut_after(&mut self, changes: u64) {
         self.countdown = Some(changes);
     }
@@ -84,7 +85,7 @@ impl FaultInjector {
         self.cut
     }
 
-    /// Returns whether any operation is delayed.
+    /// Returns whether any rule delays operations.
     pub(crate) fn delays(&self) -> bool {
         self.rules
             .iter()
@@ -128,7 +129,7 @@ impl FaultInjector {
     }
 }
 
-/// Returns whether the path contains the parts of a pattern in order.
+/// Returns whether the path contains the `*`-separated parts of the pattern, in order.
 fn matches(pattern: &str, path: &str) -> bool {
     let mut rest = path;
     pattern.split('*').all(|part| match rest.find(part) {

@@ -1,11 +1,11 @@
-//! A file's bytes, with an undo log back to the last sync.
+//! The content of a file, with an undo log of the changes since the last sync.
 
 use crate::random::Random;
 
 /// The unit that a system writes to a disk atomically.
 const PAGE_SIZE: usize = 4096;
 
-/// The content that processes see, with an undo log to the content on disk.
+/// A file's current content as processes see it, with an undo log that can restore the last synced content.
 #[derive(Debug, Default)]
 pub(crate) struct File {
     bytes: Vec<u8>,
@@ -60,7 +60,7 @@ impl File {
         self.bytes.len()
     }
 
-    /// Unsynced changes: the length of each in bytes, oldest first.
+    /// Returns the length in bytes of each unsynced change, oldest first.
     pub(crate) fn unsynced(&self) -> Vec<usize> {
         let length = |change: &UndoRecord| match change.written {
             ChangeKind::Bytes(length) => length,
@@ -138,7 +138,7 @@ impl File {
         self.forget(&SurvivingWrites::Nothing);
         let synced = std::mem::take(&mut self.bytes);
         if now.len() < synced.len() {
-            // Truncating a file is one change, done or not.
+            // A truncation is atomic: it survives either completely or not at all.
             let size = if random.below(2) == 0 { now.len() } else { synced.len() };
             self.bytes = synced;
             self.bytes.truncate(size);
@@ -170,7 +170,7 @@ impl File {
         lost
     }
 
-    /// Flips one bit, on the disk and in memory.
+    /// Flips one bit of the file. The flip is not recorded in the undo log, so it acts like corruption on the disk.
     pub(crate) fn flip(&mut self, offset: usize, bit: u8) -> bool {
         match self.bytes.get_mut(offset) {
             Some(byte) => {
@@ -193,7 +193,7 @@ impl File {
     }
 }
 
-/// Returns the existing part of a page.
+/// Returns the page that starts at offset `from`, cut short if the file ends within it.
 fn page(bytes: &[u8], from: usize) -> &[u8] {
     &bytes[from.min(bytes.len())..(from + PAGE_SIZE).min(bytes.len())]
 }

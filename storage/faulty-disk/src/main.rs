@@ -1,19 +1,21 @@
 //! A disk for tests that loses unsynced data in a crash, and fails on command.
 //!
-//! After a process is killed, the kernel still has all its writes, synced or not. This file system lives in the memory
-//! of a separate process, which survives the process under test, and records for every byte and every name whether it
-//! was synced. The command `forget` drops all or part of the unsynced data, as a real disk would. Other commands make
-//! operations fail, slow down or falsely report success (`--help`).
+//! Killing a process does not lose its unsynced writes, because the kernel still has them. This file system therefore
+//! keeps its data in the memory of a separate process, which survives the process under test, and records for every
+//! byte and every directory entry whether it was synced. The command `forget` drops all or part of the unsynced data,
+//! as a real disk would in a power failure. Other commands make operations fail, slow down or falsely report success
+//! (see `--help`).
 //!
 //! | module | content |
 //! |---|---|
-//! | `file`, `names` | contents and names, with undo logs back to the last sync |
-//! | `disk` | both together, capacity, crashes |
-//! | `faults` | kinds and times of faults |
+//! | `file`, `names` | file contents and directory entries, each with an undo log of unsynced changes |
+//! | `disk` | the whole disk: its files, its capacity, and crashes |
+//! | `faults` | the rules that inject faults |
 //! | `commands` | the commands on standard input |
-//! | `mount` | the kernel's requests |
+//! | `mount` | the FUSE interface, which handles the kernel's requests |
 //!
-//! Permissions and timestamps other than the last change are not modelled. Mounting requires Linux and root.
+//! Permission checks are not modelled, and the only timestamp is that of the last change. Mounting requires Linux and
+//! root.
 
 mod commands;
 mod disk;

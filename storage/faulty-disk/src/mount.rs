@@ -1,7 +1,7 @@
 //! The FUSE interface of the disk.
 //!
-//! The kernel caches nothing (no page cache, no names and sizes), so that all operations of a process arrive here, and no
-//! cached data survive a crash.
+//! All kernel caching is disabled, for pages, directory entries and attributes alike. Every operation of a process
+//! therefore reaches this file system, and no cached data survives a crash.
 
 use std::ffi::OsStr;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -16,11 +16,11 @@ use fuser::{
 use crate::disk::{Disk, FsResult, should_execute};
 use crate::faults::{FaultEffect, FsOp};
 
-/// How long the kernel may cache responses: not at all.
+/// How long the kernel may cache a response. It is zero, which disables caching.
 const CACHE_TTL: Duration = Duration::ZERO;
 const BLOCK_SIZE: u32 = 4096;
 
-/// The disk, shared by the threads for the kernel's requests and for commands.
+/// The disk, shared between the threads that handle FUSE requests and the thread that handles commands.
 #[derive(Clone)]
 pub(crate) struct SharedDisk(Arc<(Mutex<Disk>, Condvar)>);
 
@@ -33,7 +33,8 @@ impl SharedDisk {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends running delays when all delays are removed.
+    /// Wakes the operations that are being delayed, so that they continue immediately if all delay rules have been
+    /// removed.
     pub(crate) fn wake(&self) {
         self.0.1.notify_all();
     }
@@ -47,7 +48,8 @@ impl SharedDisk {
         drop(waited);
     }
 
-    /// Runs an operation that may be delayed, without blocking others.
+    /// Runs an operation with any fault that applies to it. A delayed operation waits on its own thread, so that it
+    /// does not block other operations.
     fn run_op(&self, op: FsOp, path: &str, then: impl FnOnce(&mut Disk, FsResult<bool>) + Send + 'static) {
         let mut disk = self.lock();
         let effect = disk.faults.inject(op, path);
@@ -377,7 +379,7 @@ impl Filesystem for FuseFileSystem {
         reply.statfs(all, free, free, 1 << 20, 1 << 20, BLOCK_SIZE, 255, BLOCK_SIZE);
     }
 
-    /// Space is not reserved: a file uses only its size.
+    /// Only extends the file if requested. No space is reserved, because a file uses only as much space as its size.
     fn fallocate(
         &self,
         _: &Request,

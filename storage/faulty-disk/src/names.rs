@@ -1,7 +1,8 @@
-//! The names of files, with an undo log back to the last sync.
+//! The directory entries, with an undo log of the changes since the last sync.
 //!
-//! Names behave as in journalling file systems: all changes of names are in one order, and syncing a directory makes everything durable up to the
-//! last change in that directory. Syncing a *file* makes its content durable and not its name: POSIX promises no more.
+//! Directories behave as in a journalling file system. All changes to directory entries form one sequence, and syncing
+//! a directory makes that sequence durable up to the directory's last change. Syncing a *file* makes its content
+//! durable but not its directory entry, because POSIX guarantees no more than that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -9,7 +10,7 @@ use std::ffi::{OsStr, OsString};
 /// The inode number of a file or directory.
 pub(crate) type InodeNumber = u64;
 
-/// The directory that is mounted.
+/// The inode number of the root directory.
 pub(crate) const ROOT: InodeNumber = 1;
 
 /// All directories.
@@ -43,23 +44,23 @@ impl Namespace {
         self.directories.get(&directory)
     }
 
-    /// Returns how many names a file has.
+    /// Returns the number of hard links to a file.
     pub(crate) fn count(&self, number: InodeNumber) -> usize {
         let named = self.directories.values().flat_map(BTreeMap::values);
         named.filter(|named| **named == number).count()
     }
 
-    /// Changes of names that are not synced.
+    /// Returns the number of unsynced changes to directory entries.
     pub(crate) fn unsynced(&self) -> usize {
         self.unsynced.len()
     }
 
-    /// A new empty directory, which has no name yet.
+    /// Creates an empty directory that is not yet linked from any parent.
     pub(crate) fn add_directory(&mut self, directory: InodeNumber) {
         self.directories.insert(directory, BTreeMap::new());
     }
 
-    /// Changes several names atomically. `None` removes a name.
+    /// Changes several directory entries atomically. `None` removes an entry.
     pub(crate) fn set(&mut self, changes: &[(InodeNumber, &OsStr, Option<InodeNumber>)]) {
         let mut entries = Vec::new();
         for (directory, name, after) in changes {
@@ -73,7 +74,7 @@ impl Namespace {
         self.unsynced.push(entries);
     }
 
-    /// Makes everything up to the last change in this directory durable.
+    /// Syncs a directory. This makes its last change durable, together with all earlier changes in any directory.
     pub(crate) fn sync(&mut self, directory: InodeNumber) {
         let touches = |entries: &Vec<NameUndo>| entries.iter().any(|entry| entry.directory == directory);
         let durable = self.unsynced.iter().rposition(touches).map_or(0, |last| last + 1);
@@ -91,7 +92,7 @@ impl Namespace {
         self.unsynced.clear();
     }
 
-    /// Returns all files with a name now, or possibly after a crash.
+    /// Returns the inodes that a directory entry refers to now, or could refer to again after a crash.
     pub(crate) fn reachable(&self) -> BTreeSet<InodeNumber> {
         let named = self
             .directories
@@ -101,7 +102,7 @@ impl Namespace {
         named.chain(undone).chain([ROOT]).collect()
     }
 
-    /// Drops directories without a name.
+    /// Drops the directories that are not in `reachable`.
     pub(crate) fn retain(&mut self, reachable: &BTreeSet<InodeNumber>) {
         self.directories.retain(|directory, _| reachable.contains(directory));
     }

@@ -1,5 +1,6 @@
-//! The catalogue of mutants, each with its change, its consequence and its expected result. The order is the one in
-//! which to learn the protocol: the two phases, durability, a log of many slots, reads, and clients.
+//! The catalogue of mutants. Each entry describes the code change, its consequence and the expected test result. The
+//! chapters are ordered for a reader who is learning the protocol: the two phases, durability, a log of many slots,
+//! reads, and clients.
 
 mod changes;
 mod client_leases;
@@ -31,12 +32,13 @@ use crate::verification::checker::Property;
 pub enum ExpectedResult {
     /// A checker kills the mutant, and its scenario violates this property.
     Killed(Property),
-    /// The mutant is safe, but a healed cluster makes no progress.
+    /// The mutant violates no safety property, but the cluster makes no progress even after all faults have stopped.
     Stuck,
-    /// The mutant violates no property except these, which only restate the broken rule.
+    /// The mutant is harmless. It may violate only the listed properties, whose checkers test the broken rule itself
+    /// and not its consequences.
     Survives(&'static [Property]),
-    /// The mutant violates this property in a situation that the simulator never reaches. The tests of its own crate
-    /// kill it.
+    /// The mutant violates this property, but only in a situation that the simulator never reaches. The tests of the
+    /// crate that contains the mutant kill it instead.
     Elsewhere(Property),
 }
 

@@ -1,7 +1,7 @@
 //! I11, acknowledged writes are durable: a write that was acknowledged to a client is chosen, and a phase-2 quorum has
-//! it on disk, in the log or in the state (A3, L5, C4). A disk that held the write and was damaged later still counts,
-//! because the cluster is designed to survive that. Checked at the acknowledgement, after each fault that damages a
-//! disk, and at the end of the run.
+//! it on disk, in the log or in the state (A3, L5, C4). A disk that stored the write and was damaged later still counts
+//! towards that quorum, because the cluster is designed to survive such damage. The property is checked at the
+//! acknowledgement, after each fault that damages a disk, and at the end of the run.
 
 use std::fmt::Display;
 

@@ -26,10 +26,11 @@ pub(crate) fn check(ledger: &Ledger, slot: Slot, ballot: Ballot, value: &Value) 
     {
         return Ok(());
     }
-    // The leader may propose any value if some phase-1 quorum has no vote below the ballot. Otherwise it must adopt a
-    // value: some phase-1 quorum has no vote above a vote for that value. That vote may also come from a node whose
-    // promise covered this slot but was never completed (L9). Adding that node gives a larger quorum whose highest vote
-    // is for the value.
+    // The proposal is valid in two cases. Either some phase-1 quorum has no vote below the ballot, so the leader may
+    // propose any value. Or the leader adopted the value of an earlier vote, and some phase-1 quorum has no higher vote
+    // than that one. The adopted vote may also come from a node that sent the page of its promise for this slot but
+    // never completed the promise (L9). Adding that node to the quorum gives a larger quorum whose highest vote is for
+    // the value.
     let free = ledger
         .quorums(slot)
         .is_phase1(without_votes_above(facts, promised, ballot, None));

@@ -58,7 +58,7 @@ impl AppliedChecker {
         self.shadow.revision()
     }
 
-    /// Returns the end of the chosen prefix, and a digest of all table bytes at that slot.
+    /// Returns the last chosen slot, and a digest of the raw table contents after applying that slot.
     pub(crate) fn tables_digest(&self) -> (Slot, u64) {
         (self.shadow.applied(), self.shadow.tables_digest())
     }

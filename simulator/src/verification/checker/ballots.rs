@@ -50,7 +50,8 @@ pub(crate) fn check(
         Ballots,
         "{host} uses ballot {ballot}, but durably promised only {durable}"
     );
-    // The candidate's own promise counts from now on, because it is durable and the candidate can read its own votes.
+    // From now on the candidate counts as having promised its own ballot. It needs no `Promise` message, because the
+    // promise is durable and the candidate can read its own votes.
     facts.promised.insert(host.0);
     Ok(())
 }

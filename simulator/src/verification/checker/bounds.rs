@@ -80,7 +80,8 @@ pub(crate) fn on_write(host: NodeIndex, write: &Write, room: bool) -> CheckResul
     Ok(())
 }
 
-/// E6: checks a write that a process issues while `unwritten` bytes are queued for its disk. `most` is the limit.
+/// E6: checks that a process writes no new value while its disk backlog is at the limit. `unwritten` is the number of
+/// bytes queued for the disk, and `most` is the limit.
 pub(crate) fn on_value(host: NodeIndex, write: &Write, unwritten: usize, most: usize) -> CheckResult {
     let taken = |record: &Record| matches!(record, Record::Voted { .. } | Record::Learned { .. });
     ensure!(

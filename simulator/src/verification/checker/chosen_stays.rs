@@ -1,6 +1,6 @@
-//! I9, a chosen value stays: once `(b, v)` is chosen in a slot, every proposal there with a ballot above `b` carries `v`
-//! (P2b of *Paxos Made Simple*). This fails earlier than agreement: when the wrong value is proposed, not when it is chosen.
-//! `ChosenStays` in the model.
+//! I9, a chosen value is preserved: once value `v` is chosen in a slot in ballot `b`, every proposal for that slot in a
+//! higher ballot has the value `v` (P2b of *Paxos Made Simple*). This check fails earlier than the agreement check,
+//! because it fails as soon as the wrong value is proposed. `ChosenStays` in the model.
 
 use paxos::Slot;
 

@@ -17,7 +17,8 @@ pub(crate) fn on_record(ledger: &Ledger, host: NodeIndex, record: &Record) -> Ch
     }
 }
 
-/// Checks that the log holds the chosen values when the durable chosen prefix advances from `from` to `to`.
+/// Checks a node whose durable chosen prefix advances from `from` to `to`. Its log must contain the chosen value for
+/// each of these slots.
 pub(crate) fn on_durable_prefix(
     ledger: &Ledger,
     host: NodeIndex,
@@ -43,7 +44,7 @@ pub(crate) fn on_durable_prefix(
     Ok(())
 }
 
-/// Checks the claims in a message that a node sends.
+/// Checks that everything that a sent message reports as chosen is really chosen.
 pub(crate) fn on_send(ledger: &Ledger, host: NodeIndex, message: &Message) -> CheckResult {
     match message {
         Message::Canvass(message::Canvass { chosen, .. })

@@ -1,5 +1,6 @@
-//! K1, client leases: a lease does not expire until its TTL has passed since the client sent its last acknowledged
-//! keep-alive. Checked in true time when the expiry is chosen, and again whenever a client receives an acknowledgement.
+//! K1, client leases: a lease lasts for at least its TTL, counted from when the client sent its last acknowledged
+//! keep-alive. The check uses the simulator's true time. It runs when the expiry is chosen, and again whenever a client
+//! receives an acknowledgement.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use crate::verification::checker::{CheckResult, ensure};
 use crate::world::clock::TrueTime;
 
-/// The lifetime that was guaranteed to a client, and the actual expiry.
+/// The time until which a lease was guaranteed to its client, and the time at which it actually expired.
 #[derive(Copy, Clone, Debug, Default)]
 struct LeaseGuarantee {
     /// The earliest moment at which the lease may expire.

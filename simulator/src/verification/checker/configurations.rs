@@ -1,7 +1,7 @@
-//! I13, configurations: the configurations that a node knows follow from the chosen values alone and are the same on
-//! all nodes, and at most one is pending (R1, R2). An old configuration is retired only when a phase-2 quorum of the
-//! new one has durably recorded its slots as chosen (R6). A state contains the configurations as of its slot (C3), and
-//! a removed member never returns (R9).
+//! I13, configurations: the configurations that a node knows are determined by the chosen values alone, so they are the
+//! same on all nodes. At most one change is pending (R1, R2). An old configuration is retired only after a phase-2
+//! quorum of the new configuration has durably recorded the old one's slots as chosen (R6). A state machine stores the
+//! configurations as of its applied slot (C3). A removed member is never added again (R9).
 
 use paxos::{Configurations, Slot};
 use quorum::{Epoch, NodeSet};
@@ -30,8 +30,8 @@ pub(crate) fn check(ledger: &Ledger, host: NodeIndex, known: &Configurations) ->
     Ok(())
 }
 
-/// Checks the configurations in the state at `applied` with which a node starts. `kept` is `None` if there was no
-/// change up to that slot (C3).
+/// C3: checks the configurations that are stored in the state of a starting node. They must equal those of the log at
+/// slot `applied`. `kept` is `None` if the configuration did not change up to that slot.
 pub(crate) fn on_state(ledger: &Ledger, host: NodeIndex, applied: Slot, kept: Option<Configurations>) -> CheckResult {
     let all = ledger.as_of(applied);
     let first_only = all.entries().len() == 1 && all.newest_from() == Slot(1);
@@ -44,8 +44,8 @@ pub(crate) fn on_state(ledger: &Ledger, host: NodeIndex, applied: Slot, kept: Op
     Ok(())
 }
 
-/// Checks a leader's report that all configurations before `epoch` are retired. `keepers` returns the nodes that have
-/// ever durably recorded all slots before a given one as chosen.
+/// Checks a leader's report that all configurations before `epoch` are retired. Given a slot, `keepers` returns the
+/// nodes that have at some time durably recorded that all earlier slots are chosen.
 pub(crate) fn on_retired(
     ledger: &Ledger,
     host: NodeIndex,

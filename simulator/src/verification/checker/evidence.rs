@@ -8,8 +8,8 @@ use crate::verification::checker::{CheckResult, ensure};
 use crate::verification::ledger::{Ledger, same_value};
 use crate::world::store::JournalContents;
 
-/// Checks a message sent by `host`, whose disk holds `store`. `durable` is the node's highest durable promise, and
-/// `asked` is the highest one for which it has issued a write.
+/// Checks a message sent by `host`, whose journal contains `store`. `durable` is the node's highest durable promise.
+/// `asked` is the highest promise that the node has started to write, which may not be durable yet.
 pub(crate) fn check(
     ledger: &mut Ledger,
     host: NodeIndex,
@@ -97,7 +97,8 @@ fn check_reported_vote(ledger: &Ledger, host: NodeIndex, ballot: Ballot, vote: &
     Ok(())
 }
 
-/// Checks that a page contains every durable vote in its range that is below the promised ballot.
+/// Checks that a page of a promise is complete. For its slots `from` to `to`, it must report every durable vote in a
+/// ballot below the promised one.
 fn check_page_complete(
     host: NodeIndex,
     ballot: Ballot,

@@ -48,8 +48,8 @@ pub(crate) fn on_proposal(commands: &mut CommandRegistry, ballot: Ballot, value:
     Ok(())
 }
 
-/// Records that the leader of `ballot` returned forwarded commands to their origin, which asserts that it did not
-/// propose them.
+/// Records that the leader of `ballot` rejected forwarded commands and returned them to the forwarding node. By doing
+/// so, the leader claims that it never proposed them.
 pub(crate) fn on_returned(
     commands: &mut CommandRegistry,
     ballot: Ballot,
@@ -64,8 +64,8 @@ pub(crate) fn on_returned(
     Ok(())
 }
 
-/// Checks that the first leader to propose a command did not return it. A later leader may return it, because a command
-/// that is resent in a later ballot is already known to be in doubt.
+/// Checks that the first leader that proposed a command did not also reject it. A later leader may reject it, because a
+/// node that resends a command in a later ballot already treats its outcome as unknown.
 fn check_not_returned(known: &CommandFacts, id: CommandId) -> CheckResult {
     ensure!(
         known.proposed.is_none_or(|lowest| !known.returned.contains(&lowest)),
@@ -76,8 +76,8 @@ fn check_not_returned(known: &CommandFacts, id: CommandId) -> CheckResult {
     Ok(())
 }
 
-/// Compares the revision after `slot` in the reference store, which applies each command once, with that of the state
-/// machine.
+/// Checks that the state machine has the same revision after `slot` as the reference store, which applies each command
+/// exactly once.
 pub(crate) fn on_prefix(slot: Slot, expected: Revision, found: Revision) -> CheckResult {
     ensure!(
         expected == found,

@@ -1,4 +1,5 @@
-//! S4: the members of a keyspace follow those of `default`, and never go back to an older configuration of `default`.
+//! S4: a keyspace copies its members from the configurations of the `default` keyspace, and never goes back to an older
+//! configuration of `default` than one it has already copied.
 
 use quorum::{Configuration, Epoch};
 
@@ -8,15 +9,18 @@ use crate::verification::ledger::Ledger;
 /// Tracks the membership changes of one keyspace.
 #[derive(Default)]
 pub(crate) struct MembershipFollowChecker {
-    /// The configurations that leaders requested, each with the epoch of `default` that it follows.
+    /// The configurations that the keyspace's leaders requested, each with the epoch of `default` whose members it
+    /// copies.
     requested: Vec<(Configuration, Epoch)>,
-    /// The last epoch that was checked. `newest` is the newest epoch of `default` that was followed up to then.
+    /// The last epoch of this keyspace that was checked. The next field, `newest`, is the highest epoch of `default`
+    /// that the keyspace had copied by then.
     checked_epoch: u64,
     newest: u64,
 }
 
 impl MembershipFollowChecker {
-    /// Records that a leader requests the configuration `next`, to follow epoch `cluster` of `default`.
+    /// Records that a leader requests the configuration `next`, which copies the members of `default` at epoch
+    /// `cluster`.
     pub(crate) fn on_requested(&mut self, next: &Configuration, cluster: Epoch) {
         self.requested.push((next.clone(), cluster));
     }

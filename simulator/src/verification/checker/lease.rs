@@ -1,8 +1,9 @@
-//! I15, leader leases: while a node would serve a read under its lease, no other node leads with a higher ballot in
-//! slots that the holder does not know to be chosen (D3, E4). Checked, using each node's own clock, at the moment when
-//! another node is elected or opens the slots of a configuration.
+//! I15, leader leases: while a node holds a leader lease, no other node may lead with a higher ballot. Slots that the
+//! lease holder knows to be chosen are exempt (D3, E4). The check runs whenever another node is elected or completes
+//! phase 1 for a new configuration, and it evaluates each lease with its holder's own clock.
 //!
-//! D6: a state includes every write that clients had seen at the time that its reported staleness implies.
+//! D6, staleness: if a node reports that its state is at most a certain age, that state includes every write that
+//! clients had seen that long ago.
 //!
 //! D10: while a node holds a read lease for a slot, no node applies a later slot.
 
@@ -20,12 +21,13 @@ pub(crate) struct LeaseHolder {
     pub(crate) host: NodeIndex,
     /// The ballot in which the node leads.
     pub(crate) ballot: Ballot,
-    /// The epoch that governs the first slot that the node does not know to be chosen.
+    /// The epoch of the configuration that governs the slot after the node's chosen prefix.
     pub(crate) open: Epoch,
 }
 
-/// Checks that `host` may start leading with `ballot` in the slots of epoch `opened`, while `holders` hold leases. All
-/// slots before a holder's first open slot are already chosen, so a second leader for only those slots is harmless.
+/// Checks that no lease in `holders` forbids `host` to start leading with `ballot` in the slots of epoch `opened`. A
+/// lease does not forbid leading in epochs before the holder's `open` epoch, because all their slots are already
+/// chosen.
 pub(crate) fn on_leading(host: NodeIndex, ballot: Ballot, opened: Epoch, holders: &[LeaseHolder]) -> CheckResult {
     let beside = holders
         .iter()
@@ -38,8 +40,8 @@ pub(crate) fn on_leading(host: NodeIndex, ballot: Ballot, opened: Epoch, holders
     Ok(())
 }
 
-/// Checks a read lease with which `host` would serve the state after `prefix`, while some node may have applied
-/// `shown`.
+/// D10: checks that a read lease cannot serve stale data. The lease lets `host` serve the state at slot `prefix`, so
+/// `shown`, the highest slot that any node may have applied, must not be later.
 pub(crate) fn on_read_lease(host: NodeIndex, prefix: Slot, shown: Slot) -> CheckResult {
     ensure!(
         shown <= prefix,
@@ -49,8 +51,8 @@ pub(crate) fn on_read_lease(host: NodeIndex, prefix: Slot, shown: Slot) -> Check
     Ok(())
 }
 
-/// Checks a node's report that its state, at slot `applied`, is at most `stale` old. `seen` is the slot that clients
-/// had seen that long ago, measured by the slowest clock.
+/// D6: checks a node's report that its state, at slot `applied`, is no older than `stale`. The state must include
+/// `seen`, the highest slot that clients had seen `stale` ago according to the slowest clock.
 pub(crate) fn on_stale(host: NodeIndex, applied: Slot, stale: Duration, seen: Slot) -> CheckResult {
     ensure!(
         seen <= applied,

@@ -99,7 +99,7 @@ counted! {
         Watches = "watches receive the events of the log",
         /// K1: no client lease expires early.
         ClientLease = "K1 no lease of a client ends early",
-        /// S4: a keyspace never follows an older membership than before.
+        /// S4: a keyspace never goes back to the members of an older configuration of `default`.
         Followed = "S4 a keyspace follows no older members than before",
     }
 }

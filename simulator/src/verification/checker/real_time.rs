@@ -1,8 +1,9 @@
 //! I16, real time: an operation that begins after another has ended comes after it in the log's order (D1, D2, D6).
 //!
-//! Slots define the order: a write takes effect in its own slot, and a read after the last slot of the state that it
-//! saw. One comparison per operation, together with the check of the reply in [`replies`](super::replies), proves that
-//! the whole history is linearizable, across all keys and transactions.
+//! Slots define the order: a write takes effect in its own slot, and a read is ordered after the last slot that was
+//! applied to the state it read. This checker compares one pair of slots per operation, and [`replies`](super::replies)
+//! checks the content of each reply. Together they prove that the whole history is linearizable, across all keys and
+//! transactions.
 
 use paxos::Slot;
 
@@ -16,7 +17,8 @@ pub(crate) struct RealTimeChecker {
 }
 
 impl RealTimeChecker {
-    /// Returns the slot after which an operation that begins now must be ordered.
+    /// Returns the highest slot that any completed operation has observed. An operation that begins now must be ordered
+    /// after that slot.
     pub(crate) fn begin(&self) -> Slot {
         self.shown
     }

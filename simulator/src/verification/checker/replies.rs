@@ -1,6 +1,6 @@
-//! Replies: every reply equals that of a simple reference store, which executes the chosen log up to the slot that the
-//! reply depends on (X2). This is the sequential half of linearizability; [`real_time`](super::real_time) is the other
-//! half.
+//! Replies: every reply must equal the reply of a simple reference store that has executed the chosen log up to the
+//! operation's slot (X2). This shows that the replies fit one sequential order. Linearizability also requires that
+//! order to respect real time, which [`real_time`](super::real_time) checks.
 
 use paxos::Slot;
 use storage::machine::CommandResult;

@@ -17,9 +17,9 @@ pub(crate) fn on_trim(host: NodeIndex, trimmed: Slot, flushed: Slot) -> CheckRes
     Ok(())
 }
 
-/// Checks a message that a node sends. `flushed` is the durable slot of each node's state machine. Claims about all
-/// members are checked only against the nodes in `always`, because the sender may not know a node that was not always a
-/// member.
+/// Checks the flushed slots that a sent message reports. `flushed` is the durable slot of each node's state machine. A
+/// claim about all members is checked only against `always`, the nodes that belong to every configuration, because the
+/// sender may not know about the others.
 pub(crate) fn on_send(host: NodeIndex, message: &Message, flushed: &[Slot], always: NodeSet) -> CheckResult {
     match message {
         Message::HeartbeatAck(message::HeartbeatAck { flushed: said, .. }) => {

@@ -1,6 +1,6 @@
-//! W1 to W4: a watch receives every change to its keys once and in order, with all changes of a revision together.
-//! Otherwise it is notified that its next change has been compacted. Events are compared with a reference store that
-//! executes the chosen log.
+//! W1 to W4: a watch receives every change to its keys once and in order, with all changes of a revision together. The
+//! only exception is a watch whose next change has been compacted, which must be notified of that. Events are compared
+//! with a reference store that executes the chosen log.
 
 use storage::machine::KeyValue;
 use storage::machine::watch::{EventBatch, WatchEvent, WatchSpec};

@@ -92,7 +92,7 @@ impl<M: Model> History<M> {
         self.operations[call.0] = None;
     }
 
-    /// Returns the operations that constrain the data: all except refused operations and unanswered reads.
+    /// Returns the operations that the checker must consider: all except refused operations and unanswered reads.
     pub fn operations(&self) -> impl Iterator<Item = &Operation<M>> {
         let says_something = |op: &&Operation<M>| op.answered.is_some() || !M::is_read(&op.op);
         self.operations.iter().flatten().filter(says_something)

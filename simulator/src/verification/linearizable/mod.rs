@@ -5,15 +5,16 @@
 //! single copy of the data. Linearizability is local: a history is linearizable if and only if each key's subhistory
 //! is, so keys are checked separately.
 //!
-//! The search for one key is Wing and Gong's algorithm (1993) with Lowe's optimizations (2017). It tries the candidates
-//! for the next operation in the order of their calls, and never visits a pair (placed operations, state) twice. An
-//! operation that fits and changes nothing is placed immediately, because that excludes no valid order. A [`Model`]
-//! defines a data type. There is one for registers with transactions ([`register`]) and one for lists ([`list`]), which
-//! reveals lost and duplicated appends.
+//! The search for one key is Wing and Gong's algorithm (1993) with Lowe's optimizations (2017). It builds an order by
+//! placing one operation after another, and tries the candidates in the order of their calls. It never visits the same
+//! pair of placed operations and state twice. An operation whose reply matches the current state and that leaves the
+//! state unchanged is placed immediately, because that excludes no valid order. A [`Model`] defines a data type. There
+//! is one for registers with transactions ([`register`]) and one for lists ([`list`]), which reveals lost and
+//! duplicated appends.
 //!
-//! An operation with an unknown outcome returns at infinity: it may take effect at any later time, or never. Unanswered
-//! reads and refused operations are omitted. The search is exponential in the worst case, so it has a step limit. A key
-//! that exceeds the limit is reported as [`Undecided`](Linearizability::Undecided), which is not a pass.
+//! An operation with an unknown outcome is treated as never returning: it may take effect at any later time, or never.
+//! Unanswered reads and refused operations are omitted. The search is exponential in the worst case, so it has a step
+//! limit. A key that exceeds the limit is reported as [`Undecided`](Linearizability::Undecided), which is not a pass.
 //!
 //! The slot-based check ([`crate::Property::RealTime`]) handles histories of any size, but trusts the slots in the
 //! replies. This checker trusts no node.

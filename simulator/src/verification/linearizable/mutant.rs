@@ -3,25 +3,27 @@
 /// A deliberate bug in the search.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub(super) enum SearchMutant {
-    /// An operation may come before one that had ended when it was called.
+    /// An operation may be ordered before another operation that had already ended when the first was called.
     IgnoreRealTime,
     /// Replies are not compared with the model.
     IgnoreReplies,
-    /// The cache of visited nodes stores the placed operations but not the state.
+    /// The cache of visited search states records the placed operations but not the key's state.
     ForgetState,
-    /// The cache of visited nodes stores the state but not the placed operations.
+    /// The cache of visited search states records the key's state but not the placed operations.
     ForgetPlaced,
     /// The search never backtracks.
     NeverBacktrack,
     /// Backtracking does not restore the state.
     KeepState,
-    /// Every operation that fits is placed without trying alternatives, including writes.
+    /// Every operation whose reply matches the current state is placed without trying alternatives, even if it is a
+    /// write.
     PlaceWritesAtOnce,
     /// A write with an unknown outcome is assumed not to have happened.
     DropUnknown,
     /// A write with an unknown outcome is assumed to have happened.
     DemandUnknown,
-    /// A write with an unknown outcome that would have no effect now is placed now, and never tried later.
+    /// A write with an unknown outcome is placed as soon as it would have no effect, and is never tried at a later
+    /// position.
     PlaceUnknownAtOnce,
 }
 

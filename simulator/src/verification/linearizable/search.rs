@@ -22,7 +22,7 @@ pub(super) enum SearchOutcome {
     Undecided,
 }
 
-/// A possible state after all answered operations.
+/// A state that the key can be in after all answered operations have been placed.
 pub(super) struct EndState<'a, M: Model> {
     pub(super) state: M::State,
     /// The unanswered operations that have not taken effect yet.
@@ -74,7 +74,8 @@ impl<'a, M: Model> Search<'a, M> {
         }
         operations.sort_by_key(|operation| (operation.answered.is_none(), operation.called));
         let answered = operations.partition_point(|operation| operation.answered.is_some());
-        // At equal times calls sort before replies, so operations that only touch count as concurrent.
+        // At equal times calls sort before replies, so an operation that begins exactly when another ends counts as
+        // concurrent with it.
         let calls = operations.iter().enumerate().map(|(at, op)| (op.called, false, at));
         let answers = operations[..answered].iter().enumerate();
         let mut events: Vec<_> = calls.chain(answers.map(|(at, op)| (op.returned(), true, at))).collect();
@@ -164,8 +165,8 @@ impl<'a, M: Model> Search<'a, M> {
         self.open == 0 && (!is_enabled(SearchMutant::DemandUnknown) || self.next[HEAD] == HEAD)
     }
 
-    /// Places the operation next in the order, if it fits and leads to an unvisited state. Returns whether it was
-    /// placed.
+    /// Appends the operation to the order, if its reply matches the model and the resulting search state is unvisited.
+    /// Returns whether it was placed.
     fn place(&mut self, entry: usize, at: usize) -> bool {
         let operation = self.operations[at];
         let reply = operation.reply().filter(|_| !is_enabled(SearchMutant::IgnoreReplies));
@@ -178,7 +179,8 @@ impl<'a, M: Model> Search<'a, M> {
             && !is_enabled(SearchMutant::PlaceUnknownAtOnce)
             && !is_enabled(SearchMutant::DemandUnknown)
         {
-            // The operation could equally have happened later, or never.
+            // Placing an unanswered operation that has no effect is pointless, because it may also take effect later,
+            // or never.
             return false;
         }
         let bit = PlacedSet::bit(at, self.answered);

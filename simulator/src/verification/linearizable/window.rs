@@ -1,8 +1,9 @@
 //! Finds the smallest part of a history that has no valid order, for the report of a failed run.
 //!
-//! The window begins at the last quiescent point, when no operation was in progress, with the states that were possible
-//! then. It ends with the first reply that cannot be explained, and omits irrelevant reads. Each of these steps
-//! preserves the result, because a valid order of the whole history would imply one of the window.
+//! That part is called the window. It begins at the last point at which no operation was in progress, and lists the
+//! states that the key could have had then. It ends with the first reply that no valid order can explain, and omits
+//! irrelevant reads. None of these reductions can turn a valid history into an invalid one, because a valid order of
+//! the whole history would also give a valid order of the window.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,7 +17,8 @@ use crate::verification::linearizable::search::{EndState, Search, SearchOutcome}
 pub struct ViolationWindow {
     /// The possible contents of the key at the start of the window.
     pub before: Vec<String>,
-    /// The operations in the order of their calls; the last answer among them is the one that cannot be explained.
+    /// The operations in the order of their calls. The reply that arrived last is the one that no valid order can
+    /// explain.
     pub lines: Vec<String>,
 }
 
@@ -72,8 +74,8 @@ fn initial_state<'a, M: Model>() -> EndState<'a, M> {
     }
 }
 
-/// Returns the first segment between two quiescent points that has no valid order, and the possible states before it.
-/// Returns the whole history if the search exceeds the limit.
+/// Splits the history at the points where no operation is in progress. Returns the first segment that has no valid
+/// order, and the states that are possible before it. Returns the whole history if the search exceeds the limit.
 fn first_invalid_segment<'a, M: Model>(
     operations: &[&'a Operation<M>],
     limit: u64,
@@ -136,14 +138,15 @@ fn until<M: Model>(piece: &[Operation<M>], end: u64) -> Vec<Operation<M>> {
     seen.filter(|op| op.answered.is_some() || !M::is_read(&op.op)).collect()
 }
 
-/// Adds to `kept` those of `reads` that the violation needs. Tries to omit all of them, then each half, recursively.
+/// Adds to `kept` the reads from `reads` that are needed to show the violation. First tries to omit all reads, and
+/// otherwise minimizes each half recursively.
 fn minimize_reads<M: Model>(
     reads: &[Operation<M>],
     kept: &mut Vec<Operation<M>>,
     cannot: &impl Fn(&[Operation<M>]) -> bool,
 ) {
-    // `kept` holds the needed reads of earlier parts. While a first half is minimized, it also holds the whole second
-    // half.
+    // On entry, `kept` contains the reads that earlier calls found necessary. While the first half of a split is being
+    // minimized, `kept` also temporarily contains the whole second half.
     if reads.is_empty() || cannot(kept) {
         return;
     }

@@ -1,7 +1,9 @@
-//! A simulated administrator who changes members and quorum systems during all other faults (R1 to R9), and trusts the
-//! replies: a retired member may be shut down immediately, and a node that is added again gets an empty disk.
+//! A simulated administrator who changes members and quorum systems (R1 to R9) while all other faults occur. The
+//! administrator trusts the cluster's replies, and may shut down a removed member as soon as it is reported as no
+//! longer needed. A node that is added again gets an empty disk.
 //!
-//! The administrator can see damaged disks, and so requests no change that they would make impossible.
+//! The administrator knows which disks are damaged, and never requests a configuration in which the intact nodes could
+//! not make progress.
 
 use std::time::Duration;
 
@@ -60,8 +62,8 @@ impl Cluster {
         self.drain(host)
     }
 
-    /// Sometimes makes the leader crash during a change. Its successor must then complete the change, and has
-    /// incomplete knowledge until it does (D2).
+    /// Sometimes makes the leader crash during a change. The next leader must then complete the change, and may not
+    /// know all chosen values until it has done so (D2).
     fn maybe_crash_leader(&mut self, random: &mut Random) {
         let doom = (
             *random.pick(&[CrashPoint::Queued, CrashPoint::Sent, CrashPoint::Synced]),
@@ -85,7 +87,7 @@ impl Cluster {
                 let absent = all.iter().find(|member| newest.member(member.node).is_none())?;
                 let role = *random.pick(&[Role::Learner, Role::Voter, Role::Acceptor]);
                 let mut member = Member { role, ..absent.clone() };
-                // One run in four requests the old identity, which must be rejected (R9).
+                // One run in four adds the node with its old incarnation, which the cluster must reject (R9).
                 if !self.plan.seed.is_multiple_of(4) {
                     member.incarnation = newest.least_incarnation(member.node);
                 }
@@ -128,7 +130,8 @@ impl Cluster {
         asked
     }
 
-    /// R6: checks a leader's retirement of the old configuration against what is, or was, on the disks.
+    /// R6: when a leader reports that it retired the old configuration, checks that enough nodes have, or once had, the
+    /// old slots on disk.
     pub(super) fn check_retirement(&self, host: NodeIndex, note: &ReplicaEvent) -> CheckResult {
         match note {
             ReplicaEvent::ConfigurationRetired { epoch, .. } if self.nodes[host.index()].leads() => {
@@ -182,7 +185,8 @@ impl Cluster {
         (life != ledger.incarnation(host)).then_some(life)
     }
 
-    /// Starts a node that was added again on an empty disk, unless it is outside the live set after the fault phase.
+    /// Starts a node that was added to the cluster again, with an empty disk. After the fault phase, this is skipped
+    /// for nodes outside the live set.
     pub(super) fn rejoin(&mut self, host: NodeIndex) -> CheckResult {
         let left_out = self.phase != RunPhase::Faults && !self.live_set.contains(host.0);
         let Some(life) = self.pending_incarnation(host).filter(|_| !left_out) else {

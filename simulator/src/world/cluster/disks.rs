@@ -95,7 +95,8 @@ impl Cluster {
 
     /// Replaces a node's disk by an empty one. In half of the cases the node is also restarted as a new incarnation.
     fn wipe(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
-        // A new incarnation remembers no disk watermarks, so it could not detect another node's rollback (A10).
+        // Do not wipe a disk while another node's rollback is undetected. The new incarnation would remember no disk
+        // watermarks, so it could not detect that rollback (A10).
         let needed = self.nodes.iter().any(|node| node.rolled_back);
         if self.nodes[host.index()].lost || needed || !self.can_spare(host) {
             return Ok(());
@@ -121,8 +122,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Rolls the whole disk back to its saved copy. This happens only if every peer that the node may hear from has
-    /// recorded a higher watermark for it, because A10 guarantees nothing otherwise.
+    /// Rolls the whole disk back to its saved copy. A10 covers only rollbacks that peers can detect, so this happens
+    /// only if every peer that may contact the node remembers a higher watermark than the copy has.
     fn roll_back_disk(&mut self, host: NodeIndex) -> CheckResult {
         let node = &self.nodes[host.index()];
         let another = self.nodes.iter().any(|node| node.rolled_back);
@@ -153,8 +154,8 @@ impl Cluster {
         self.restart_later(host);
     }
 
-    /// Returns whether every peer that the node may hear from can detect that the copy is outdated, and no older
-    /// message in flight vouches for it.
+    /// Returns whether a rollback to `copy` is certain to be detected. Every peer that may contact the node must
+    /// remember a higher watermark than the copy has, and no old message in flight may make the copy appear up to date.
     pub(super) fn is_rollback_detectable(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
         let extent = DiskWatermark {
             promised: copy.store.promised,
@@ -165,7 +166,8 @@ impl Cluster {
             && (self.plan.restores_despite_old_messages || !self.is_vouched_for(host, extent))
     }
 
-    /// Returns whether a message in flight to the node carries a watermark that a disk with this watermark satisfies.
+    /// Returns whether a message in flight to the node would make a disk with watermark `extent` appear up to date,
+    /// because the watermark that the message carries is not higher.
     fn is_vouched_for(&self, host: NodeIndex, extent: DiskWatermark) -> bool {
         let frames = self.schedule.pending().filter_map(|event| match event {
             Event::At {
@@ -184,7 +186,8 @@ impl Cluster {
         })
     }
 
-    /// Returns whether the node is a quorum by itself in a configuration of the copy. Such a node consults no peer.
+    /// Returns whether the node alone forms a quorum of both phases in a configuration stored in `copy`. Such a node
+    /// asks no peer, so it cannot detect a rollback.
     fn is_quorum_alone(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
         let member = self.member(host);
         let alone = |configuration: &Configuration| {
@@ -212,8 +215,8 @@ impl Cluster {
         })
     }
 
-    /// Replaces the state by an older backup, and keeps the journal. If the journal reaches back that far, nothing is
-    /// lost; otherwise the node needs a snapshot.
+    /// Replaces the state by an older backup, and keeps the journal. If the journal still has all slots after the
+    /// backup, nothing is lost. Otherwise the node needs a snapshot.
     fn restore_state(&mut self, host: NodeIndex) -> CheckResult {
         let node = &self.nodes[host.index()];
         let Some((tables, flushed)) = &node.backup else {
@@ -240,7 +243,7 @@ impl Cluster {
         self.crash(host)?;
         self.tally.faults.hit(Fault::LostState);
         let node = &mut self.nodes[host.index()];
-        // Crash some of the next processes while they fetch a snapshot.
+        // Make the node crash up to three more times after restarting, to interrupt its snapshot transfer.
         node.crash_loop += random.below(4) as u32;
         let tables = node.tables.with_contents(MemoryTables::new());
         node.former_chosen_prefix = node.max_durable_chosen();
@@ -279,9 +282,10 @@ mod tests {
         })
     }
 
-    /// Regression test for seed 1798240747016259: a heartbeat as old as the restored disk arrives after the rollback,
-    /// and vouches for it. A10 does not claim to survive that, so the simulator must not cause it. Any protocol change
-    /// alters the run of a seed, so this test searches for a seed that has the fault.
+    /// Regression test for seed 1798240747016259. A heartbeat from the time of the restored disk arrived after the
+    /// rollback, and made the disk appear up to date. A10 does not claim to survive that, so the simulator must not
+    /// cause it. Any protocol change alters the run of a seed, so this test searches for a seed in which the situation
+    /// occurs.
     #[test]
     fn no_disk_is_rolled_back_while_a_message_in_flight_vouches_for_it() {
         let seed = (0..MAX_SEEDS).find(|seed| trusts_a_rolled_back_disk(*seed, true));

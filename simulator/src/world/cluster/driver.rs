@@ -1,7 +1,8 @@
 //! The simulated driver, which handles a node's events and performs its replica's outputs.
 //!
-//! It follows the driver's contract: outputs are performed in order. A completed sync first releases the messages of
-//! its writes, delivering those to the node itself as inputs, and then reports the last write as persisted.
+//! It follows the driver's contract, and performs outputs in order. When a sync completes, the driver first sends the
+//! messages that waited for the synced writes, passing any that are addressed to the node itself back in as inputs.
+//! Then it reports the last write as persisted.
 
 use std::time::Duration;
 

@@ -45,7 +45,7 @@ pub(crate) enum NodeEvent {
     Stage,
     /// The process learns whether its disk has enough free space.
     DiskSpace { enough: bool },
-    /// Only with a mutant: a read that was allowed earlier is served now.
+    /// Only with a mutant: a read that the replica approved earlier is served now, after a delay.
     Serve { request: RequestId, slot: Slot },
     /// The timer that the process requested fires.
     Wake { at: TrueTime },

@@ -177,7 +177,7 @@ impl Cluster {
         if let Some(process) = self.process(host)
             && !process.set_back
         {
-            // Only once per process: repeated steps back would merely make the node slow.
+            // Set the clock back only once per process. Doing so repeatedly would merely make the node slow.
             process.set_back = true;
             process.clock.origin = process.clock.origin.before(by);
             process.wake = crate::world::clock::TrueTime(u64::MAX);
@@ -193,7 +193,7 @@ impl Cluster {
         };
         let drift = rate.unwrap_or(process.clock.drift);
         process.clock.jump(now, by, drift);
-        // Reschedule the timer by the changed clock.
+        // Reschedule the timer according to the changed clock.
         process.wake = crate::world::clock::TrueTime(u64::MAX);
         self.tally.faults.hit(fault);
         self.wake_later(host)

@@ -12,7 +12,7 @@ use crate::world::clock::TrueTime;
 
 use super::Cluster;
 
-/// The maximum number of entries in the record of when clients saw which slot.
+/// The maximum length of `Cluster::seen`, which records the time at which clients first saw each slot.
 const MAX_SEEN_ENTRIES: usize = 4096;
 
 impl Cluster {
@@ -47,7 +47,8 @@ impl Cluster {
         held.collect()
     }
 
-    /// I15: checks a node that becomes the leader, or opens the slots of another configuration (R3).
+    /// I15: checks that no other node holds a conflicting lease when a node becomes the leader, or completes phase 1
+    /// for another configuration (R3).
     pub(super) fn check_lease(&mut self, host: NodeIndex, note: &ReplicaEvent) -> CheckResult {
         let Some(process) = &self.nodes[host.index()].process else {
             return Ok(());
@@ -106,7 +107,7 @@ impl Cluster {
         let Some(stale) = process.replica.staleness(process.clock.read(self.now)) else {
             return Ok(());
         };
-        // On the slowest clock, slightly more true time has passed than the node reports.
+        // The node's clock may run slow, so allow for slightly more true time than the node reports.
         let slack = nanos(stale) / 1_000_000 * (2 * bound + 1) + 1_000;
         let then = TrueTime(self.now.0.saturating_sub(nanos(stale).saturating_add(slack)));
         let seen = self.seen.iter().rev().find(|(at, _)| *at <= then);
@@ -132,7 +133,7 @@ impl Cluster {
     }
 }
 
-/// Returns the epoch that governs the first slot that a replica does not know to be chosen.
+/// Returns the epoch of the configuration that governs the slot after a replica's chosen prefix.
 fn first_open(replica: &Replica) -> Epoch {
     let status = replica.status();
     let entries = status.configurations.entries();

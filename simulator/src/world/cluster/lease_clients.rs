@@ -1,5 +1,5 @@
-//! Clients that hold leases, and the part of each node that serves them, like the engine's `leases` module on a real
-//! node.
+//! Clients that hold leases, and the node-side code that serves them. The latter corresponds to the engine's `leases`
+//! module on a real node.
 //!
 //! A lease client does not wait for replies. It keeps its lease alive through any node, occasionally revokes or
 //! abandons it, and then requests a new one. In the recovery phase all leases are abandoned, and each must expire.
@@ -39,7 +39,7 @@ const MAX_EXPIRIES_PER_COMMAND: usize = 3;
 pub(crate) struct LeaseClient {
     /// The ID of the client's lease, and its TTL in seconds.
     lease: Option<(i64, i64)>,
-    /// When the client last requested a lease that is not granted yet.
+    /// The time of the client's last request for a lease, if that request has not been granted yet.
     requested_at: Option<TrueTime>,
 }
 
@@ -66,18 +66,18 @@ pub(crate) enum TaskRequest {
     },
     /// Adds or removes a user, or enables or disables authentication.
     ChangeAuth(AuthChange),
-    /// A change from the keyspace supervisor, which looks up the result by `number`.
+    /// A keyspace change from the keyspace supervisor. The supervisor later looks up the result by `number`.
     Keyspace {
         number: u64,
         change: KeyspaceChange,
     },
-    /// Issued by a new leader: it starts tracking lease expiry.
+    /// Issued by a new leader, to record in the log that it now tracks lease expiry.
     BeginTerm,
     /// Issued by the leader: these leases have expired.
     Expire(Vec<(i64, Slot)>),
 }
 
-/// A request that a process is working on, and the last slot that clients had seen when it began.
+/// A request that a process is working on. `begun` is the highest slot that clients had seen when the request began.
 #[derive(Clone, Debug)]
 pub(crate) struct PendingTask {
     request: TaskRequest,
@@ -333,7 +333,8 @@ impl Cluster {
             if told.result == Err(KvError::KeyspaceAhead) {
                 self.tally.coverage.hit(CoveragePoint::FollowRefused);
             }
-            // The reference store has no catalogue.
+            // Omit the reply's content from the comparison, because the reference store keeps no catalogue of
+            // keyspaces.
             let result = told.result.clone().map(|_| Reply::Keyspace(None));
             let told = CommandResult {
                 result,
@@ -382,7 +383,7 @@ impl Cluster {
         }
     }
 
-    /// K1: checks the lease expiries that the last event chose.
+    /// K1: checks the lease expiries that became chosen during the last event.
     pub(super) fn check_expiries(&mut self) -> CheckResult {
         for id in self.oracle.expired_leases() {
             self.tally.coverage.hit(CoveragePoint::LeaseExpired);

@@ -214,7 +214,8 @@ impl Cluster {
         let (kept, lost) = node.disk.crash(&mut self.random.disk);
         let waiting = std::mem::take(&mut node.waiting);
         node.paused = false;
-        // The state machine's writes since its last flush are either lost or, by chance, on the disk.
+        // The state machine's writes since its last flush may or may not have reached the disk, so decide that at
+        // random.
         if self.random.disk.chance(300) && !self.plan.has_mutant(Mutant::ClaimFlushed) {
             process.machine.flush();
             node.flushed = process.machine.applied();
@@ -253,7 +254,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Passes a crash point. Returns true if the process crashed there, or is not running.
+    /// Called when a process reaches a crash point, and crashes the process if it is scheduled to crash there. Returns
+    /// true if the process crashed, or was not running.
     pub(super) fn crashes_at(&mut self, host: NodeIndex, step: CrashPoint) -> Result<bool, Violation> {
         let now = self.now;
         let Some(process) = self.process(host) else {

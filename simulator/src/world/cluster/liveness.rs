@@ -2,8 +2,8 @@
 //! quorum is healed, and all other nodes are shut down. Then a leader must be elected, every open operation must end,
 //! all live nodes must reach the same state, and a write and a read must succeed through each of them.
 //!
-//! Some runs first check the opposite, in a phase without faults in which the running nodes contain no phase-2 quorum.
-//! No operation that begins in that phase may succeed.
+//! Some runs first check the converse, that there is no progress without a quorum. They add a phase without faults in
+//! which the running nodes contain no phase-2 quorum. No operation that begins in that phase may succeed.
 
 use std::time::Duration;
 
@@ -93,8 +93,8 @@ impl Cluster {
     }
 
     /// Returns the time allowed for two snapshot transfers: one for a node that needs a snapshot, and a second in case
-    /// the first is outdated when it arrives. All nodes may have to wait for them if a configuration change was forced
-    /// while members were lagging.
+    /// the first snapshot is outdated when it arrives. The whole cluster may have to wait for these transfers if a
+    /// configuration change was forced while members were lagging.
     fn snapshot_time(&self) -> Duration {
         let states = self.nodes.iter().filter_map(|node| node.process.as_ref());
         let largest = states.map(|process| process.machine.tables().bytes()).max();
@@ -103,10 +103,11 @@ impl Cluster {
         farthest * 4 * pieces as u32
     }
 
-    /// In some runs, lets only nodes without a phase-2 quorum run for a while.
+    /// In some runs, stops enough nodes that the rest contain no phase-2 quorum, and keeps the cluster running like
+    /// that for a while.
     pub(super) fn run_no_quorum_phase(&mut self) -> CheckResult {
         if self.plan.faults.every.contains_key(&FaultKind::Change) {
-            // The quorums could change during the phase.
+            // Skip this phase, because a configuration change could alter the quorums during it.
             return Ok(());
         }
         let mut few = self.nodes_where(|node| !node.is_damaged());
@@ -121,11 +122,13 @@ impl Cluster {
             return Ok(());
         }
         self.tally.coverage.hit(CoveragePoint::NoQuorumPhase);
-        // A process that resumes now may still receive confirmations from before this phase.
+        // A process that resumes now may still receive confirmations that were sent before this phase, so operations
+        // may still complete for now.
         self.ops_before_no_quorum = u64::MAX;
         self.stop_faults(RunPhase::NoQuorum, few)?;
         if let Some(lease) = self.plan.leader_leases.lease {
-            // Leases also remain valid for a while, and longer than their nominal length on the slowest clock.
+            // Wait until existing leases have expired. On the slowest clock they last longer than their nominal
+            // duration.
             let over = self.now + lease.duration * 3 / 2;
             while self.now < over {
                 self.next()?;

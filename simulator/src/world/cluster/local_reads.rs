@@ -55,7 +55,7 @@ impl Cluster {
             && self.plan.local_reads.is_some_and(|lending| lending.old.contains(to.0))
     }
 
-    /// Records that some node may now apply `slot`, and checks all read leases against it.
+    /// Records that some node may now apply `slot`, and checks that no node holds a read lease for an earlier slot.
     pub(super) fn check_visible_slot(&mut self, slot: Slot) -> CheckResult {
         if slot <= self.shown {
             return Ok(());
@@ -64,7 +64,8 @@ impl Cluster {
         NodeIndex::all(self.nodes.len()).try_for_each(|host| self.check_read_lease(host))
     }
 
-    /// D10: checks a node's read lease as if a client read there now, even if the process is paused.
+    /// D10: checks that a node's read lease, if it has one, would not serve stale data to a client that read now.
+    /// Paused processes are checked too.
     pub(super) fn check_read_lease(&mut self, host: NodeIndex) -> CheckResult {
         let process = self.nodes[host.index()].process.as_ref();
         match process.and_then(|process| process.replica.read_lease(process.clock.read(self.now))) {

@@ -1,5 +1,6 @@
-//! The interface of a cluster that is one of several logs on the same nodes ([`keyspaces`](crate::world::keyspaces)):
-//! what the nodes read from the log, and the faults that affect all logs together.
+//! The interface through which the [`keyspaces`](crate::world::keyspaces) simulation controls a `Cluster` as one of
+//! several logs on the same nodes. It provides queries about the log's state, and injects the faults that affect all
+//! logs of a node together.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use crate::world::node::DiskCopy;
 use super::lease_clients::TaskRequest;
 use super::{Cluster, RunPhase};
 
-/// The state of a running process that the rest of its node can see.
+/// The state of one log's running process, as visible to the other components of its node.
 pub(crate) struct ProcessView {
     pub(crate) boot: u64,
     /// Whether the process is the leader and is in contact with a phase-2 quorum.
@@ -41,7 +42,7 @@ impl Cluster {
         self.schedule.next_at()
     }
 
-    /// Advances this log's time to that of an event outside it.
+    /// Advances this log's time to `now`, the time of an event that occurred outside this log.
     pub(crate) fn advance_to(&mut self, now: TrueTime) {
         self.now = now.max(self.now);
     }
@@ -88,7 +89,7 @@ impl Cluster {
         !self.nodes[host.index()].disk.store().missing
     }
 
-    /// Returns whether the node is out of this log because it has lost its data.
+    /// Returns whether the node does not participate in this log because it has lost its data.
     pub(crate) fn is_lost(&self, host: NodeIndex) -> bool {
         self.nodes[host.index()].lost
     }
@@ -173,12 +174,14 @@ impl Cluster {
 
     // ---- faults ----
 
-    /// Returns whether the log survives the loss of this node's disk, including the watermarks of other disks on it.
+    /// Returns whether the log can tolerate the loss of this node's disk. Besides its votes, the node would lose the
+    /// watermarks that it remembers for other nodes' disks.
     pub(crate) fn can_lose(&self, host: NodeIndex) -> bool {
         self.can_spare(host) && self.may_forget(host)
     }
 
-    /// Returns whether no other member has an undetected disk rollback, which a new incarnation could not detect (A10).
+    /// A10: returns whether this node may lose the disk watermarks that it remembers. It may not while another member
+    /// has an undetected disk rollback, because a new incarnation could not detect that rollback.
     pub(crate) fn may_forget(&self, host: NodeIndex) -> bool {
         let mut others = NodeIndex::all(self.nodes.len()).filter(|other| *other != host);
         !others.any(|other| self.nodes[other.index()].rolled_back && self.ledger().is_member(self.member(other)))
@@ -203,7 +206,7 @@ impl Cluster {
         self.oracle.audit(self.holders())
     }
 
-    /// Returns a copy of this log's data on a node's disk, or `None` if the node is out of the log.
+    /// Returns a copy of this log's data on a node's disk, or `None` if the node does not participate in the log.
     pub(crate) fn copy_disk(&mut self, host: NodeIndex) -> Option<DiskCopy> {
         let node = &mut self.nodes[host.index()];
         if node.lost || node.rolled_back {
@@ -221,7 +224,7 @@ impl Cluster {
         })
     }
 
-    /// Returns whether every peer that the node may hear from can detect that the copy is outdated.
+    /// Returns whether every peer that may contact the node could detect a rollback to `copy`.
     pub(crate) fn detects_rollback(&self, host: NodeIndex, copy: &DiskCopy) -> bool {
         !self.nodes[host.index()].lost && self.is_rollback_detectable(host, copy)
     }
@@ -241,7 +244,7 @@ impl Cluster {
         Ok(self.recovery_timeout())
     }
 
-    /// Returns the liveness violation of a log that does not settle.
+    /// Returns the liveness violation to report when this log does not recover in time.
     pub(crate) fn liveness_failure(&self, what: &str) -> CheckResult {
         self.oracle.filter(self.liveness_violation(what))
     }

@@ -1,4 +1,4 @@
-//! Sends messages. Each passes the checkers first, and then the network.
+//! Sends messages. Each message is shown to the checkers before it enters the network.
 
 use bytes::Bytes;
 use paxos::{Envelope, Input, Message};
@@ -103,7 +103,7 @@ impl Cluster {
         self.report_loss(from, to);
     }
 
-    /// N1: schedules the notification of both nodes that a message between them was lost.
+    /// N1: schedules a notification to each of the two nodes that a message between them was lost.
     pub(super) fn report_loss(&mut self, one: NodeIndex, other: NodeIndex) {
         for (host, peer) in [(one, other), (other, one)] {
             if let Some(at) = self.network.schedule_loss_report(self.now, host, peer) {

@@ -1,4 +1,5 @@
-//! The simulated cluster: one thread, one event queue, and true time that jumps from event to event.
+//! The simulated cluster. It runs on one thread with one event queue, and simulated time advances directly from one
+//! event to the next.
 //!
 //! [`Cluster::run`] executes a run. The submodules extend [`Cluster`]:
 //!
@@ -61,7 +62,7 @@ use crate::world::watcher::Watchers;
 use event::{Event, NodeEvent};
 use lease_clients::LeaseClient;
 
-/// One random stream for each concern.
+/// One random stream for each subsystem.
 struct RandomStreams {
     disk: Random,
     clock: Random,
@@ -93,7 +94,7 @@ pub(crate) struct Cluster {
     clients: Vec<Client>,
     holders: Vec<LeaseClient>,
     leases: ClientLeases,
-    /// The last lease ID that was used. `task_count` counts the commands that tasks have proposed.
+    /// The last lease ID that was used. The next field, `task_count`, counts the commands proposed for `TaskRequest`s.
     last_lease_id: i64,
     task_count: u64,
     oracle: Oracle,
@@ -104,7 +105,8 @@ pub(crate) struct Cluster {
     live_set: NodeSet,
     /// The clients' history, in runs whose operations can be checked key by key.
     history: Option<History<Register>>,
-    /// The watchers. Most runs with a mutant have none, so that the recorded kills stay the same.
+    /// The watchers. Most runs with a mutant have none, because the seeds that kill those mutants were recorded without
+    /// watchers.
     watchers: Option<Watchers>,
     /// The number of operations begun.
     ops: u64,
@@ -116,7 +118,8 @@ pub(crate) struct Cluster {
     pub(crate) trace: Trace,
     /// The trace for the TLA+ model, if one was requested.
     pub(crate) spec: Option<SpecTrace>,
-    /// The times at which clients first saw a newer slot. Recorded only if clock drift is bounded.
+    /// Each time that clients saw a higher slot than before, with that slot. This is used to check reported staleness,
+    /// and is recorded only if clock drift is bounded.
     seen: VecDeque<(TrueTime, Slot)>,
     /// The highest slot that any node was told to apply.
     shown: Slot,
@@ -343,8 +346,9 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns a function that gives the nodes that have a slot's chosen value on disk, in the journal or in the state.
-    /// Nodes that had it before their disk was damaged count too, because the cluster is designed to survive that.
+    /// Returns a function that maps a slot to the nodes that have its chosen value on disk, in the journal or in the
+    /// state. A node that had the value before its disk was damaged also counts, because the cluster is designed to
+    /// survive such damage.
     fn holders(&self) -> impl Fn(Slot) -> NodeSet + '_ {
         |slot| holders(&self.nodes, &self.oracle, slot)
     }

@@ -84,7 +84,8 @@ impl Cluster {
         self.schedule_in(lasting, Event::Links(LinkChange::Heal(links)));
     }
 
-    /// Arranges the nodes on a ring, where each can reach just enough neighbours to form a majority with them.
+    /// Arranges the nodes in a ring, and cuts links so that each node reaches just enough neighbours to form a majority
+    /// with them.
     fn cut_to_ring(&mut self, lasting: Duration, random: &mut Random) {
         let count = self.nodes.len();
         let mut order: Vec<usize> = (0..count).collect();
@@ -113,7 +114,7 @@ impl Cluster {
         }
     }
 
-    /// Clogs the links of some nodes one by one in a random order, and unclogs them in another.
+    /// Blocks the links of some nodes one by one in a random order, and then unblocks them in a different order.
     fn swizzle(&mut self, lasting: Duration, random: &mut Random) {
         self.tally.faults.hit(Fault::Swizzle);
         let side = random.next_u64();

@@ -8,7 +8,7 @@ use crate::verification::coverage::CoveragePoint;
 use super::Cluster;
 
 impl Cluster {
-    /// Counts the coverage points that a message shows.
+    /// Counts the coverage point that a sent message hits, if any.
     pub(super) fn count_message(&mut self, message: &Message) {
         let seen = match message {
             Message::Promise(message::Promise { to: Some(_), .. }) => CoveragePoint::PagedPromise,
@@ -21,7 +21,8 @@ impl Cluster {
         self.tally.coverage.hit(seen);
     }
 
-    /// Tracks a replica's role, and counts the coverage points that its event shows.
+    /// Handles an event that a replica reports: tracks the replica's role, and counts the coverage point that the event
+    /// hits.
     pub(super) fn on_replica_event(&mut self, host: NodeIndex, note: &ReplicaEvent) {
         if self.spec.is_some() {
             let chosen = self.process(host).map(|process| process.replica.status().chosen);

@@ -253,7 +253,8 @@ impl Cluster {
         self.schedule_operation(client);
     }
 
-    /// Fails a request to a node that is down. It definitely had no effect, and the client tries another node.
+    /// Fails a request that was sent to a node that is down. The request definitely had no effect, and the client tries
+    /// another node.
     pub(super) fn refuse_connection(&mut self, client: usize, op: OpId) {
         if self.clients[client].script.is_none() {
             self.clients[client].host = self.random_host();
@@ -284,8 +285,8 @@ impl Cluster {
         }
     }
 
-    /// Handles a client's timeout. Unless the client abandons the request early, this is later than any request's
-    /// deadline.
+    /// Handles a client's timeout. Unless the client abandons the request early, the timeout fires after the request's
+    /// deadline, so the node should already have answered.
     pub(super) fn on_client_timeout(&mut self, client: usize, id: OpId, abandons: bool) -> CheckResult {
         let Some(op) = self.open_operation(client, id) else {
             return Ok(());
@@ -324,8 +325,8 @@ fn facts(op: OpId, asked: &Request) -> Option<CommandFacts> {
     })
 }
 
-/// X2: a request has only one outcome. The exception is an "unknown" from the replica after the applier has reported
-/// success.
+/// X2: checks that a request gets only one outcome. The exception is that the replica may still report "unknown" after
+/// the applier has reported success.
 fn check_second_answer(host: NodeIndex, request: RequestId, outcome: &Outcome) -> CheckResult {
     ensure!(
         matches!(outcome, Outcome::Unknown(_)),
@@ -336,7 +337,8 @@ fn check_second_answer(host: NodeIndex, request: RequestId, outcome: &Outcome) -
     Ok(())
 }
 
-/// D6: only a read may be served, and only from a state that has applied the slot that the replica names.
+/// D6: checks a request that the replica allows to be served. It must be a read, and the state must have applied the
+/// slot that the replica requires.
 fn check_may_serve(host: NodeIndex, op: &OpenOp, slot: paxos::Slot, process: &Process) -> CheckResult {
     let applied = process.machine.applied();
     ensure!(

@@ -23,7 +23,8 @@ use super::event::{Event, NodeEvent};
 use super::{Cluster, RunPhase};
 
 /// The maximum number of snapshots that a process serves concurrently. A further request is rejected, as on a real
-/// node. If it replaced an earlier snapshot instead, three receivers could keep each other from ever finishing.
+/// node. If a new request evicted an earlier snapshot instead, three receivers could keep evicting each other's
+/// snapshots and never finish.
 const MAX_SERVED_SNAPSHOTS: usize = 2;
 
 /// The number of election timeouts after which an unused snapshot is dropped.
@@ -49,7 +50,7 @@ pub(crate) struct QueuedPiece {
     payload: Bytes,
 }
 
-/// A process's snapshot transfers, which a crash loses.
+/// The state of a process's snapshot transfers. It is lost in a crash.
 #[derive(Default)]
 pub(crate) struct SnapshotTransfers {
     served: Vec<ServedSnapshot>,
@@ -281,8 +282,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Sometimes draws a crash point inside a snapshot transfer. Transfers are rare, so randomly timed crashes would
-    /// almost never hit one.
+    /// Sometimes picks a crash point inside a snapshot transfer. Transfers are rare, so randomly timed crashes would
+    /// almost never interrupt one.
     fn draw_snapshot_crash(&mut self) -> Option<(CrashPoint, u32)> {
         let may = self.phase == RunPhase::Faults && self.plan.faults.every.contains_key(&FaultKind::CrashAtStep);
         if !may || !self.random.process.chance(300) {
@@ -292,8 +293,8 @@ impl Cluster {
         Some((*self.random.process.pick(&steps), 0))
     }
 
-    /// Installs a complete staged snapshot as the first step of a start, if it is newer than the state and not older
-    /// than the start of the journal.
+    /// Installs a completely staged snapshot, as the first step of starting a process. The snapshot is discarded unless
+    /// it is newer than the state and at least as new as the journal's trimmed slot.
     pub(super) fn install(&mut self, host: NodeIndex) {
         let (node, genesis) = (&mut self.nodes[host.index()], &self.plan.configuration);
         let Some(incoming) = node.incoming.take() else {

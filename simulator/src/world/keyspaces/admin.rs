@@ -31,7 +31,8 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// Gives a node an empty disk for all logs if `default` has it as a member with a different incarnation.
+    /// If the node's incarnation differs from the one in the configuration of `default`, gives the node an empty disk
+    /// for all logs and starts it as that incarnation.
     fn replace_disk(&mut self, host: NodeIndex) -> CheckResult {
         let default = &self.logs[DEFAULT];
         let newest = default.ledger().newest().clone();
@@ -48,7 +49,7 @@ impl MultiLogCluster {
         self.in_log(DEFAULT, |default| default.start_as(host, life, newest))
     }
 
-    /// Returns whether every keyspace that the node is in survives its loss.
+    /// Returns whether every keyspace in which the node participates can tolerate the loss of the node's data.
     fn may_lose_keyspaces(&self, host: NodeIndex) -> bool {
         let mut others = self.logs[DEFAULT + 1..].iter();
         others.all(|log| log.is_lost(host) || log.can_lose(host))
@@ -64,7 +65,7 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// Returns whether some member of a log has lost the data with its promises.
+    /// Returns whether some member of a log has lost its data for that log, including its promises.
     pub(super) fn has_member_without_data(&self, log: usize) -> bool {
         let cluster = &self.logs[log];
         let mut members = cluster.ledger().newest().members().iter();
@@ -95,7 +96,8 @@ impl MultiLogCluster {
         if next.is_same(&view.newest) {
             return Ok(());
         }
-        // The simulated zones are fixed, so accept the risks.
+        // The simulated nodes cannot move to other zones, so waive the checks against depending on one disk or one
+        // zone.
         let waivers = RiskWaivers {
             behind: false,
             one_disk: true,
@@ -109,8 +111,8 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// Returns the configuration that a log should reach. Keyspaces follow `default` automatically, and need the
-    /// administrator only after a lost directory.
+    /// Returns the configuration that the administrator wants a log to reach. Keyspaces copy the members of `default`
+    /// automatically, so the administrator only needs to replace a member that lost the keyspace's directory.
     fn target_configuration(&self, log: usize, newest: &Configuration) -> Option<Configuration> {
         let later = Incarnation(newest.epoch().0 + 1);
         let present = |member: &Member| {
@@ -133,7 +135,7 @@ impl MultiLogCluster {
             let absent = self.plan.configuration.members().iter();
             let absent = absent.filter(|member| newest.member(member.node).is_none());
             let absent = absent.filter(|member| self.wanted.contains(NodeIndex::of(member.node).0));
-            // The node returns with an empty disk, so every keyspace must have removed it first.
+            // A re-added node gets an empty disk, so wait until every keyspace has removed its old incarnation.
             let absent = absent.filter(|member| {
                 let mut keyspaces = self.logs[DEFAULT + 1..].iter();
                 keyspaces.all(|log| log.ledger().newest().member(member.node).is_none())

@@ -1,4 +1,4 @@
-//! Faults of a whole machine with all its logs, and of one keyspace's directory.
+//! Faults that affect all logs of a machine together, and the loss of a single keyspace's directory.
 
 use paxos::MemberId;
 use quorum::NodeSet;
@@ -10,10 +10,12 @@ use crate::world::node::DiskCopy;
 
 use super::{DEFAULT, MultiLogCluster};
 
-/// A copy of a whole disk: each log's data, and its entry in the roster.
+/// A copy of a machine's whole disk. For each log, it has the log's data and the member ID with which the node had
+/// joined that log.
 pub(super) struct MachineCopy(Vec<(Option<DiskCopy>, Option<MemberId>)>);
 
-/// The mean number of rounds between two machine crashes. The following constants are the same for the other faults.
+/// The mean number of supervisor rounds between two machine crashes. The following constants give the same interval for
+/// the other faults.
 const CRASH_INTERVAL_ROUNDS: u64 = 40;
 const COPY_INTERVAL_ROUNDS: u64 = 30;
 const ROLLBACK_INTERVAL_ROUNDS: u64 = 60;
@@ -65,8 +67,9 @@ impl MultiLogCluster {
         self.copies.insert(host, copy);
     }
 
-    /// Rolls a whole disk back to its saved copy. This happens only if every peer can detect that, in the log of
-    /// `default` and in each log that the copy contains, because A10 guarantees nothing otherwise.
+    /// Rolls a whole disk back to its saved copy. A10 covers only rollbacks that peers can detect, so this happens only
+    /// if every peer can detect the rollback, both in the log of `default` and in each other log that the copy
+    /// contains.
     fn roll_back(&mut self, host: NodeIndex) -> CheckResult {
         let Some(MachineCopy(disks)) = self.copies.get(&host) else {
             return Ok(());
@@ -100,7 +103,7 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// Erases the directory of one keyspace, and keeps the roster (S2).
+    /// Erases the directory of one keyspace, but keeps the node's record that it had joined the keyspace (S2).
     fn lose_directory(&mut self, host: NodeIndex, random: &mut Random) -> CheckResult {
         let log = DEFAULT + 1 + random.index(self.logs.len() - 1);
         let cluster = &self.logs[log];
@@ -110,7 +113,8 @@ impl MultiLogCluster {
         self.in_log(log, |cluster| cluster.lose_directory(host))
     }
 
-    /// Marks a member for removal from the cluster, or marks all nodes to be members again.
+    /// Changes the wanted members: if all nodes are wanted, marks `host` for removal, and otherwise marks all nodes as
+    /// wanted again.
     fn toggle_membership(&mut self, host: NodeIndex) {
         let all = NodeSet::first(self.plan.nodes() as u8);
         let may = self.plan.nodes() > 3 && self.logs.iter().all(|log| log.can_lose(host));

@@ -1,8 +1,8 @@
 //! Nodes with several keyspaces: one [`Cluster`] per log, on the same machines and with a shared time.
 //!
-//! The first log is that of `default`. Its state holds the catalogue, and its members are the cluster's. The logs are
-//! coordinated by the code of a real node, which decides whether a node joins a keyspace (S1 to S3) and how a
-//! keyspace's members follow the cluster's (S4).
+//! The first log belongs to the `default` keyspace. Its state contains the catalogue of keyspaces, and its members are
+//! the members of the cluster. The logs are coordinated by the same code as on a real node. That code decides whether a
+//! node joins a keyspace (S1 to S3), and how a keyspace's members are changed to match the cluster's (S4).
 //!
 //! | module | content |
 //! |---|---|
@@ -44,11 +44,13 @@ const MAX_RECOVERY_EVENTS: u64 = 600_000;
 pub(crate) struct MultiLogCluster {
     plan: Plan,
     logs: Vec<Cluster>,
-    /// S2: the member ID with which each node joined each log, according to its roster. `default` has no entries.
+    /// S2: for each log and node, the member ID with which the node joined the log. A real node stores this in its
+    /// roster, the record of the keyspaces that it has joined. `default` has no entries.
     rosters: Vec<Vec<Option<MemberId>>>,
-    /// The step that each keyspace's leader is waiting for.
+    /// For each keyspace's leader, the step of a membership change whose result it is waiting for.
     steps: BTreeMap<(usize, NodeIndex), PendingStep>,
-    /// Each node's process in the log of `default`, and the configuration that it last published.
+    /// For each node, the boot number of its process for `default`, and the configuration in the status that this
+    /// process last published.
     published: BTreeMap<NodeIndex, (u64, Configuration)>,
     followed: Vec<MembershipFollowChecker>,
     /// The nodes that should be members.
@@ -56,11 +58,11 @@ pub(crate) struct MultiLogCluster {
     /// The administrator's pending change in each log.
     pending_changes: BTreeMap<usize, PendingChange>,
     copies: BTreeMap<NodeIndex, MachineCopy>,
-    /// The last number given to a request to a log.
+    /// The number of the most recent keyspace change request, over all logs.
     last_request_number: u64,
     random: Random,
     now: TrueTime,
-    /// The time of the next round of the supervisors and the administrator.
+    /// The time at which the supervisors and the administrator next run.
     next_round: TrueTime,
     is_recovering: bool,
     /// The log that the last trace line was about.
@@ -142,7 +144,7 @@ impl MultiLogCluster {
         }
     }
 
-    /// Returns whether a log has the wanted members and no open work.
+    /// Returns whether a log has the wanted members, and has no operation or change in progress.
     fn is_settled(&self, log: usize) -> bool {
         let members = self.logs[log].ledger().newest().members();
         let nodes = members.iter().map(|member| NodeIndex::of(member.node).0);
@@ -217,7 +219,8 @@ impl MultiLogCluster {
         self.logs.iter().map(Cluster::fault_count).max().unwrap_or_default()
     }
 
-    /// Returns the shared trace. After a panic, it is still inside the log that panicked.
+    /// Returns the shared trace. If a log panicked, the trace is still swapped into that log's `Cluster`, so this picks
+    /// the trace with the most events.
     pub(crate) fn into_trace(self) -> Trace {
         let traces = self.logs.into_iter().map(|cluster| cluster.trace);
         traces

@@ -22,9 +22,9 @@ pub(super) struct PendingStep {
 }
 
 enum AwaitedResult {
-    /// The catalogue records the keyspace's new members.
+    /// Waiting for the catalogue to record the keyspace's new members.
     Introduced(u64),
-    /// S4: the keyspace's log records the configuration of `default` that it is about to follow.
+    /// S4: waiting for the keyspace's log to record the epoch of `default` whose members it is about to copy.
     Noted {
         number: u64,
         next: Configuration,
@@ -78,7 +78,7 @@ impl MultiLogCluster {
         Ok(())
     }
 
-    /// S1 to S3: decides whether a node joins a keyspace, continues in it, or stays out.
+    /// S1 to S3: decides whether a node joins a keyspace, remains a member of it, or must not participate.
     fn join_if_allowed(&mut self, log: usize, host: NodeIndex) -> CheckResult {
         let Some(default) = self.logs[DEFAULT].view(host) else {
             return Ok(());
@@ -93,7 +93,8 @@ impl MultiLogCluster {
         };
         let seen = match catalogue_row.participation(self.logs[DEFAULT].id(host), default.trusted, found) {
             Participation::Begins(member) => {
-                // A new incarnation could not detect another node's disk rollback (A10).
+                // Do not join while another node's disk rollback is undetected, because a new incarnation could not
+                // detect it (A10).
                 if !self.logs[log].may_forget(host) {
                     return Ok(());
                 }
@@ -182,7 +183,7 @@ impl MultiLogCluster {
         }
     }
 
-    /// Continues a step if its awaited result has arrived.
+    /// Advances a membership change to its next step, if the result of the pending step has arrived.
     fn continue_step(&mut self, log: usize, host: NodeIndex, step: PendingStep) -> CheckResult {
         let boot = step.boot;
         let awaited = match step.awaited {

@@ -66,7 +66,8 @@ fn the_window_begins_at_a_quiescent_point() {
         operations.push(op(0, 1, Op::Put(put), at, Some((at + 5, Reply::Done))));
         operations.push(op(0, 2, Op::Get, at + 6, Some((at + 8, held(put, put + 1)))));
     }
-    // Two transactions succeed on the same version. The concurrent read fits anywhere.
+    // Two transactions both succeed on the same version, which is impossible. The concurrent read is irrelevant to
+    // that, so the report must omit it.
     let both = |client, value| {
         op(
             0,

@@ -90,7 +90,7 @@ pub(super) fn linearizable_history<M: RandomModel>(random: &mut Random, shape: H
     let (mut called, mut now, mut names) = (0, 0, shape.clients as u64);
     let mut name: Vec<u64> = (0..names).collect();
     while called < shape.operations || busy.contains(&true) {
-        // Let events often share a timestamp.
+        // Often leave the time unchanged, so that many events share a timestamp.
         now += random.below(2);
         let client = random.index(shape.clients);
         if !busy[client] && called < shape.operations {
