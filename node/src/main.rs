@@ -3,7 +3,7 @@
 //! All code that uses sockets, clocks, signals or a terminal is in the crates under `node/`; docs/internals/architecture.md lists
 //! them. This crate only prepares the process and calls [`cli`].
 
-/// Small writes spend most of their time allocating, and this allocator raises the measured throughput by an eighth.
+/// Small writes spend most of their time allocating memory. mimalloc raises their measured throughput by about 12 %.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -15,8 +15,8 @@ fn main() -> std::process::ExitCode {
 
 /// Raises the soft limit of open files to the hard limit.
 ///
-/// A node keeps every file of its store open, plus one socket per client. The soft limit is often 1024, for the sake of
-/// old programs that use `select`. Nodes that a command starts inherit the raised limit.
+/// A node keeps every file of its store open, plus one socket per client. The soft limit is often only 1024, for the
+/// sake of old programs that use `select`. Child processes, such as the nodes of the demo, inherit the raised limit.
 fn raise_open_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);

@@ -59,7 +59,8 @@ impl BackupFile {
         })
     }
 
-    /// Like [`BackupFile::open_with`], for a command without settings. Sorts in `dir`.
+    /// Like [`BackupFile::open_with`], for a command that has no node settings. The rows of an etcd backup are sorted
+    /// in `dir`.
     pub(super) fn open(path: &Path, dir: &Path) -> Result<BackupFile, ArchiveError> {
         BackupFile::open_with(path, &settings::reserve::for_directory(dir))
     }

@@ -17,7 +17,7 @@ use super::partial_file::{PartialFile, directory};
 use super::restore::check_bump;
 use super::seal;
 
-/// The approximate memory for sorting rows. Rows beyond it are sorted on disk, next to the output file.
+/// The approximate amount of memory for sorting rows. Rows that do not fit are sorted on disk, next to the output file.
 pub(super) const SORT_MEMORY_BYTES: usize = 64 << 20;
 
 /// A progress callback. It receives the name of the current stage, the amount done and the approximate total.

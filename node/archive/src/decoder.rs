@@ -1,4 +1,4 @@
-//! Decodes a snapshot file into pieces. The bytes may arrive in chunks of any size.
+//! Decodes a snapshot file incrementally. The input may be split at any byte.
 
 use ring::digest::{Context, SHA256};
 use storage::machine::{ApplyProgress, Revision};
@@ -12,7 +12,8 @@ use super::{BLOCK_BYTES, CHECKSUM_BYTES, MAGIC};
 /// The first bytes of an etcd backup: the header of bbolt page 0, with the page type 4 (meta).
 const ETCD_MAGIC: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0];
 
-/// The highest slot that a file may have. The log of the restored cluster needs the slots above it.
+/// The highest applied slot that a snapshot file may have. The higher slots are left for the log of the restored
+/// cluster.
 const MAX_SLOT: u64 = u64::MAX / 2;
 
 /// A snapshot file is invalid.
@@ -200,7 +201,7 @@ impl Decoder {
     }
 }
 
-/// Rejects a slot or revisions that no store can have, because readers do arithmetic on them.
+/// Rejects a slot or revision that is outside the valid range, because later arithmetic on such values could overflow.
 fn check_progress(progress: ApplyProgress) -> Result<(), DecodeError> {
     let (slot, revision, compacted) = (progress.applied.0, progress.revision.0, progress.compacted);
     if slot <= MAX_SLOT && revision >= Revision::FIRST.0 && (-1..=revision).contains(&compacted) {

@@ -30,8 +30,8 @@ impl BackupDirectory {
         }
     }
 
-    /// Returns the path for a backup that starts at `now`. If an existing backup has a later name because of a wrong
-    /// clock, the new name is one second after that one, so that names keep the order of creation.
+    /// Returns the path for a backup that starts at `now`. If the clock is wrong and the newest backup has a later
+    /// timestamp, the new backup gets that timestamp plus one second, so that names still sort in order of creation.
     pub fn next_path(&self, now: OffsetDateTime) -> Result<PathBuf, ArchiveError> {
         let last = self.list(SUFFIX)?.iter().rev().find_map(|path| time_of(path));
         let least = last.map_or(now, |last| last.saturating_add(Duration::SECOND));

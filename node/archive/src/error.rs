@@ -45,7 +45,7 @@ pub enum ArchiveError {
     /// This output file exists already.
     #[error("{} exists already", .0.display())]
     AlreadyExists(PathBuf),
-    /// The output is `-`.
+    /// The output path is `-`, which would mean standard output.
     #[error("cannot write to standard output, because the result is read back for verification: specify a file")]
     StdoutUnsupported,
     /// This path is not a directory.
@@ -170,7 +170,7 @@ pub enum ArchiveError {
         /// The reason for the failure.
         cause: Box<StoreError>,
     },
-    /// A snapshot contains a key version that no store can produce.
+    /// A snapshot contains a key version whose metadata is impossible in a valid store.
     #[error("{} is damaged: no store can have this version of the key {key}", path.display())]
     ImpossibleVersion {
         /// The file.
@@ -232,7 +232,7 @@ pub enum RecoverError {
     /// No data directory was given.
     #[error("no data directory was given")]
     NoDisks,
-    /// The disks hold both quorums, so the cluster can continue without a recovery.
+    /// The remaining disks form both a phase-1 and a phase-2 quorum, so the cluster can continue without a recovery.
     #[error(
         "these disks hold a phase-1 quorum and a phase-2 quorum, and their journals are intact: nothing is lost. Start their nodes, \
          and the cluster resumes. To restore a deleted keyspace, use synod keyspace undelete"
@@ -270,7 +270,7 @@ pub enum RecoverError {
         /// Its incarnation.
         incarnation: Incarnation,
     },
-    /// The disks hold conflicting values for a slot, which no crash can cause.
+    /// The disks contain conflicting values for a slot. A crash cannot cause this, so one of the disks is corrupt.
     #[error(
         "the disks contradict each other about slot {slot}: one of them is corrupt. Omit the directory that you trust least: {entries}"
     )]

@@ -61,7 +61,7 @@ impl Exporter {
         }
     }
 
-    /// Makes the sort fail before it uses up the disk reserve.
+    /// Makes sorting fail instead of using up the reserved free space on the disk.
     #[must_use]
     pub fn with_reserve(self, reserve: &DiskReserve) -> Exporter {
         let export = self.export.with_space_check(space_check(reserve));
@@ -125,7 +125,8 @@ impl Exporter {
         }
     }
 
-    /// Finishes the export of a state with this progress, and returns the backup, ready to be written.
+    /// Finishes the export, and returns the backup, ready to be written. `progress` supplies the state's current and
+    /// compacted revision.
     ///
     /// # Errors
     /// Fails if the disk is full or reports an error.
@@ -136,8 +137,8 @@ impl Exporter {
         if compacted > 0 {
             self.export.compacted(compacted)?;
         }
-        // The row of the newest revision may have been compacted, or the revision was bumped without a change. etcd
-        // derives its revision from its rows, so it needs a marker row.
+        // etcd derives its revision from its newest row, so add a marker row if no row has the current revision. That
+        // happens if the row was compacted, or if the revision was bumped without a change.
         if revision > self.highest.max(1) {
             self.export.bump(revision)?;
         }

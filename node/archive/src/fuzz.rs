@@ -1,7 +1,7 @@
 //! The fuzz target for backup files, Synod's and etcd's.
 //!
-//! The first byte of an input selects its form. Checksums would reject most mutations, so the target adds correct ones
-//! to all forms but the first.
+//! The first byte of an input selects how the remaining bytes are interpreted. Checksums would reject most mutations,
+//! so the target adds correct checksums to every kind of input except a raw file.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ use super::{ArchiveError, CHECKSUM_BYTES, Encoder, Exporter, RestoreSteps, file,
 const RAW_FILE: u8 = 0;
 /// An etcd backup without its checksum.
 const ETCD_PAGES: u8 = 1;
-/// The only piece of a snapshot, without its checksum.
+/// A snapshot that consists of a single piece, without that piece's checksum.
 const PIECE: u8 = 2;
 /// The content of a snapshot: revision i64 | compacted i64 | rows, each key length u8 | value length u8 | key | value.
 const ROWS: u8 = 3;

@@ -17,7 +17,8 @@ use super::convert::{ProgressCallback, SORT_MEMORY_BYTES, bumped_progress};
 use super::partial_file::space_check;
 use super::quote_key;
 
-/// The cluster name in a converted file. It is not a valid cluster name, so the file can be restored into any cluster.
+/// The cluster name in a converted file. No real cluster can have this name, so it never conflicts with the name of the
+/// cluster that the file is restored into.
 const IMPORTED_CLUSTER_NAME: &str = "(etcd)";
 /// The applied slot of the imported state. The log begins after it.
 const INITIAL_SLOT: Slot = Slot(1);
@@ -109,7 +110,7 @@ impl EtcdImport {
         take(composer.finish())
     }
 
-    /// Removes a lease that does not exist from the newest version of a key.
+    /// Detaches the newest version of a key from its lease if that lease does not exist.
     fn detach_missing_lease(&self, table_key: &[u8], value: Vec<u8>) -> Result<Vec<u8>, EtcdBackupError> {
         match StateRow::read(table_key, &value).map_err(unexpected)? {
             Some(StateRow::Version {

@@ -1,14 +1,14 @@
 //! Backups: files that contain the state at one slot.
 //!
-//! A file is a sequence of snapshot pieces, each preceded by its length. (`storage::snapshot` verifies each piece and
-//! the whole.) Zeros then pad the file to a multiple of 512 bytes, and the SHA-256 of everything so far ends it, as in
-//! etcd's backups.
+//! A file is a sequence of snapshot pieces, each preceded by its length. `storage::snapshot` verifies each piece and
+//! the snapshot as a whole. After the last piece, zeros pad the file to a multiple of 512 bytes. As in etcd's backups,
+//! the file ends with the SHA-256 of all preceding bytes.
 //!
 //! ```text
-//! member: freeze ─▶ Source ─▶ Encoder ─▶ gRPC stream ─▶ Decoder (checks all) ─▶ FILE.part ─ sync, rename ─▶ FILE
-//! FILE ─▶ Decoder ─▶ Staging ─▶ DIR/making ─ rename the parts ─▶ DIR of a member of a new cluster
-//! FILE ─▶ Steps ─▶ the log of a keyspace in a running cluster
-//! etcd backup ─▶ Import ─▶ FILE; FILE ─▶ Exporter ─▶ etcd backup (`convert`; `etcd_backup` knows their format)
+//! save:    SnapshotSource ─▶ Encoder ─▶ gRPC stream ─▶ Decoder (verifies) ─▶ FILE.part ─ sync, rename ─▶ FILE
+//! restore: FILE ─▶ Decoder ─▶ SnapshotStager ─▶ DIR/making ─ rename ─▶ DIR of a member of a new cluster
+//! restore: FILE ─▶ RestoreSteps ─▶ the log of a keyspace in a running cluster
+//! convert: etcd backup ─▶ EtcdImport ─▶ FILE; FILE ─▶ Exporter ─▶ etcd backup (format: crate `etcd_backup`)
 //! ```
 
 mod accounts;
@@ -53,8 +53,8 @@ pub fn inspect(path: &Path) -> Result<BackupSummary, ArchiveError> {
     BackupFile::open(path, &std::env::temp_dir())?.read(&mut |_| Ok(()))
 }
 
-/// Derives the value that replaces the token-signing secret in a file. It is the same in all files of one state, and
-/// does not reveal the secret.
+/// Hashes the token-signing secret. A backup file stores this hash in place of the secret, so all backups of the same
+/// state have the same value, and none reveals the secret.
 #[must_use]
 pub fn seal(secret: &[u8]) -> [u8; 32] {
     let hash = digest(&SHA256, &[&b"synod snapshot"[..], secret].concat());

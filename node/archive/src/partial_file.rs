@@ -20,7 +20,7 @@ pub(super) struct PartialFile {
     committed: bool,
 }
 
-/// Writes a [`PartialFile`], and fails before it uses up the disk reserve.
+/// A writer for a [`PartialFile`]. It fails instead of using up the reserved free space on the disk.
 pub(super) struct PartialFileWriter {
     file: File,
     reserve: DiskReserve,
@@ -75,7 +75,7 @@ impl PartialFile {
         &self.part
     }
 
-    /// Returns the reserve of the file's disk, which also applies to temporary files next to it.
+    /// Returns the free-space reserve of the file's disk. The same reserve applies to temporary files next to the file.
     pub(super) fn reserve(&self) -> &DiskReserve {
         &self.reserve
     }
@@ -119,7 +119,7 @@ impl Drop for PartialFile {
     }
 }
 
-/// Returns a check that stops a sort before it uses up the disk reserve.
+/// Returns a check that makes sorting fail instead of using up the reserved free space on the disk.
 pub(super) fn space_check(reserve: &DiskReserve) -> SpaceCheck {
     let reserve = reserve.clone();
     Arc::new(move |bytes| Ok(reserve.check(bytes)?))

@@ -24,12 +24,14 @@ const MAX_RESTORED_REVISION: i64 = i64::MAX / 2;
 /// becomes the applied state, nothing is promised, and the journal begins after that state. If `bump` is above 0, the
 /// revision is raised by it and the store is compacted at the new revision.
 ///
-/// All nodes of the new cluster must be restored in the same way. `identity` builds the node's identity from the first
-/// epoch, which is derived from the file and `bump`, so nodes that were restored differently reject each other.
+/// All nodes of the new cluster must be restored with the same file and `bump`. The cluster's first epoch is derived
+/// from those two, and `identity` builds the node's identity from that epoch. Nodes that were restored differently
+/// therefore reject each other.
 ///
 /// The cluster must be a new one, because nodes of the old one may still run and have newer data than the file.
 ///
-/// After an error, no node can start on the directory unless one could before.
+/// A failed restore never leaves behind a directory on which a node could start, unless the directory was already
+/// usable before.
 pub fn restore(
     file: &Path,
     settings: &Settings,
@@ -60,8 +62,8 @@ pub fn restore(
         return Err(ArchiveError::QuotaTooSmall { stored, quota });
     }
     reserve.check(stored).map_err(ArchiveError::RestoreDiskFull)?;
-    // The state is staged inside the data directory, which may be a mount point. A node does not start on the remains
-    // of an interrupted restore, and the next restore replaces them.
+    // The state is staged inside the data directory, because that directory may be a mount point. A node refuses to
+    // start on the files of an interrupted restore, and the next restore replaces them.
     let made = Store::create_with(dir, &identity, |making| {
         let staged = stage(&saved, making, &identity, &facts, bump, &reserve).and_then(|()| {
             let path = making.join(restored::FILE_NAME);

@@ -31,7 +31,8 @@ pub async fn save(
     verify_and_commit(part, file)
 }
 
-/// Saves a snapshot that `fetch` writes in chunks to the callback that it is given.
+/// Saves a snapshot from any source. `fetch` downloads the snapshot, and passes its bytes to the callback that it
+/// receives.
 pub fn save_from<E: From<ArchiveError>>(
     path: &Path,
     fetch: impl FnOnce(&mut dyn FnMut(&[u8]) -> Result<(), E>) -> Result<(), E>,
@@ -74,7 +75,7 @@ async fn receive(
     let (mut decoder, mut bytes) = (Decoder::default(), 0);
     while let Some(response) = stream.message().await.map_err(call_failed)? {
         if bytes == 0 {
-            // The member's estimate includes garbage, so only half of it is certain.
+            // The member's size estimate includes obsolete data, so require free space for only half of it.
             part.require_space(response.remaining_bytes / 2)?;
         }
         decoder

@@ -1,4 +1,5 @@
-//! Splits a backup into copy steps, which restore it into a keyspace of a running cluster.
+//! Splits a backup into a series of `CopyStep`s. Proposing them to the log of a keyspace restores the backup in a
+//! running cluster.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,18 +17,18 @@ use super::convert::bumped_progress;
 use super::file::BackupSummary;
 use super::quote_key;
 
-/// The bytes of a put besides its key and value, as counted for `limits.max_request_bytes`.
+/// The size of a put in addition to its key and value, as counted for `limits.max_request_bytes`.
 const PUT_OVERHEAD_BYTES: usize = 16;
-/// An upper bound on the bytes of the numbers and length fields of one item in a step.
+/// An upper bound on the encoding overhead of one item in a step, which consists of its integers and length fields.
 const ITEM_OVERHEAD_BYTES: usize = 64;
 
-/// A fully verified backup, each of whose items fits into a log entry.
+/// A backup that is ready to be restored: it has been fully verified, and each of its items fits into a log entry.
 pub struct RestoreSteps {
     saved: BackupFile,
     facts: BackupSummary,
     /// An ID that is derived from the file's content and the revision bump.
     pub source: u64,
-    /// The totals of all steps.
+    /// The numbers of versions, leases, users and roles in all steps combined.
     pub inventory: CopyTotals,
     /// The total size of all keys and values.
     pub raw_bytes: u64,
@@ -40,7 +41,7 @@ pub struct RestoreSteps {
     step_bytes: usize,
 }
 
-/// The smallest part of a step.
+/// One item of a step. An item is never split across steps.
 enum StepItem {
     User(String, User),
     Role(String, Role),
@@ -140,7 +141,8 @@ impl RestoreSteps {
 /// A callback that receives the checksum and the items of each piece, and the progress of the restored store.
 type PieceCallback<'t, E> = dyn FnMut([u8; 4], Vec<StepItem>, ApplyProgress) -> Result<(), E> + 't;
 
-/// Reads the items that a store keeps from the file when its revision is raised by `bump`.
+/// Reads the file, and passes its items to `take`. If `bump` is above 0, the store will be compacted at its new
+/// revision, so the versions that this compaction would remove are skipped.
 fn read<E: From<ArchiveError>>(
     saved: &BackupFile,
     bump: u64,
@@ -234,7 +236,8 @@ struct StepBuilder {
 }
 
 impl StepBuilder {
-    /// Adds an item. Returns the previous step if it is full or holds another kind of item.
+    /// Adds an item to the current step. If the step is full or contains another kind of item, starts a new step and
+    /// returns the finished one.
     fn push(&mut self, item: StepItem, most: usize) -> Option<CopyStep> {
         let size = item.size() + ITEM_OVERHEAD_BYTES;
         let belongs = match (&self.step, &item) {

@@ -91,8 +91,8 @@ pub(super) async fn status(endpoint: &str) -> Result<EndpointStatus, CallError> 
     })
 }
 
-/// Fetches the members' client addresses from `endpoint`. They keep `http://` only if `endpoint` has it too, because an
-/// endpoint without a scheme uses TLS if a CA certificate is given.
+/// Fetches the members' client addresses from `endpoint`. The scheme `http://` is removed from them unless `endpoint`
+/// has it too. Like `endpoint`, they then use TLS if a CA certificate is given.
 pub(super) async fn members(endpoint: &str) -> Result<Vec<String>, CallError> {
     let request = frame(&MemberListRequest { linearizable: false });
     let list: MemberListResponse = call_once(endpoint, "/etcdserverpb.Cluster/MemberList", request).await?;

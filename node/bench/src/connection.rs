@@ -16,7 +16,7 @@ use super::cluster::EndpointPool;
 
 /// How long to wait before a broken connection is opened again.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(50);
-/// The HTTP/2 flow-control window. It exceeds what any client here leaves unread.
+/// The HTTP/2 flow-control window. It is large enough that it never limits the clients of this benchmark.
 pub(super) const WINDOW_BYTES: u32 = 4 << 20;
 
 /// A call failed.
@@ -151,7 +151,7 @@ pub(super) async fn handshake(endpoint: &str, window: u32) -> Result<SendRequest
         .await
         .map_err(|error| broken("HTTP/2 handshake failed with", &error))?;
     tokio::task::spawn_local(async move {
-        // The waiting request detects the failure and counts it.
+        // Ignore the error here: a request that is waiting on this connection fails too, and is counted as an error.
         let _ = driver.await;
     });
     Ok(sender)

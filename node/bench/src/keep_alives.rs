@@ -94,7 +94,7 @@ async fn renew_leases(
 
     let turns = work.every.div_duration_f64(RENEW_INTERVAL).ceil().max(1.0) as usize;
     let pace = work.every / u32::try_from(turns).unwrap_or(u32::MAX);
-    // Clients that start together spread their renewals.
+    // Stagger the clients' renewals, because all clients start at the same time.
     let mut due = Instant::now() + pace.mul_f64(client as f64 / plan.clients as f64);
     let mut in_flight: VecDeque<(Instant, bool)> = VecDeque::new();
     let mut turn = 0;
@@ -130,7 +130,8 @@ async fn renew_leases(
                     sent.map_err(|error| broken(&error))?;
                     in_flight.push_back((now, measured));
                 }
-                // A client without due leases ends at the same time as the others.
+                // Check the clock here too, so that a client that had no lease to renew in this round stops at the same
+                // time as the others.
                 ended |= clock.is_over(now);
                 turn += 1;
                 due += pace;

@@ -23,7 +23,7 @@ use super::workload::{Workload, pool};
 
 /// The number of keys in one prefill transaction. etcd accepts up to 128.
 const PREFILL_OPS: u64 = 100;
-/// The bytes of values in one prefill transaction. etcd accepts up to 1.5 MiB.
+/// The maximum total size of the values in one prefill transaction. etcd accepts up to 1.5 MiB.
 const PREFILL_BYTES: usize = 1 << 20;
 /// The number of attempts for one prefill transaction. The cluster may have no leader for a while.
 const PREFILL_ATTEMPTS: usize = 10;
@@ -35,7 +35,7 @@ pub(super) struct SharedRun {
     /// All known endpoints of the cluster.
     known: Vec<String>,
     pool: Bytes,
-    /// Opens when every thread has its connections, or has failed.
+    /// The barrier at which the threads wait until each of them has opened its connections or has failed.
     start: Barrier,
     /// Whether a thread has failed before the start.
     failed: AtomicBool,
@@ -65,7 +65,7 @@ pub(super) fn run(plan: &BenchPlan) -> Result<BenchReport, BenchError> {
     let mut plan = plan.clone();
     let (endpoints, known) = runtime()?.block_on(LocalSet::new().run_until(probe_endpoints(&plan)))?;
     plan.endpoints = endpoints;
-    // Dropping this writes the last row.
+    // Dropping `_series_writer` writes the last row of the time series.
     let (series, _series_writer) = plan.series.as_deref().map(TimeSeries::begin).transpose()?.unzip();
     let shared = Arc::new(SharedRun {
         pool: pool(&plan),
@@ -332,7 +332,8 @@ async fn run_client(
 
 /// Returns the user and system CPU time of this process, or zero if the system does not report it.
 fn process_cpu() -> Duration {
-    // Fields 14 and 15 of /proc/self/stat, in hundredths of a second; the second field may hold spaces, but ends in ')'.
+    // The times are fields 14 and 15 of /proc/self/stat, in hundredths of a second. The second field may contain
+    // spaces, so fields are counted from its closing parenthesis.
     let ticks = std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| {
         let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
         Some(fields.next()?.parse::<u64>().ok()? + fields.next()?.parse::<u64>().ok()?)

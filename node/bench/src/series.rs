@@ -1,7 +1,7 @@
 //! Writes a CSV time series with one row per second during the run.
 //!
-//! A mean over an hour hides a second without any response. Each row therefore has the responses, the errors, and the
-//! longest time in which no client received a response.
+//! An average over a long run would hide a second without any response. Each row therefore contains the number of
+//! responses, the number of errors, and the longest time in which no client received a response.
 
 use std::fs::File;
 use std::io::{BufWriter, Write};

@@ -7,7 +7,8 @@ use h2::{RecvStream, SendStream};
 
 use super::connection::{CallError, WINDOW_BYTES, broken, handshake, request, status};
 
-/// The window of a client that does not read: HTTP/2's default, which most clients use.
+/// The flow-control window for a client that never reads its responses. This is HTTP/2's default, which most clients
+/// use.
 const DEFAULT_WINDOW_BYTES: u32 = 65_535;
 
 /// Whether the client reads its responses.

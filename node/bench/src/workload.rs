@@ -17,7 +17,7 @@ pub(super) enum RequestKind {
     Read,
     Write,
     KeepAlive,
-    /// From the scheduled time of a put until a watcher has received it.
+    /// The delivery of a watch event, measured from the scheduled time of the put until a watcher receives the event.
     Event,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct PreparedRequest {
     pub(super) watchers: u64,
 }
 
-/// The requests of one client, drawn from its own sequence of random numbers.
+/// Generates the requests of one client from that client's own random number sequence.
 pub(super) struct Workload {
     work: WorkloadKind,
     random: SplitMix64,

@@ -99,7 +99,8 @@ impl Arguments {
             if left.is_zero() || !report.has_passed() || *interrupted.borrow() {
                 break;
             }
-            // A shorter last round would have almost no faults, so extend this one instead.
+            // If the remaining time would leave only a short last round with almost no faults, extend this round
+            // instead.
             let fault_duration = if left < FAULT_PHASE_DURATION * 3 / 2 {
                 left
             } else {

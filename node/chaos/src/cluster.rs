@@ -128,7 +128,8 @@ impl Cluster {
         }
     }
 
-    /// Returns the status of `default`, whose members are the cluster's, from all reachable nodes.
+    /// Returns the status of the keyspace `default` from all reachable nodes. Its members are the members of the
+    /// cluster.
     pub(crate) async fn statuses(&self) -> Vec<NodeStatus> {
         self.statuses_at("/v1/status").await
     }
@@ -184,8 +185,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Enables local reads for the clients' keyspace, if the plan has them. Retries, because the command is rejected
-    /// until a node has reached all others.
+    /// Enables local reads for the clients' keyspace, if the plan uses them. The command is retried, because it is
+    /// rejected until the receiving node has connected to all other nodes.
     pub(crate) async fn enable_local_reads(&self) -> anyhow::Result<()> {
         let begun = Instant::now();
         while self.plan.read_everywhere

@@ -20,7 +20,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(20);
 /// The lock's key.
 pub(crate) const LOCK_KEY: &str = "lock";
 
-/// Starts the clients. Each stops, with its keep-alives, when `over` becomes true.
+/// Starts the clients. When `over` becomes true, each client stops and sends no more keep-alives.
 pub(crate) fn start(
     watches: &Arc<WatchHistory>,
     cluster: &Arc<Cluster>,
@@ -86,7 +86,7 @@ impl LeaseClient {
         }
     }
 
-    /// Keeps a lease alive, and returns if it expires nevertheless.
+    /// Keeps a lease alive, and returns only if the lease expires despite the keep-alives.
     async fn keep_alive(&self, lease: i64, seconds: i64, random: &mut Random) {
         let interval = Duration::from_secs(seconds.unsigned_abs()) / 4;
         loop {

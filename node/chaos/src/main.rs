@@ -1,4 +1,4 @@
-//! # `synod-chaos`: faults in real clusters
+//! # `synod-chaos`: fault injection in real clusters
 //!
 //! The simulator tests the core; this tests the *binary* that users run. It uses real processes, real disks, real
 //! sockets through a relay that cuts, drops and delays, and real administrative commands. Clients use the etcd v3 API.
@@ -20,8 +20,8 @@
 //! | [`sabotage`] | deliberate faults that the checks must detect |
 //! | [`report`], [`arguments`] | the output and the command line |
 //!
-//! This crate uses the simulator's linearizability checker. It does not check response times, and knows nothing of
-//! ballots.
+//! This crate uses the simulator's linearizability checker. It does not check response times, or protocol internals
+//! such as ballots.
 
 mod arguments;
 mod client;

@@ -18,7 +18,7 @@ const MAX_TRACKED_SLOTS: usize = 10_000;
 const NO_UNEXPECTED_EXIT: &str = "no node fails by itself";
 const EQUAL_STATES: &str = "nodes with the same applied slots have the same state";
 
-/// The state digest at each slot, and the node that first reported it.
+/// For each slot, the digest of the state after that slot, and the node that first reported the digest.
 #[derive(Default)]
 pub(crate) struct StateDigests(BTreeMap<u64, (String, u64)>);
 

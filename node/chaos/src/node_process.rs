@@ -19,7 +19,7 @@ const PORT_RANGE: std::ops::Range<u16> = 20_000..32_000;
 const UNMOUNTED_DIRECTORY: &str = "unmounted";
 const LOG_TAIL_LINES: usize = 12;
 
-/// The state of a node's process, which also determines the task that controls it.
+/// The state of a node's process. The state also determines which fault injection task may control the process.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum NodeState {
     /// The node has no process and no data.
@@ -49,7 +49,8 @@ pub(crate) struct NodeProcess {
     pub(crate) join: Option<PathBuf>,
     /// The clock drift of the next process, in parts per million. Positive is too fast.
     pub(crate) clock_rate: i32,
-    /// Whether the node requests an identity when its disk is empty, and admits other nodes.
+    /// Whether self-join is enabled: the node requests a new incarnation when its disk is empty, and admits other nodes
+    /// that do so.
     pub(crate) self_join: bool,
     child: Option<Child>,
 }
@@ -287,7 +288,7 @@ impl NodeProcess {
         is_member
     }
 
-    /// Copies the disk of a node that is down, or restores the copy.
+    /// Saves a copy of a stopped node's data directory or, if `back` is true, restores the directory from that copy.
     pub(crate) fn copy_disk(&self, back: bool) -> anyhow::Result<()> {
         let (data, copy) = (self.data(), self.settings.with_file_name(format!("copy-{}", self.node)));
         let (from, to) = if back { (&copy, &data) } else { (&data, &copy) };
@@ -326,8 +327,8 @@ fn remove(directory: &Path) {
     );
 }
 
-/// Removes the `SYNOD_` variables, which would change the node's settings, and starts a new process group, so that
-/// Ctrl-C reaches only this process.
+/// Isolates a child process from this one. Removes the `SYNOD_` environment variables, which would change a node's
+/// settings, and puts the child in a new process group, so that Ctrl-C does not reach it.
 pub(crate) fn isolate_environment(command: &mut std::process::Command) {
     use std::os::unix::process::CommandExt;
     command

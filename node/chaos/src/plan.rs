@@ -1,4 +1,4 @@
-//! The plan that a seed determines: the nodes' regions, settings and round trips.
+//! The plan of a round, which is derived from its seed: the nodes' regions, settings and round-trip times.
 //!
 //! Round trips are 4 to 50 ms, and clocks may drift by 0.1, 2 or 10 %. Six of ten rounds have leader leases of 300 to
 //! 900 ms, and half of the rounds have local reads.
@@ -10,9 +10,10 @@ use simulator::random::{Random, RandomStream};
 
 /// The clients' keyspace, in rounds where they do not use `default`.
 pub(crate) const KEYSPACE: &str = "orders";
-/// The tenants' keyspaces in those rounds, which lose their quorums and are restored.
+/// The keyspaces of the simulated tenants, which lose their quorums and are restored. They exist only in rounds where
+/// the clients do not use `default`.
 pub(crate) const TENANTS: [&str; 2] = ["billing", "stock"];
-/// The keyspace into which an etcd is migrated in those rounds.
+/// The keyspace into which an etcd is migrated, in rounds where the clients do not use `default`.
 pub(crate) const MIGRATED_KEYSPACE: &str = "ledger";
 /// The name of every cluster.
 pub(crate) const CLUSTER: &str = "chaos";
@@ -30,13 +31,14 @@ pub(crate) struct Plan {
     pub(crate) lease: Option<Duration>,
     /// The bound on clock drift in all nodes' settings, in parts per million.
     pub(crate) drift_ppm: u32,
-    /// How long a less reluctant node must be healthy before leadership is transferred to it. `None` disables that.
+    /// How long a preferred leader (a node with lower reluctance) must be healthy before leadership is transferred to
+    /// it. `None` disables such transfers.
     pub(crate) hand_back: Option<Duration>,
     /// The number of journal slots kept for lagging members. A member that lags further fetches a snapshot.
     pub(crate) keep_slots: u64,
     pub(crate) clients: u64,
-    /// Whether the clients use a keyspace other than `default`. Its members follow the cluster's, its home moves, and
-    /// its directories get lost. Such rounds also have [`TENANTS`].
+    /// Whether the clients use a keyspace other than `default`. That keyspace must adopt the cluster's membership
+    /// changes, and the faults move its home region and delete its directories. Such rounds also have [`TENANTS`].
     pub(crate) in_keyspace: bool,
     /// Whether the clients' keyspace has local reads most of the time.
     pub(crate) read_everywhere: bool,
@@ -71,7 +73,7 @@ impl Plan {
         }
     }
 
-    /// Returns the command that sets where the clients' keyspace serves reads.
+    /// Returns the arguments of `synod keyspace reads` that set the read mode of the clients' keyspace.
     pub(crate) fn reads_command(&self, how: &[&str]) -> Vec<String> {
         let command = ["keyspace", "reads", if self.in_keyspace { KEYSPACE } else { "default" }];
         command.iter().chain(how).map(|word| (*word).to_owned()).collect()

@@ -116,7 +116,7 @@ pub(crate) async fn run_round(config: RoundConfig<'_>) -> anyhow::Result<RoundRe
     })
 }
 
-/// Runs the drills, unless another kind of check is being sabotaged.
+/// Runs the drills. They are skipped if a deliberate bug is injected that targets a different check.
 async fn run_drills(config: &RoundConfig<'_>, context: &FaultContext) -> anyhow::Result<()> {
     if config
         .sabotage
@@ -286,7 +286,7 @@ async fn compare(context: &FaultContext, watches: &WatchHistory) -> Option<(i64,
     }
 }
 
-/// Sabotage: rolls all disks back by a few seconds.
+/// Injects a deliberate bug: rolls all disks back by a few seconds.
 async fn roll_back(context: FaultContext) -> anyhow::Result<()> {
     let stop_all = || {
         let up = context.cluster.nodes_in(&[NodeState::Up]);

@@ -1,4 +1,5 @@
-//! Deliberate faults that the histories do not record. The checks must detect each kind.
+//! Injects deliberate bugs, to verify that the checks detect them. The injected actions are not recorded in the
+//! histories, so they look like bugs in the cluster.
 
 use clap::ValueEnum;
 use simulator::random::Random;
@@ -7,7 +8,7 @@ use crate::key_history::OpenOperation;
 use crate::watch_history::WatchEvent;
 use crate::wire::{Connection, KvRequest, KvResponse, Outcome, ResponseBody};
 
-/// The kinds of sabotage.
+/// A bug that is injected on purpose, to verify that the checks detect it.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Sabotage {
     /// An acknowledged write is removed
@@ -79,10 +80,10 @@ impl Sabotage {
         }
     }
 
-    /// Returns the revision from which a watcher resumes if it expects `next`.
+    /// Returns the revision at which a watcher resumes its watch. The correct revision is `next`.
     pub(crate) fn watch_start(self, next: i64) -> i64 {
         match self {
-            // Skip the first watch, which has nothing to repeat.
+            // Leave a watcher's first watch unchanged, because there is no earlier event to repeat.
             Sabotage::MissedEvent if next > 2 => next + 1,
             Sabotage::RepeatedEvent if next > 2 => next - 1,
             _ => next,

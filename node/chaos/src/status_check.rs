@@ -14,7 +14,8 @@ use crate::plan::KEYSPACE;
 
 const STATUS_IS_ACCURATE: &str = "synod status does not say that writes work while they do not";
 
-/// How long the status may claim that writes work without a commit. It is longer than a client waits for a paused node.
+/// How long the status may claim that writes work although nothing is committed. This is longer than a client's timeout
+/// at a paused node.
 const TOLERANCE: Duration = Duration::from_secs(12);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The keys that a tenant must find in its keyspace, and those that it may find.
+//! Tracks which keys must exist in a tenant's keyspace, and which keys may exist.
 //!
 //! A keyspace that is deleted and restored has a new log, which clients see as a different cluster ID. An isolated node
 //! may still serve the old log. The administrator has accepted that risk, so such responses are ignored.
@@ -23,7 +23,8 @@ pub(crate) struct TenantHistory {
     name: &'static str,
     written: u64,
     keys: ExpectedKeys,
-    /// The IDs of the logs that have responded since the last deletion. `deleted_logs` has the earlier ones.
+    /// The IDs of the logs that have responded since the keyspace was last deleted. `deleted_logs` has the IDs from
+    /// before that.
     current_logs: BTreeSet<u64>,
     deleted_logs: BTreeSet<u64>,
 }
@@ -43,7 +44,7 @@ impl TenantHistory {
         self.keys.clone()
     }
 
-    /// Returns a new key to write, which may be present from now on.
+    /// Returns a new key to write, and records that the key may exist from now on.
     pub(crate) fn next_key(&mut self) -> String {
         self.written += 1;
         let key = format!("{}/{}", self.name, self.written);

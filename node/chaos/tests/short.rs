@@ -95,7 +95,7 @@ fn every_sabotage_is_detected_and_reported() {
         ),
         ("early-backup", &["a migration loses no acknowledged write"]),
     ] {
-        // An odd seed has keyspaces.
+        // Only rounds with an odd seed have keyspaces other than `default`.
         let seed = if matches!(kind, "lost-tenant-key" | "early-backup") {
             "1"
         } else {

@@ -77,7 +77,7 @@ fn parse_timestamp(text: &str) -> Option<OffsetDateTime> {
 mod tests {
     use super::*;
 
-    /// 2027-01-31T14:05:09Z, by `date -u -d … +%s`.
+    /// Returns the time 2027-01-31T14:05:09Z. The Unix timestamp was computed with `date -u -d … +%s`.
     fn end() -> OffsetDateTime {
         OffsetDateTime::from_unix_timestamp(1_801_404_309).expect("a time")
     }

@@ -42,7 +42,7 @@ enum TargetFormat {
 }
 
 impl ConvertArgs {
-    /// Converts the file; returns the text to print.
+    /// Converts the file, and returns the summary to print.
     pub(super) fn run(&self) -> Result<String> {
         let conversion = ConvertOptions {
             target: match self.to {

@@ -1,4 +1,5 @@
-//! Proposes copy steps to the log of a keyspace, for a restore or a migration.
+//! Imports data into a keyspace, for a restore or a migration, by proposing a series of `CopyStep`s to the keyspace's
+//! log.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,7 @@ pub(crate) enum CopyError {
     /// A retry may succeed. The step may already have taken effect.
     #[error("{0}")]
     Transient(String),
-    /// The keyspace's mirror rejected the step.
+    /// The keyspace's state machine rejected a migration step.
     #[error("{0}")]
     Rejected(MirrorRejection),
     /// Retrying will not help; the administrator must act.
@@ -58,7 +59,7 @@ pub(crate) fn retry_until<A>(
     }
 }
 
-/// Returns the copy parameters of the first endpoint that supports copying.
+/// Returns the import parameters from the first endpoint that supports imports.
 pub(crate) fn fetch_terms(endpoints: &[String], timeout: Duration) -> Result<ImportInfo> {
     let mut reasons = Vec::new();
     for node in endpoints {
@@ -67,7 +68,7 @@ pub(crate) fn fetch_terms(endpoints: &[String], timeout: Duration) -> Result<Imp
             Ok((404, text)) if text.is_empty() => {
                 format!("{node} runs an older version that cannot copy into a keyspace: upgrade every node first")
             }
-            // Skip duplicates: every node reports the same error about the versions of the others.
+            // Skip duplicate errors: if some member is too old for imports, every node reports the same error.
             Ok((_, text)) if reasons.iter().any(|reason: &String| reason.ends_with(text.trim())) => continue,
             Ok((_, text)) => format!("{node}: {}", text.trim()),
             Err(error) => error.to_string(),
@@ -77,7 +78,7 @@ pub(crate) fn fetch_terms(endpoints: &[String], timeout: Duration) -> Result<Imp
     Err(anyhow!(reasons.join("; ")))
 }
 
-/// Sends copy requests to the nodes of one keyspace.
+/// Sends import requests to the nodes of one keyspace.
 pub(crate) struct StepSender<'s> {
     pub(crate) name: &'s str,
     /// The endpoints to try, starting with the one that responded last.
@@ -95,7 +96,7 @@ impl<'s> StepSender<'s> {
         })
     }
 
-    /// Proposes a step.
+    /// Proposes one import step to the keyspace's log, and returns the import's progress after the step.
     pub(crate) fn send(&mut self, source: u64, step: CopyStep, timeout: Duration) -> Result<CopyProgress, CopyError> {
         let json = serde_json::to_string(&StepRequest::of(CopyChange { source, step })).expect("a text is JSON");
         self.post::<StepResponse>(PATH, &json, timeout)?

@@ -111,14 +111,15 @@ impl DiskReport {
             .collect()
     }
 
-    /// Returns the overall result: its JSON value, its description, and the next step.
+    /// Returns the overall result as the value of the JSON field `verdict`, a description, and the recommended action.
     fn verdict(&self) -> (&'static str, String, String) {
         let (verdict_name, (meaning, next)) = (
             verdict_name(self.default_keyspace.verdict),
             verdict_texts(&self.default_keyspace),
         );
         let damaged = self.damaged();
-        // A node that must not vote in `default` is replaced in all keyspaces.
+        // A node that must not vote in `default` has to be replaced in all keyspaces, so advice for single keyspaces is
+        // not needed.
         if damaged.is_empty()
             || matches!(
                 self.default_keyspace.verdict,
@@ -178,7 +179,7 @@ fn verdict_name(verdict: DiskHealth) -> &'static str {
     }
 }
 
-/// Returns the description of the result, and the next step.
+/// Returns a description of the result, and the recommended action.
 fn verdict_texts(inspection: &Inspection) -> (&'static str, String) {
     let dir = inspection.dir.display();
     match inspection.verdict {
@@ -381,7 +382,8 @@ fn to_json(findings: &DiskReport) -> Value {
     })
 }
 
-/// Describes a file other than the journal and the state. The store checks those two itself.
+/// Describes an additional file in the data directory. The journal and the state are not described here, because the
+/// store checks them.
 fn describe_file(leftover: &ExtraEntry) -> &'static str {
     match leftover.name.as_str() {
         FILE_NAME => "the join document; the node needs it at every start",

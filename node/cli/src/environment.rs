@@ -7,8 +7,9 @@ use settings::is_setting;
 
 use super::CommandLine;
 
-/// Returns all variables except those that only commands read, such as `SYNOD_ENDPOINTS`. A node and its `synod drain`
-/// share one environment, and the node must not reject such variables as unknown settings.
+/// Returns the process's environment, without the variables that only set command-line arguments, such as
+/// `SYNOD_ENDPOINTS`. A node and its `synod drain` share one environment, and the node must not reject such variables
+/// as unknown settings.
 pub(super) fn environment() -> Vec<(OsString, OsString)> {
     let mut own = Vec::new();
     collect_variables(&CommandLine::command(), &mut own);

@@ -141,8 +141,8 @@ fn end_permit(about: &NodeArgs) -> Result<String> {
     Ok(format!("{} is not in maintenance", about.node))
 }
 
-/// Tries each endpoint until one succeeds or rejects the request permanently. A temporary rejection is not final,
-/// because another node may reach more leaders.
+/// Sends the request to each endpoint in turn, until one accepts it or rejects it permanently. After a temporary
+/// rejection the next endpoint is tried, because that node may be in contact with more keyspace leaders.
 fn send_request(admin: &Endpoints, operator: &AdminCredentials, method: &str, path: &str, json: &str) -> Result<Value> {
     admin.trust.install();
     let timeout = admin.timeout

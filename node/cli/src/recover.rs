@@ -193,8 +193,8 @@ fn record(disk: &Path, keyspace: &str) -> Result<KeyspaceRecord> {
     Ok(record.clone())
 }
 
-/// Checks that all disks hold the same keyspace. A disk that was offline may still hold a purged keyspace whose name
-/// has since been reused.
+/// Checks that the keyspace name refers to the same keyspace on all disks. A disk that was offline may still contain a
+/// purged keyspace whose name has since been reused.
 fn check_same_keyspace(disks: &[PathBuf], records: &[KeyspaceRecord]) -> Result<()> {
     let newest = records.iter().map(KeyspaceRecord::number).max();
     let mut all = disks.iter().zip(records);

@@ -110,9 +110,9 @@ fn should_bootstrap(arguments: &Arguments, settings: &Settings) -> Result<bool> 
     bootstrap.should_bootstrap(has_data, OffsetDateTime::now_utc())
 }
 
-/// Exits immediately, without running destructors. A failing disk may block threads that still use the journal or the
-/// state (A5). A normal exit would destroy RocksDB's globals under those threads, which sometimes crashes the process
-/// with a signal.
+/// Exits immediately, without running destructors. Threads that use the journal or the state may still be blocked on a
+/// failing disk (A5). A normal exit would destroy RocksDB's global objects while those threads use them, which
+/// sometimes crashes the process with a signal.
 fn exit_immediately(code: i32) -> ! {
     signal_hook::low_level::exit(code)
 }
@@ -152,7 +152,8 @@ fn start_logging(log: &LogSettings) {
     let (filter, handle) = reload::Layer::new(EnvFilter::new(&log.level));
     let lines = tracing_subscriber::fmt::layer()
         .with_writer(std::io::stderr)
-        // The library would report a failed write to the same stream, and panic. Drop the line instead.
+        // The library would report a failed write on standard error as well, and panic when that fails too. Drop the
+        // log line instead.
         .log_internal_errors(false)
         .with_ansi(std::io::stderr().is_terminal());
     let filtered = tracing_subscriber::registry().with(filter);

@@ -101,8 +101,8 @@ fn overview(
             let found = live.nodes[named..].iter();
             rows.extend(found.map(|(endpoint, status)| NodeRow::from_status(endpoint, status)));
             let now = Availability::evaluate(&live);
-            // An unreachable endpoint already has a row and may be any of the missing members, so list them only if all
-            // endpoints responded.
+            // List the missing members only if all endpoints responded. An unreachable endpoint already has a row, and
+            // may belong to any of the missing members, which would then appear twice.
             let all_answered = named == asked.len();
             let unheard = live.missing_members().into_iter().filter(|_| all_answered);
             rows.extend(unheard.map(|member| {
@@ -137,7 +137,8 @@ fn reads(live: &ClusterStatus, keyspaces: &[KeyspaceSummary]) -> String {
     keyspaces.iter().filter_map(line).collect()
 }
 
-/// Returns a suffix for the summary, which describes `default`, if other keyspaces are in a worse condition.
+/// Returns warnings to append to the summary line. That line describes only `default`, so the warnings count the other
+/// keyspaces that are in a worse condition.
 fn keyspace_warnings(keyspaces: &[KeyspaceSummary]) -> String {
     let Some((default, others)) = keyspaces.split_first() else {
         return String::new();
@@ -296,7 +297,8 @@ fn format_abstention(reason: Abstention) -> String {
     format!("does not vote: {reason}")
 }
 
-/// Returns the node's membership role if that is more specific than its role in the current ballot.
+/// Returns the role to display. "not a member", "learner" and "acceptor" take precedence over the node's role in the
+/// current ballot, such as follower.
 fn role(status: &NodeStatus) -> &'static str {
     let newest = status.newest().map(|newest| &newest.configuration.members);
     let member = newest.map(|members| members.iter().find(|member| member.node.0 == status.node));

@@ -1,4 +1,4 @@
-//! Detects the columns of regions and round trips in a table, and their format.
+//! Detects which columns of a table contain the regions and the round-trip times, and which unit the times have.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const TIME_WORDS: [&str; 8] = [
 /// Header words that select the preferred column if several contain times.
 const PREFERRED_WORDS: [&str; 4] = ["median", "p50", "avg", "mean"];
 
-/// The indices of `from`, `to` and the round trip, and the number of columns.
+/// The layout of a table: the column indices of `from`, `to` and the round-trip time, and the total number of columns.
 #[derive(Copy, Clone, Debug, PartialEq)]
 pub(super) struct ColumnLayout {
     indices: [usize; 3],
@@ -41,7 +41,7 @@ type LineError = (usize, String);
 impl ColumnLayout {
     /// Detects the columns, and returns them with the data rows.
     pub(super) fn detect(rows: &[Row]) -> Result<(ColumnLayout, &[Row]), LineError> {
-        // A title above the table has one cell.
+        // Skip title rows above the table, which have at most one non-empty cell.
         let titles = rows.iter().take_while(|row| filled(row) < 2).count();
         let rows = &rows[titles..];
         let plain = ColumnLayout {
@@ -83,7 +83,8 @@ impl ColumnLayout {
                 ));
             }
         };
-        // The words are searched from the end, because an earlier "us" may be a region.
+        // Search for the unit from the end of the header cell, because an earlier "us" may be a region name and not
+        // microseconds.
         let unit = words[indices[2]].iter().rev().find_map(|word| match word.as_str() {
             "ms" | "msec" | "millis" | "milliseconds" => Some(1.0),
             "s" | "sec" | "secs" | "seconds" => Some(1000.0),

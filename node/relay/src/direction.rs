@@ -24,7 +24,7 @@ pub struct TrafficStats {
     pub overflowed: u64,
 }
 
-/// The path from one node to another, shared by both sockets that use it.
+/// The simulated link in one direction between two nodes. Both relay sockets that carry this direction share it.
 #[derive(Debug)]
 pub(super) struct DirectedLink {
     delay_nanos: AtomicU64,
@@ -198,7 +198,7 @@ mod tests {
         let (direction, now) = (DirectedLink::new(usize::MAX), Instant::now());
         direction.set_loss(0.25);
         let arrived = (0..100_000).filter(|_| direction.admit(now, 1).is_some()).count();
-        // Ten standard deviations of a binomial around 75 000.
+        // The range is ten standard deviations of the binomial distribution on either side of the expected 75 000.
         assert!((73_600..76_400).contains(&arrived), "{arrived}");
         direction.set_loss(1.0);
         assert!(direction.admit(now, 1).is_none());

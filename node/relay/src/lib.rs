@@ -1,16 +1,17 @@
 //! # Relay: a wide area network inside one machine
 //!
-//! To simulate distance, a node dials a relay's socket instead of the peer's. The relay delays every datagram by half the pair's round trip, so
-//! real processes with real sockets see the delays, losses and partitions of a real network, separately for each link.
+//! To simulate distance, a node connects to a relay socket instead of directly to its peer. The relay delays every
+//! datagram by half the round-trip time between the two nodes. Real processes with real sockets thus see the delay,
+//! packet loss and partitions of a real network, configured separately for each link.
 //!
 //! ```text
 //!  node a ──▶ socket of (a → b) ──▶ half a round trip ──▶ node b
 //!  node a ◀── half a round trip ◀── socket of (a → b) ◀── node b        (b's replies on that connection)
 //! ```
 //!
-//! Each ordered pair has its own socket, because each node dials every peer. Faults belong to a [`DirectedLink`] and
-//! affect both sockets of the pair: cutting 1 → 2 drops node 1's datagrams on its own connection and on the one that
-//! node 2 has dialled.
+//! Each ordered pair of nodes has its own socket, because each node opens a connection to every peer. Faults are
+//! configured per [`DirectedLink`] and affect both sockets of the pair. For example, cutting 1 → 2 drops the datagrams
+//! from node 1 both on the connection that node 1 opened and on the one that node 2 opened.
 //!
 //! ## Why threads
 //!
@@ -20,9 +21,9 @@
 //!
 //! ## Bandwidth
 //!
-//! A direction may have a [`Bandwidth`]: its datagrams then leave one after another, as from a router's port, and those that find the port's queue
-//! full are dropped. The delay starts when a datagram has left the port, and losses happen after it, so a lost datagram has used
-//! bandwidth. Each direction has its own port, so nodes of one region do not share bandwidth.
+//! A direction may have a [`Bandwidth`] limit, which behaves like a router's output port: datagrams are queued and sent
+//! one after another, and are dropped if the queue is full. Delay and random loss apply after the queue, so a lost
+//! datagram still uses bandwidth. Each direction has its own queue, so the nodes of one region do not share bandwidth.
 //!
 //! ## Order
 //!
@@ -89,8 +90,8 @@ impl Relay {
         })
     }
 
-    /// Opens the loopback socket that node `from` dials instead of node `to`, whose own socket is `target`; returns the
-    /// socket's address. A datagram takes half of `round_trip` each way.
+    /// Opens a loopback socket that relays between node `from` and node `to`, which listens at `target`. Returns the
+    /// address that `from` must connect to instead of `target`. A datagram takes half of `round_trip` each way.
     pub fn link(&self, from: NodeId, to: NodeId, target: SocketAddr, round_trip: Duration) -> io::Result<SocketAddr> {
         let socket = bind()?;
         let address = socket.local_addr()?;

@@ -82,11 +82,13 @@ impl RttTable {
         Self::parse(&text)
     }
 
-    /// Reads a table: a line `from,to,median_ms`, then one for every ordered pair of regions, in milliseconds.
+    /// Parses a CSV table with the header `from,to,median_ms` and one line for every ordered pair of regions. Times are
+    /// in milliseconds.
     ///
-    /// One direction of a pair is enough for both; the round trip within a region may be omitted, and is then 0. Files from
-    /// spreadsheets are accepted, too: with other separators, quotes, another header or none, further columns if the header
-    /// identifies the right ones, decimal commas, and units after numbers.
+    /// If only one direction of a pair is listed, it applies to both. The round trip within a region defaults to 0.
+    /// Files from spreadsheets are accepted too. They may have other separators, quotes, a different header or none,
+    /// decimal commas, and units after numbers. Extra columns are allowed if the header identifies the three required
+    /// ones.
     pub fn parse(text: &str) -> Result<Self, RttError> {
         let rows = rows(text);
         let fault = |(line, reason): (usize, String)| RttError::Line { line, reason };

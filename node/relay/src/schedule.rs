@@ -21,7 +21,8 @@ pub(super) struct Datagram {
     pub(super) direction: Arc<DirectedLink>,
 }
 
-/// The datagrams in transit in all directions. Their number is bounded by the directions' own queues.
+/// The datagrams in transit in all directions. The queue is bounded, because each direction limits its bytes in
+/// transit.
 #[derive(Debug, Default)]
 pub(super) struct DeliveryQueue {
     state: Mutex<QueueState>,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The bandwidth and queue of a direction.
+/// The bandwidth limit and queue size of one direction of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bandwidth {
     /// The rate, counted in datagram bytes; at least 1.

@@ -25,7 +25,7 @@ pub(super) fn rows(text: &str) -> Vec<Row> {
         let parted = |line: &&&str| split(line, separator).len() > 2;
         lines.iter().filter(parted).count()
     };
-    // `max_by_key` returns the last of equal ones, so the order is reversed.
+    // On a tie, `max_by_key` returns the last element, so iterate in reverse order of preference.
     let best = SEPARATORS.into_iter().rev().max_by_key(|separator| parts(*separator));
     let separator = best.filter(|best| parts(*best) > 0).unwrap_or(',');
     let rows = (1..)

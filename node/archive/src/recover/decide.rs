@@ -38,14 +38,14 @@ pub(super) enum SlotOutcome {
     Unknown,
 }
 
-/// Two disks contradict each other, which no crash can cause.
+/// Two disks contradict each other. A crash cannot cause this, so one of the disks is corrupt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ContradictionError;
 
 /// Decides the value of a slot. `configuration` is the one that governs the slot, if it is known.
 ///
-/// The decision follows phase 1 (L3 iii), although these disks need not form a phase-1 quorum. A vote on a non-member's
-/// disk counts in no quorum, but still reveals the value of its ballot.
+/// The decision follows the rule of phase 1 (L3 iii), although these disks need not form a phase-1 quorum. A vote on a
+/// non-member's disk does not count towards a quorum, but it still shows which value was proposed in its ballot.
 pub(super) fn decide(
     configuration: Option<&Configuration>,
     witnesses: &[DiskEntry],
@@ -68,7 +68,7 @@ pub(super) fn decide(
             votes.push((*ballot, value, disk_entry.node, disk_entry.index));
         }
     }
-    // L5: a phase-2 quorum of votes in one ballot.
+    // L5: a value is chosen if a phase-2 quorum has voted for it in the same ballot.
     for (ballot, value, ..) in &votes {
         let mut voters = NodeSet::default();
         for (_, other, _, index) in votes.iter().filter(|(other, ..)| other == ballot) {
@@ -161,7 +161,7 @@ mod tests {
         let learned = disk_entry(1, false, Some(JournalEntry::Learned(value(7))));
         assert_eq!(decide(Some(&five), &[learned]), Ok(SlotOutcome::Chosen(value(7))));
         let known = disk_entry(2, true, Some(JournalEntry::Voted(ballot(1), value(7))));
-        // A later ballot has the chosen value, and votes of earlier ballots do not count.
+        // Votes in later ballots are for the chosen value, and votes in earlier ballots do not affect the result.
         let others = [vote(3, 9, 7), vote(4, 1, 7)];
         let all = [std::slice::from_ref(&known), &others].concat();
         assert_eq!(decide(Some(&five), &all), Ok(SlotOutcome::Chosen(value(7))));

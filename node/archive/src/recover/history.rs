@@ -1,4 +1,4 @@
-//! The governing configuration of each slot, as far as the disks know it (R1, R2).
+//! Determines which configuration governs each slot, as far as the remaining disks show it (R1, R2).
 
 use std::collections::BTreeMap;
 
@@ -10,10 +10,12 @@ use super::member_index;
 
 /// The configurations found on any disk, each with the first slot that it governs.
 ///
-/// A disk stores only the newest two, so there may be unknown configurations between the initial one and those.
+/// A disk stores only its two newest configurations, so configurations between the initial one and those two may be
+/// unknown.
 pub(super) struct ConfigurationHistory {
     known: BTreeMap<Epoch, (Slot, Configuration)>,
-    /// Whether a disk has recorded a change. If so, the settings do not apply to later slots.
+    /// Whether any disk has recorded a reconfiguration. If so, the configuration in the settings does not apply to
+    /// later slots.
     pub(super) changed: bool,
 }
 
@@ -60,8 +62,8 @@ impl ConfigurationHistory {
 
     /// Returns whether the disks form a quorum of every configuration that governs `slot` or later slots.
     ///
-    /// Every such configuration is needed, as in phase 1 (R1): slots of the last configuration may have been chosen as
-    /// soon as the change to it was chosen, even before earlier slots.
+    /// As in phase 1, a quorum of each of these configurations is needed (R1). Once a reconfiguration is chosen, slots
+    /// that the new configuration governs may be chosen even before earlier slots are.
     pub(super) fn have_quorum<'s>(
         &self,
         phase: Phase,

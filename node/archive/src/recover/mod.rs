@@ -151,7 +151,8 @@ fn check_cluster(lost: &LostCluster<'_>, identity: &Identity, dir: &Path) -> Res
     Ok(())
 }
 
-/// Returns the member index of a disk's node. A former or future member has none, but its chosen slots are still used.
+/// Returns the index of a disk's node in `configuration`, or `None` for a former or future member. The chosen slots on
+/// such a disk are still used.
 fn member_index(configuration: &Configuration, identity: &Identity) -> Option<u8> {
     configuration.index_of(identity.node, identity.incarnation)
 }

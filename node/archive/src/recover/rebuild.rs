@@ -109,7 +109,7 @@ fn copy_best(
     RocksTables::open(&place, false, settings).map_err(state_error(building))
 }
 
-/// Decides and applies every slot after the state, up to the last slot on any disk.
+/// Decides and applies every slot that the copied state has not applied yet, up to the last slot on any disk.
 fn apply_remaining_slots(
     survivors: &[RecoveredDisk],
     governing: &mut ConfigurationHistory,

@@ -21,9 +21,10 @@ const MAX_LISTED_KEYS: usize = 8;
 pub struct RecoveryReport {
     /// The text so far.
     text: String,
-    /// The number of slots after the state that are certainly chosen.
+    /// The number of slots that were applied on top of the copied state and are certainly chosen.
     pub certain: u64,
-    /// The number of slots filled with a vote, which may differ from the chosen value.
+    /// The number of slots for which the vote with the highest ballot was adopted. That vote may differ from the chosen
+    /// value.
     pub adopted: u64,
     /// The number of slots that are known to be chosen, but whose values no disk has.
     pub lost: u64,
@@ -168,7 +169,8 @@ impl RecoveryReport {
     /// relevant configurations.
     pub(super) fn end(&mut self, facts: &BackupSummary, quorum: bool, to: &Path) {
         let (certain, adopted, lost, unknown) = (self.certain, self.adopted, self.lost, self.unknown);
-        // Without a state, trimmed slots are lost.
+        // Even with a quorum, slots can be lost: if no disk has an intact state, the slots that were trimmed from the
+        // journals are gone.
         let exact = quorum && lost == 0;
         self.line(String::new());
         self.line(match (exact, quorum) {

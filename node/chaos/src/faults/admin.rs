@@ -1,9 +1,10 @@
-//! An administrator who changes the quorum system, members and leader with Synod's own commands, during all other
-//! faults.
+//! Simulates an administrator who uses Synod's own commands to change the quorum system, the members and the leader
+//! while the other faults are being injected.
 //!
-//! Most changes may fail: if a command gives up, the next change starts from the nodes' current configuration. The
-//! exception is a lost disk or directory. Until that node is back with a new identity there is no other change and no
-//! other loss, because the quorum systems used here survive only one.
+//! Most changes are allowed to fail: if a command gives up, the next change starts from the nodes' current
+//! configuration. The exception is the repair of a lost disk or directory. Until that node has rejoined with a new
+//! incarnation, no other change is made and no other disk is lost, because the quorum systems used here survive only
+//! one such loss.
 
 use std::time::Duration;
 
@@ -55,7 +56,7 @@ impl Administrator {
                 self.make_change().await?;
             }
         }
-        // All other faults have ended, so this must succeed. The round enforces the timeout.
+        // All other faults have ended, so the remaining repairs must eventually succeed. The caller enforces a timeout.
         loop {
             let settled = self.settled().await;
             if let Some(newest) = &settled {
@@ -74,8 +75,8 @@ impl Administrator {
         }
     }
 
-    /// Repairs the node that has lost its disk or directories. Returns whether such a node remains or was just
-    /// repaired.
+    /// Tries to repair the node that has lost its disk or directories, if there is one. Returns false if the caller may
+    /// go on to another change.
     async fn repair(&mut self) -> anyhow::Result<bool> {
         if let Some(node) = self.lost_disk {
             return self.replace_disk(node).await.map(|()| true);
@@ -207,8 +208,8 @@ impl Administrator {
         (known == newest.configuration.epoch).then(|| newest.configuration.clone())
     }
 
-    /// Starts and stops processes to match the members, in case a command gave up but its change took effect. Returns
-    /// whether there was anything to do.
+    /// Starts or stops node processes so that they match the current members. This is needed if a command gave up but
+    /// its change still took effect. Returns whether there was anything to do.
     async fn reconcile(&mut self, newest: &Proposal) -> anyhow::Result<bool> {
         let is_member = |node: NodeId| newest.members.iter().any(|member| member.node == node);
         if let Some((node, epoch)) = self.leaving {

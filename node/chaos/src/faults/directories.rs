@@ -1,4 +1,5 @@
-//! Faults of keyspace directories (S2): permanently lost on one node, or temporarily not mounted on most nodes.
+//! Injects faults into keyspace directories (S2): either one node loses them permanently, or a majority of nodes
+//! temporarily start without them, as if a volume were not mounted.
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use crate::cluster::leader;
 use crate::node_process::NodeState;
 
 impl FaultContext {
-    /// Returns whether all keyspaces have the members of the cluster's `newest` configuration, and so survive the loss
-    /// of one.
+    /// Returns whether all keyspaces have adopted the members of the cluster's `newest` configuration. Only then is
+    /// every keyspace sure to survive the loss of one node.
     pub(super) async fn have_keyspaces_followed(&self, newest: &Proposal) -> bool {
         if !self.cluster.plan.in_keyspace {
             return true;
@@ -41,7 +42,7 @@ impl FaultContext {
     }
 
     /// Returns the keyspaces whose directory a node reports as missing. Returns `None` if the node does not respond, or
-    /// may still report more.
+    /// if the result is not final yet because the node has keyspaces that are unserved only for other reasons.
     pub(super) async fn missing_directories(&self, node: NodeId) -> Option<Vec<String>> {
         let list = self.cluster.keyspaces_at(node).await?;
         let living = list.into_iter().filter(|shown| shown.deleted.is_none());
@@ -51,7 +52,8 @@ impl FaultContext {
         is_sure.then(|| unserved.into_iter().filter(is_missing).map(|(name, _)| name).collect())
     }
 
-    /// Restarts most nodes without the volume of their keyspaces, and mounts it a few seconds later.
+    /// Restarts a majority of nodes without their `keyspaces/` directory, as if its volume were not mounted, and puts
+    /// the directory back a few seconds later.
     pub(super) async fn unmount(&self, random: &mut Random) -> anyhow::Result<()> {
         let mut victims = self.cluster.nodes_in(&[NodeState::Up]);
         random.shuffle(&mut victims);

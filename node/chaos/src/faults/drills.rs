@@ -1,5 +1,6 @@
-//! Drills that trigger automatic actions at the worst moments: a self-join whose process is killed at each step, and
-//! maintenance requests while a member fetches a snapshot.
+//! Drills are scripted scenarios that test the cluster's automatic actions under the worst conditions. One kills a
+//! self-joining node at each step of the join. The other requests maintenance permits while a member is fetching a
+//! snapshot.
 //!
 //! Drills run before the other faults, while the clients are active. So if writes stop, the automatic action is the
 //! only possible cause.
@@ -26,14 +27,15 @@ const AUTOMATIC_RECOVERY: &str = "a node recovers by itself";
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for a node to vote again, and for a command.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
-/// The timeout for a joining node to reach its next step. Exceeding it is no violation, because the cluster may
-/// correctly reject the node.
+/// The timeout for a joining node to reach its next step. Exceeding it is not a violation, because the cluster may be
+/// right to reject the node.
 const STEP_TIMEOUT: Duration = Duration::from_secs(6);
-/// The time for the consequences of an action to appear: the window of a change fills, and the keyspaces follow.
+/// How long to wait for the consequences of an action: a reconfiguration takes effect, and the keyspaces adopt the new
+/// members.
 const SETTLING_TIME: Duration = Duration::from_millis(1500);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The number of identities that self-join gives a node within a day.
+/// The maximum number of new incarnations that self-join grants to one node within a day.
 const MAX_IDENTITIES_PER_DAY: u64 = 3;
 
 /// A bandwidth at which heartbeats get through, but a snapshot takes a long time.
@@ -42,10 +44,10 @@ const THROTTLED_BANDWIDTH: Bandwidth = Bandwidth {
     queue: 6_000,
 };
 
-/// The key that holds random bytes during the maintenance drill.
+/// The key that is filled with random bytes during the maintenance drill, to make the snapshot larger.
 const BALLAST_KEY: &str = "ballast";
-/// The size of those bytes, which take ten seconds to cross the throttled link. The transport compresses the clients'
-/// values so well that a snapshot without them would be installed before the drill can request a permit.
+/// The size of the random value, which takes ten seconds to cross the throttled link. The clients' own values compress
+/// so well that, without it, the snapshot would be installed before the drill could request a permit.
 const BALLAST_BYTES: usize = 240_000;
 
 /// The steps of a self-join at which the joining node is killed.
@@ -117,7 +119,8 @@ impl Drills {
 
         let first_epoch = self.epoch().await;
 
-        // First join while another node is down, under a leader that has no promise from that node.
+        // Make the first join attempt while another node is down, under a leader that was elected without that node's
+        // promise.
         self.move_leader(nodes[2]).await;
         let spares_two = nodes.len() > 3 && !cluster.plan.system.ends_with("/4");
         if spares_two {
@@ -130,7 +133,7 @@ impl Drills {
             process.wipe();
         }
         let mut is_admitted = false;
-        // A keyspace may have lost its leader with the two nodes.
+        // The two stopped nodes may have left a keyspace without a leader, so check that the cluster still commits.
         if spares_two && self.commits().await {
             is_admitted = self.kill_joiner_at(joiner, JoinStep::Admitted).await?;
         }
@@ -138,7 +141,8 @@ impl Drills {
         self.check_commits("the return of a node").await?;
 
         for step in [JoinStep::Asking, JoinStep::Admitted, JoinStep::CreatingDirectory] {
-            // Each step may use up an identity, and the final, successful start needs the last one of the day.
+            // Each attempt may use up one of the node's incarnations for the day. Keep the last one for the final,
+            // successful start.
             let has_spare_identity = self.epoch().await + 1 < first_epoch + MAX_IDENTITIES_PER_DAY;
             if has_spare_identity && (step != JoinStep::Admitted || !is_admitted) {
                 self.kill_joiner_at(joiner, step).await?;
@@ -219,8 +223,9 @@ impl Drills {
         }
         self.throttle(behind, Some(THROTTLED_BANDWIDTH));
         cluster.restart(behind, None)?;
-        // `catching_up` is set only after the first piece has arrived, and this snapshot may have no other. So wait until
-        // the node knows of chosen slots and has applied none: all its peers have trimmed them.
+        // Wait until the node is fetching a snapshot. `catching_up` cannot show this, because it is set only after the
+        // first piece has arrived, and this snapshot may have only one. Instead, wait until the node knows of chosen
+        // slots but has applied none. All its peers have trimmed those slots, so it needs a snapshot.
         let is_fetching = |status: &NodeStatus| status.node == behind.0 && status.applied == 0 && status.lag() > 0;
         if !self.await_statuses(|statuses| statuses.iter().any(is_fetching)).await {
             let text = format!("node {behind} fetches no snapshot within {RECOVERY_TIMEOUT:?}");
@@ -241,8 +246,8 @@ impl Drills {
                 .command("leave during a snapshot", &ask, RECOVERY_TIMEOUT)
                 .await
             {
-                // Once the snapshot is installed, the log may correctly depend on that node, so its link must carry the
-                // clients' writes.
+                // Once the node has installed the snapshot, the quorum may legitimately depend on that node. Stop
+                // throttling its link then, so that it can keep up with the clients' writes.
                 if !cluster.client_statuses().await.iter().any(is_fetching) {
                     self.throttle(behind, None);
                 }
@@ -257,7 +262,7 @@ impl Drills {
             cluster.restart(node, None)?;
         }
         self.await_votes().await?;
-        // The final checks allow only the clients' own keys.
+        // Delete the extra key, because the final checks reject any key that the clients did not write.
         self.set_ballast(None).await
     }
 
@@ -332,8 +337,8 @@ impl Drills {
         let cluster = &self.context.cluster;
         let revision = async || leader(&cluster.client_statuses().await).map(|leader| leader.revision);
         let (begun, mut first) = (Instant::now(), None);
-        // The clients' checks allow no foreign key in their keyspace. If that is not `default`, nothing else writes to
-        // `default`, so write a key there.
+        // If the clients use another keyspace, nothing writes to `default`, so test it by writing a key. If the clients
+        // use `default`, their own writes show progress, and the final checks would reject an extra key.
         let mut has_written_default = !cluster.plan.in_keyspace;
         while begun.elapsed() < COMMIT_TIMEOUT {
             let now = revision().await;

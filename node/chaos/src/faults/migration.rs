@@ -1,9 +1,9 @@
-//! Repeatedly migrates an etcd with authentication into a keyspace and rolls the migration back, during all other
-//! faults.
+//! Repeatedly migrates an etcd with authentication enabled into a keyspace, and rolls the migration back. This runs
+//! while the other faults are being injected.
 //!
-//! One client writes new keys to both stores. The administrator follows `docs/operating/migrate-from-etcd.md`, retries each command until
-//! it succeeds, and kills some switches midway. Whichever store is serving must have every acknowledged write, and must
-//! reject clients without a password.
+//! One client writes new keys to both stores. A simulated administrator follows `docs/operating/migrate-from-etcd.md`,
+//! retries each command until it succeeds, and kills some cutovers midway. Whichever store is serving must have every
+//! acknowledged write, and must reject clients without a password.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -144,7 +144,7 @@ impl Migration {
     }
 
     async fn migrate_in(&self, random: &mut Random) {
-        // Pass no `--home`, because any region may lose its last node that can lead.
+        // Do not pass `--home`, because the other faults may leave any region without a node that can lead.
         let switch = self.migrate_command("--system majority --accept-risk one-zone --switch --yes");
         if random.chance(500) {
             let life = random.duration_between(Duration::from_millis(300), Duration::from_secs(3));

@@ -1,5 +1,5 @@
-//! The tasks that inject faults concurrently: network faults, process faults, an administrator who changes the cluster,
-//! and tenants whose keyspaces are lost.
+//! The tasks that inject faults concurrently: network faults, process faults, a simulated administrator who changes the
+//! cluster, and simulated tenants whose keyspaces lose their quorum.
 //!
 //! Each task has its own random stream. A seed reproduces the order of each task's actions, but not their timing.
 

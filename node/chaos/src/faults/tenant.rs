@@ -1,8 +1,8 @@
-//! A tenant with its own keyspace, which occasionally loses its quorum for good, and is then deleted and restored from
-//! a backup.
+//! Simulates a tenant with its own keyspace. Occasionally the keyspace permanently loses its quorum, and is then
+//! deleted and restored from a backup.
 //!
-//! The tenant keeps writing new keys and reading all of them. Its commands run during all other faults, including
-//! membership changes, and are retried until they succeed.
+//! The tenant keeps writing new keys and reading all of them. Its commands run concurrently with all other faults,
+//! including membership changes, and are retried until they succeed.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Tenant {
         Connection::open(node.0, self.port(node)).await
     }
 
-    /// Writes a new key. Returns whether the current log acknowledged it.
+    /// Writes a new key. Returns whether the write was acknowledged by the current keyspace, and not by a deleted one.
     async fn write(&mut self) -> bool {
         let Some(mut connect) = self.connect().await else {
             return false;
@@ -117,8 +117,8 @@ impl Tenant {
         }
     }
 
-    /// Deletes the keyspace's directories in its home region, and on enough other nodes that no quorum is left. Then
-    /// restores it.
+    /// Makes the keyspace lose its quorum, by deleting its directories on the nodes in its home region and on enough
+    /// other nodes. Then deletes the keyspace and restores it from the newest backup.
     async fn lose_home(&mut self) -> anyhow::Result<()> {
         let (cluster, name) = (self.context.cluster.clone(), self.name());
         let Some((file, keys)) = self.backup.clone() else {
@@ -143,7 +143,8 @@ impl Tenant {
         self.retry_command("a keyspace purged", &["keyspace", "purge", name])
             .await;
         let file = file.display().to_string();
-        // A restore may have completed even if its last response was lost. An incomplete one must serve no reads.
+        // Try a read before each attempt, because a restore may have completed even though its last response was lost.
+        // This also checks that a partly restored keyspace serves no reads.
         while self.read().await.is_none() && !self.context.history.has_violation() {
             let home = *self.random.pick(&REGIONS);
             let restore = ["snapshot", "restore", &file, "--keyspace", name, "--home", home];

@@ -1,4 +1,4 @@
-//! The requests and responses of one key, until it is closed and checked.
+//! Records the requests and responses for one key, until the key is closed (no longer used) and its history is checked.
 //!
 //! A key is used for only a few hundred operations. This keeps the linearizability search short, and memory bounded in
 //! a long run.
@@ -83,7 +83,7 @@ pub(crate) struct TrackedKey {
     unknown: u32,
     /// The number of operations in progress.
     pub(super) open: u32,
-    /// The last known value, for comparisons.
+    /// The last value that was read. Conditional writes compare against it.
     seen: Option<Entry>,
 }
 
@@ -411,7 +411,7 @@ mod tests {
         assert_eq!(properties(&judged), ["linearizable", "revisions agree with one order"]);
         let told = judged.violations[0].to_string();
         assert!(told.contains("client 1: get -> 1 (version 1)"), "{told}");
-        // Both checks also detect a write that is missing completely.
+        // The linearizability check and the revision check both also detect a write that is missing completely.
         let deleted = [
             (KeyOp::Write(1), KeyResult::Written, 10),
             (KeyOp::Read, KeyResult::Found(None), 12),
@@ -453,7 +453,8 @@ mod tests {
         let stale = [
             (KeyOp::Write(1), KeyResult::Written, 10),
             (KeyOp::Write(2), KeyResult::Written, 20),
-            // This response is correct for a node that is behind revision 20. Only its time shows that it is stale.
+            // This response would be correct from a node that has not reached revision 20. Only the real-time order
+            // shows that it is stale.
             (KeyOp::Read, KeyResult::Found(Some(entry(&[1], 1, 10))), 15),
         ];
         assert_eq!(properties(&play(KeyKind::Register, &stale)), ["linearizable"]);

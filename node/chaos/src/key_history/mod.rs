@@ -59,7 +59,7 @@ struct HistoryState {
     active: Vec<u64>,
     closing: VecDeque<u64>,
     retired: BTreeMap<String, FinalState>,
-    /// The highest revision in any response. `floor_by` describes that response.
+    /// The highest revision in any response so far. `floor_by` describes that response.
     floor: i64,
     floor_by: Arc<str>,
     /// The key and value that each revision wrote.
@@ -86,7 +86,8 @@ pub(crate) struct OpenOperation {
     last: bool,
 }
 
-/// A drawn request, with its effect on each key, and whether it is a key's last read.
+/// A randomly chosen request that has not been sent yet, with its effect on each key. `last` is true for the final read
+/// of a key.
 struct PlannedOperation {
     request: KvRequest,
     key_ops: Vec<(u64, KeyOp)>,
@@ -247,7 +248,7 @@ impl KeyHistory {
         inner.line(&json!({ "at_us": at, "event": what }));
     }
 
-    /// Starts or stops measuring the time without any response as an outage.
+    /// Starts or stops measuring outages, which are periods in which no client gets a response.
     pub(crate) fn measure(&self, on: bool) {
         let mut inner = self.lock();
         inner.end_outage();

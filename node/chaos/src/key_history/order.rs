@@ -26,9 +26,11 @@ pub(crate) struct RevisionOrder {
     outcomes: HashMap<u64, WriteOutcome>,
     /// The value that each revision wrote, or `None` for a deletion.
     changes: BTreeMap<i64, Option<u64>>,
-    /// The distinct reads: each has its revision, and the value that it returned with that value's revision.
+    /// The distinct reads. Each entry has the revision of the read and, if the key existed, the value that was returned
+    /// and the revision that wrote it.
     reads: BTreeSet<(i64, Option<(u64, i64)>)>,
-    /// Whether a deletion has an unknown outcome. No value that is read later can reveal its revision.
+    /// Whether any deletion has an unknown outcome. Unlike a write, a deletion leaves no value from which a later read
+    /// could learn its revision.
     perhaps_deleted: bool,
 }
 
@@ -140,7 +142,8 @@ mod tests {
         }
     }
 
-    /// Values 1 and 2 are written at revisions 10 and 20, 3 is refused, 4 unknown.
+    /// Returns a history in which value 1 is written at revision 10 and value 2 at revision 20. The write of 3 was
+    /// refused, and the write of 4 has an unknown outcome.
     fn order() -> RevisionOrder {
         let mut order = RevisionOrder::default();
         for value in 1..=4 {

@@ -17,7 +17,8 @@ struct LeaseRecord {
     until: Option<Instant>,
     /// When and how the end of the lease was first detected.
     ended: Option<(Instant, String)>,
-    /// Whether the client has revoked the lease, or its early expiry was already reported.
+    /// Whether the lease is exempt from the early-expiry check, because its client has revoked it or a violation was
+    /// already reported.
     exempt: bool,
 }
 

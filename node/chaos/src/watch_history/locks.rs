@@ -1,6 +1,6 @@
-//! Checks that no two clients hold the lock at once. No clock is involved: a client holds the lock from the revision of
-//! its acquisition to the revision in which its key is deleted. So a store that compares revisions can reject a late
-//! holder.
+//! Checks that no two clients hold the lock at once. The check uses revisions instead of clocks: a client holds the
+//! lock from the revision at which it acquired it until the revision that deletes its key. Revisions can therefore
+//! serve as fencing tokens, with which another system can reject a former holder.
 
 use super::watchers::EventLog;
 use crate::key_history::Violation;
@@ -32,7 +32,8 @@ impl LockHistory {
         tenures.sort_unstable();
         for pair in tenures.windows(2) {
             let ((earlier, since, until, holder), (token, next, _, other)) = (pair[0], pair[1]);
-            // A client that requests its own lock again gets it again.
+            // Overlapping acquisitions with the same token are allowed, because a client that already holds the lock
+            // can acquire it again.
             if next < until && token != earlier {
                 let text = format!(
                     "{holder} holds the lock from revision {since} to {until}, and {other}, with token {token}, from {next} on"

@@ -1,8 +1,9 @@
 //! The history of watches, leases and locks, and its checks.
 //!
-//! Together the watchers see every event of the store, so each is compared with the others, and all with the responses
-//! to writers. When any client detects the end of a lease, its full TTL must have passed on its holder's clock. A lock
-//! is held for a range of revisions: from its acquisition to the deletion of its key.
+//! Together, the watchers see every event of the store. Each watcher's events are compared with those of the other
+//! watchers, and with the responses that the writers received. When any client detects that a lease has ended, the
+//! lease's full TTL must have passed on its holder's clock. A lock is held for a range of revisions: from its
+//! acquisition to the deletion of its key.
 
 mod leases;
 mod locks;
@@ -70,7 +71,8 @@ impl WatchHistory {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Counts a normal event, because a run in which nothing happens proves nothing.
+    /// Counts an ordinary occurrence, such as a granted lease. The counts show that the run has actually exercised each
+    /// feature.
     pub(crate) fn count(&self, what: &'static str) {
         *self.lock().counts.entry(what).or_default() += 1;
     }
@@ -130,7 +132,7 @@ impl WatchHistory {
         self.report(verdict);
     }
 
-    /// Checks whether the key of an ended lease was still found.
+    /// Reports a violation if a lease's key was `found` after the lease had ended.
     pub(crate) fn on_key_read(&self, lease: i64, found: bool) {
         self.report(leases::check_key_deleted(lease, found));
     }

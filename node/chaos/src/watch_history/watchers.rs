@@ -288,7 +288,8 @@ mod tests {
                 NO_MISSED_EVENT
             );
         }
-        // These two events left no trace in the store, so only other watchers can show that they are missing.
+        // The put and the deletion of the key cancel out in the store, so only the comparison with other watchers shows
+        // that both events are missing.
         assert_eq!(
             check(&history(), &own[2..]).expect_err("two are missing").property,
             NO_MISSED_EVENT

@@ -104,7 +104,7 @@ impl Connection {
         })
     }
 
-    /// Sabotage: joins the lock's queue, and claims the lock without waiting for earlier clients.
+    /// Injects a deliberate bug: joins the lock's queue, and claims the lock without waiting for earlier clients.
     pub(crate) async fn lock_without_waiting(&mut self, name: &str, lease: i64) -> Result<HeldLock, Status> {
         let key = format!("{name}/{lease:x}");
         let place = PutRequest {
@@ -136,7 +136,7 @@ pub(crate) fn is_lease_not_found(status: &Status) -> bool {
     status.code() == Code::NotFound && status.message() == "etcdserver: requested lease not found"
 }
 
-/// Enforces the deadline at the client, because a paused node does not.
+/// Enforces the deadline in the client, because a paused node cannot enforce it.
 async fn with_timeout<T>(limit: Duration, answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let answer = tokio::time::timeout(limit, answer).await;
     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")))

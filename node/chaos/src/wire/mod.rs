@@ -42,7 +42,7 @@ pub(crate) enum KvRequest {
     Delete(String),
 }
 
-/// The condition of a write on its key.
+/// The comparison that a conditional write makes on its key.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Condition {
     Version(i64),
@@ -108,7 +108,7 @@ impl Connection {
 
     /// Sends a request, and waits for the response until the client's deadline.
     pub(crate) async fn request(&mut self, request: &KvRequest) -> Outcome {
-        // The request carries the deadline, but the client enforces it too, because a paused node does not.
+        // The request carries the deadline, but the client enforces it too, because a paused node cannot.
         match tokio::time::timeout(REQUEST_TIMEOUT * 11 / 10, self.send(request)).await {
             Ok(Ok(told)) => Outcome::Done(told),
             Ok(Err(status)) => outcome(&status),
@@ -274,8 +274,8 @@ fn entry(answer: &RangeResponse) -> Option<Entry> {
     })
 }
 
-/// Encodes a list of numbers. Every eighth value is padded so much that nodes store it in a value log file. The padding
-/// depends on the value, so that mixed-up files are detected.
+/// Encodes a list of numbers as a value. One value in eight is padded to a size at which nodes store it in a value log
+/// file. The padding depends on the value, so that reading from the wrong file is detected.
 fn text(values: &[u64]) -> String {
     let words: Vec<String> = values.iter().map(u64::to_string).collect();
     let large = values.last().filter(|last| last.is_multiple_of(8));

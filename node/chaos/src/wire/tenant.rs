@@ -1,4 +1,5 @@
-//! A tenant's requests. Each response includes the ID of the log that produced it.
+//! The requests of a tenant. Each result includes the cluster ID from the response header, which identifies the
+//! keyspace's log.
 
 use std::collections::BTreeSet;
 

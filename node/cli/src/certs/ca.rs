@@ -126,12 +126,12 @@ pub struct IssuedCertificate {
 }
 
 impl IssuedCertificate {
-    /// Writes both files, or neither if one exists.
+    /// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
     pub fn write_to(&self, files: &CertificateFiles, force: bool) -> Result<(), CertsError> {
         write_pair(files, &self.certificate, &self.key, force)
     }
 
-    /// Writes the files of `identity`'s node into `dir`.
+    /// Writes the certificate and the key into `dir`, under the file names of the node in `identity`.
     pub fn write(&self, dir: &Path, identity: &Identity, force: bool) -> Result<CertificateFiles, CertsError> {
         let files = CertificateFiles::for_node(dir, identity.node);
         write_pair(&files, &self.certificate, &self.key, force)?;
@@ -328,7 +328,7 @@ fn common_name_if_key_matches(key: &KeyPair, certificate: &CertificateDer<'_>) -
     Ok(Some(name.unwrap_or_default().to_owned()))
 }
 
-/// Writes both files or, if one exists, neither.
+/// Writes the certificate and the key. Without `force`, writes nothing if either file already exists.
 fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: bool) -> Result<(), CertsError> {
     for path in [&files.certificate, &files.key] {
         if !force && path.exists() {
@@ -339,7 +339,7 @@ fn write_pair(files: &CertificateFiles, certificate: &str, key: &str, force: boo
     write_file(&files.certificate, certificate, 0o644)
 }
 
-/// Creates a new file, so that a key never inherits the wider permissions of an old one.
+/// Deletes any existing file and creates a new one, so that a key never inherits wider permissions from the old file.
 fn write_file(path: &Path, content: &str, mode: u32) -> Result<(), CertsError> {
     let error = |cause| CertsError::File {
         action: "write",

@@ -197,7 +197,8 @@ impl NodeProcess {
     }
 }
 
-/// Derives a directory name from the quorum system and, unless it is node 1, the leader.
+/// Returns a directory name for one run. The name consists of the quorum system, followed by the leader if the leader
+/// is not node 1.
 fn directory_name(system: &PlannedSystem) -> String {
     let words: Vec<&str> = system
         .text

@@ -45,7 +45,7 @@ pub(super) fn keyspace_name(region: &str) -> String {
         .to_owned()
 }
 
-/// Creates a keyspace for each region, and measures clients in the region of its leader.
+/// Creates a keyspace for each region, and measures each keyspace's latency for clients in its home region.
 pub(super) async fn measure_regions(
     plan: &DemoPlan,
     system: &PlannedSystem,

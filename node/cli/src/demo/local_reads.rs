@@ -22,8 +22,8 @@ use crate::keyspace::reads::request;
 /// Timeout for the leader to grant read leases to all nodes.
 const READ_MODE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// A read starts at this interval even if the previous one is still running. Otherwise slow reads would be
-/// underrepresented.
+/// The interval at which reads start, even if the previous read is still running. If each read waited for the previous
+/// one, slow reads would be underrepresented.
 const READ_INTERVAL: Duration = Duration::from_millis(20);
 /// The duration of the read-only phase, in seconds.
 const READ_ONLY_SECONDS: usize = 2;

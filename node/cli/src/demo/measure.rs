@@ -21,7 +21,7 @@ const VALUE_BYTES: usize = 256;
 /// The latency of one region's clients.
 #[derive(Clone, Debug)]
 pub(super) struct RegionLatency {
-    /// Whether the clients' node is the leader.
+    /// Whether the node that the clients connect to is the leader.
     pub(super) leads: bool,
     /// Median of the measured writes.
     pub(super) write: Duration,
@@ -33,7 +33,8 @@ pub(super) struct RegionLatency {
     pub(super) predicted: [Duration; 2],
 }
 
-/// Measures all regions, concurrently or one after the other. `done` is called after each requested sample.
+/// Measures the latency in all regions, concurrently or one after the other. `done` reports progress: it is called
+/// after each of the first `samples` writes and reads in a region.
 pub(super) async fn measure(
     plan: &DemoPlan,
     system: &PlannedSystem,
@@ -75,7 +76,7 @@ pub(super) async fn measure(
     Ok(found.into_iter().map(|(_, sample)| sample).collect())
 }
 
-/// Returns how often `done` is called for one region.
+/// Returns how many times `measure` calls its progress callback for one region.
 pub(super) fn requests_per_region(samples: usize) -> usize {
     2 * samples
 }
@@ -132,7 +133,8 @@ impl LatencySamples {
         }
     }
 
-    /// Records a latency, and returns whether it was one of the requested samples.
+    /// Records a latency. Returns false for an extra sample, which is taken only to reach the minimum measurement
+    /// duration.
     fn record(&mut self, time: Duration) -> bool {
         self.list.push(time);
         self.list.len() <= self.wanted

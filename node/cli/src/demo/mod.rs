@@ -1,4 +1,5 @@
-//! `synod demo`: a geo-distributed cluster on one machine, and the latency of its quorum system.
+//! `synod demo`: runs a simulated geo-distributed cluster on one machine, and measures the latency of its quorum
+//! system.
 //!
 //! Real node processes communicate over QUIC through a [relay] that delays every datagram by half the round-trip time
 //! between their regions. Clients in each region then write and read, and their latency is printed next to the

@@ -55,7 +55,7 @@ pub(super) struct PlannedNode {
     pub(super) clients: u16,
     /// The admin port (TCP).
     pub(super) http: u16,
-    /// The client port of its region's keyspace (TCP).
+    /// The client port of the keyspace whose home is this node's region (TCP).
     pub(super) home: u16,
 }
 
@@ -343,8 +343,8 @@ fn fixed_ports(base: u16, nodes: usize) -> Result<Vec<[u16; 4]>> {
     Ok(ports)
 }
 
-/// Finds consecutive free ports, laid out as with `--base-port`, so that a command that is given one node's port finds
-/// the others. The ports lie below the system's ephemeral range.
+/// Finds consecutive free ports below the system's ephemeral range. They are laid out as with `--base-port`, so that a
+/// command that knows one node's port can find the ports of the other nodes.
 fn consecutive_free_ports(nodes: usize) -> Option<Vec<[u16; 4]>> {
     const BASES: std::ops::Range<u64> = 1_500..3_000;
     let draw = || RandomState::new().build_hasher().finish();
@@ -407,8 +407,8 @@ mod tests {
         let systems: Vec<&str> = plan.systems.iter().map(|system| system.text.as_str()).collect();
         assert_eq!(systems, ["majority", "counts 4/2"]);
         let leader = &plan.nodes[0];
-        // Values from deploy/rtt/rtt_aws.csv: a node in the same region, and the third nearest node, which is across an
-        // ocean.
+        // The expected values come from deploy/rtt/rtt_aws.csv. `near` is the round trip within the leader's region,
+        // and `far` is the round trip to the third nearest node, which is across an ocean.
         let table = RttTable::aws();
         let near = table.round_trip("us-east-1", "us-east-1").expect("there");
         let far = table.round_trip("us-east-1", "eu-west-1").expect("there");

@@ -22,7 +22,7 @@ pub(super) struct LocalOverhead {
 }
 
 impl LocalOverhead {
-    /// Computes the overhead from measurements without network delay.
+    /// Computes the overhead from measurements that were taken without network delay.
     pub(super) fn new(samples: &[RegionLatency]) -> Self {
         let of = |leads: bool| {
             let sample = samples.iter().find(|sample| sample.leads == leads);

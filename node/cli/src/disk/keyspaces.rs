@@ -104,7 +104,7 @@ impl KeyspaceReport {
         format!("{} ({KEYSPACES_DIR}/{}): {verdict}", self.title(), self.number)
     }
 
-    /// Returns the next step, or `None` if the keyspace is healthy.
+    /// Returns the recommended action, or `None` if the keyspace is healthy.
     pub(super) fn next_step(&self, node: Option<NodeId>) -> Option<String> {
         let (title, dir) = (self.title(), self.dir.display());
         match self.verdict {

@@ -1,8 +1,8 @@
 //! Decides whether a node may stop while some member runs a version without maintenance permits.
 //!
-//! No permit can be recorded in the log then, so the command applies the rules itself (V2, V3), based on which members
-//! the leaders are in contact with and which nodes are ready. If a leader's status is unavailable, the draining node's
-//! own connections are used instead.
+//! In such a cluster, no permit can be recorded in the log, so the command applies the rules for permits (V2, V3)
+//! itself. It considers a member available if the member is ready and the keyspace's leader is in contact with it. If a
+//! leader's status is unavailable, the draining node's own connections are used instead.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -66,7 +66,7 @@ pub(super) fn decide(departure: &DrainingNode<'_>, own: NodeStatus, kind: Permit
     })
 }
 
-/// Returns the status of the node's leader in the keyspace with the URL prefix `pages`.
+/// Returns the status of the draining node's leader in one keyspace. `pages` is the URL prefix of that keyspace.
 fn leader_status(live: &ClusterStatus, own: &NodeStatus, pages: &str) -> Option<NodeStatus> {
     let mut others = live.nodes[1..].iter();
     let (endpoint, _) = others.find(|(_, other)| Some(other.node) == own.leader)?;

@@ -114,7 +114,8 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
         if let Err(reason) = drain(arguments, &endpoint, &operator) {
             eprintln!("synod drain: {reason:#}");
         }
-        // Announce last, because this releases a waiting `synod drain`, after which the node is stopped.
+        // Announce the forced stop last. The announcement ends any `synod drain --wait` that is in progress, and the
+        // supervisor then stops the node.
         shutdown::announce(&departure, StopIntent::Force)?;
         return Ok("the node may be stopped without a maintenance permit");
     }
@@ -125,7 +126,7 @@ fn prepare_stop(arguments: &Arguments) -> Result<&'static str> {
     let has_permit = departure.wait_for(PermitKind::Granted, &mut watch);
     let drained = drain(arguments, &endpoint, &operator);
     if has_permit {
-        // V5: check again, because other nodes may have failed during the drain.
+        // V5: confirm the permit again, because other nodes may have failed during the drain.
         departure.wait_for(PermitKind::Taken, &mut watch);
     }
     drained
@@ -175,8 +176,8 @@ fn resolve_target(arguments: &Arguments, settings: Option<&Settings>) -> (String
     let endpoint = endpoint.or_else(|| settings.map(|settings| local_address(settings.listen.http).to_string()));
     let mut operator = arguments.operator.clone();
     if let Some(settings) = settings {
-        // The environment variable may name a file that only root can read. The settings then have the path of the
-        // systemd unit's copy.
+        // The environment variable may name a token file that only root can read. In that case, use the path from the
+        // settings, which points to the systemd unit's readable copy of the token.
         let closed = |file: &PathBuf| File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
         let given = operator.token_file.take();
         let given = given.filter(|file| settings.admin_token_file.is_none() || !closed(file));
@@ -190,7 +191,8 @@ fn resolve_target(arguments: &Arguments, settings: Option<&Settings>) -> (String
     (endpoint.unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned()), operator)
 }
 
-/// Returns the address at which this machine can connect to a listener.
+/// Returns the address at which a local process can connect to a listener. A wildcard address becomes the loopback
+/// address.
 fn local_address(listen: SocketAddr) -> SocketAddr {
     let address = match listen.ip() {
         IpAddr::V4(address) if address.is_unspecified() => Ipv4Addr::LOCALHOST.into(),

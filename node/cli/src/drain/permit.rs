@@ -1,4 +1,5 @@
-//! `synod drain --wait`: waits for a maintenance permit, which means that the cluster can spare the node.
+//! `synod drain --wait`: waits for a maintenance permit, which confirms that the cluster keeps its quorums without the
+//! node.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
@@ -41,8 +42,8 @@ pub(super) enum PermitDecision {
 }
 
 impl DrainingNode<'_> {
-    /// Retries until the node holds a permit of this kind. Returns false, after printing why, if the node must stop
-    /// without one.
+    /// Requests a permit of this kind until it is granted. If the node must stop without a permit, prints the reason
+    /// and returns false.
     pub(super) fn wait_for(&self, kind: PermitKind, watch: &mut ShutdownDetector) -> bool {
         let (mut last_reason, mut failures) = (String::new(), 0);
         loop {
@@ -76,7 +77,8 @@ impl DrainingNode<'_> {
         }
     }
 
-    /// Records a forced permit, so that other nodes do not count on this one. This has no effect without a quorum.
+    /// Records a forced permit, so that the cluster treats this node as unavailable when other nodes request permits.
+    /// Nothing is recorded if the cluster has no quorum.
     pub(super) fn record_forced_permit(&self) {
         let _ = self.request_permit(PermitKind::Forced);
     }
@@ -136,7 +138,7 @@ impl DrainingNode<'_> {
         }
     }
 
-    /// Returns the node's status in the keyspace with the URL prefix `log`.
+    /// Returns the node's status in one keyspace. `log` is the URL prefix of that keyspace.
     pub(super) fn status(&self, log: &str) -> Result<NodeStatus> {
         let fetch = self.fetch(&format!("{log}/v1/status"))?.unwrap_or_default();
         serde_json::from_str(&fetch).with_context(|| format!("{}: invalid status response", self.endpoint))

@@ -1,8 +1,9 @@
 //! Detects that the whole cluster is being stopped, in which case no maintenance permit will ever be granted.
 //!
-//! The list of permits cannot show this, because a restart of all nodes looks the same until the first node is back.
-//! Each waiting command therefore announces a [`StopIntent`] at its node, unless it knows or must assume that the node
-//! restarts, and reads the intents of the other nodes. When in doubt, the command keeps waiting.
+//! The list of permits cannot reveal a shutdown, because a restart of all nodes looks the same until the first node is
+//! back. Each waiting `synod drain` therefore publishes a [`StopIntent`] at its own node, and reads the intents of the
+//! other nodes. A command publishes no intent if its node will restart or might restart. When in doubt, the command
+//! keeps waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -78,11 +79,12 @@ fn fetch_intent(endpoint: &str) -> Option<StopIntent> {
 /// Watches for signs of a cluster shutdown while a node waits for a permit.
 pub(super) struct ShutdownDetector {
     supervisor: Supervisor,
-    /// How long all running nodes must have been waiting. A node that only restarts is back sooner than this.
+    /// How long all running nodes must have been waiting to stop before this counts as a shutdown. A node that is only
+    /// restarting comes back within this time.
     delay: Duration,
     next_check: Instant,
     missing_service_checks: u32,
-    /// The nodes whose last known intent is to stop, and when that was read.
+    /// The nodes that last reported an intent to stop, each with the time of that report.
     stopping: BTreeMap<u64, Instant>,
     all_stopping_since: Option<Instant>,
 }
@@ -154,7 +156,8 @@ impl ShutdownDetector {
             self.all_stopping_since = None;
             return false;
         }
-        // A pod has a name in DNS as soon as it has an address, long before its image is pulled.
+        // A name in DNS shows that an absent member has a new pod and will come back. A pod gets its name as soon as it
+        // has an address, long before its image is pulled.
         let has_pod = |member: &&MemberStatus| {
             let host = member.peer_address.rsplit_once(':');
             self.is_in_kubernetes() && host.is_none_or(|(host, _)| resolves(host))
@@ -171,7 +174,7 @@ impl ShutdownDetector {
         let stopping: Vec<_> = voters()
             .filter(|member| self.stopping.contains_key(&member.node))
             .collect();
-        // Rolling updates and the disruption budget take one pod of a region at a time.
+        // Rolling updates and evictions within the disruption budget stop at most one pod per region at a time.
         let regions: BTreeSet<_> = stopping.iter().map(|member| &member.region).collect();
         2 * stopping.len() >= voters().count() && (!self.is_in_kubernetes() || stopping.len() > regions.len())
     }
@@ -188,8 +191,9 @@ mod tests {
     const DELAY: Duration = Duration::from_secs(40);
     const POD: Supervisor = Supervisor::Kubernetes { peers_service: None };
 
-    /// Returns the result after `rounds`, which are `DELAY` apart. A round has one letter per node: `s`topping,
-    /// `r`unning, connected but with an `u`nreachable admin port, `-` absent, or absent with a new `p`od.
+    /// Returns whether the detector reports a shutdown after the last of `rounds`, which are `DELAY` apart. A round has
+    /// one letter per node: `s` is stopping, `r` is running, `u` is connected but its admin port is unreachable, `-` is
+    /// absent, and `p` is absent but has a new pod.
     fn has_ended(supervisor: Supervisor, regions: &str, rounds: &[&str]) -> bool {
         let (mut watch, mut now, mut verdict) = (ShutdownDetector::new(supervisor, DELAY), Instant::now(), false);
         for round in rounds {

@@ -1,10 +1,10 @@
-//! Detects which supervisor runs `synod drain`, and so whether the node is expected to come back.
+//! Detects which supervisor runs `synod drain`. The supervisor determines whether the node is expected to come back.
 
 use std::env;
 use std::net::ToSocketAddrs;
 use std::process::{Command, Stdio};
 
-/// A Service that every Kubernetes cluster has. While its name resolves, DNS works.
+/// A Service that exists in every Kubernetes cluster. If its name resolves, DNS is working.
 const API_SERVICE: &str = "kubernetes.default";
 
 /// The systemd targets after which the machine starts again.
@@ -15,10 +15,10 @@ const REBOOT_TARGETS: [&str; 3] = ["reboot.target", "soft-reboot.target", "kexec
 pub(super) enum Supervisor {
     /// The `preStop` hook of a pod, which is not told why the pod is deleted.
     Kubernetes {
-        /// The headless Service of the StatefulSet, if the pod names it.
+        /// The headless Service of the StatefulSet, if the pod's environment sets `PEERS_SERVICE`.
         peers_service: Option<String>,
     },
-    /// `ExecStop` of a unit that is stopped, and neither restarted nor rebooted.
+    /// The `ExecStop` command of a systemd unit that is being stopped, but not as part of a restart or a reboot.
     SystemdStop,
     /// A restart, or an unknown caller.
     Other,
@@ -68,7 +68,8 @@ impl Supervisor {
         else {
             return false;
         };
-        // The standard library does not distinguish an unknown name from a failed lookup.
+        // The standard library does not distinguish an unknown name from a DNS outage, so check that DNS works before
+        // and after the lookup.
         resolves(API_SERVICE) && !resolves(service) && resolves(API_SERVICE)
     }
 }

@@ -34,8 +34,8 @@ impl<'a> KeyspaceClient<'a> {
         KeyspaceClient { admin, operator }
     }
 
-    /// Tries each node until one accepts the request or rejects it permanently. Returns the node's remark, if it made
-    /// one.
+    /// Sends the request to each node in turn, until one accepts it or rejects it permanently. Returns the
+    /// informational message in the response, if there is one.
     pub(super) fn send(&self, request: &KeyspaceRequest) -> Result<Option<String>> {
         self.admin.trust.install();
         let json = serde_json::to_string(request)?;

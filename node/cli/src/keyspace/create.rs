@@ -72,7 +72,7 @@ impl CreateArgs {
     }
 }
 
-/// Describes a keyspace that must exist.
+/// The specification of a keyspace that is created unless it already exists.
 pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) name: &'a str,
     /// The home region. With `None`, an existing keyspace may have any home, and a new one gets the region of the
@@ -87,7 +87,7 @@ pub(crate) struct KeyspaceSpec<'a> {
     pub(crate) for_restore: bool,
     /// Whether a dry run asks the nodes to validate the request. Nodes of version 0.2.0 do not support this.
     pub(crate) validate_on_nodes: bool,
-    /// If set, the cost of local reads under this write load is shown too.
+    /// If set, the preview also shows the cost of local reads with these write options.
     pub(crate) everywhere: Option<&'a WriteOptions>,
     /// The format of the progress messages.
     pub(crate) output: Format,

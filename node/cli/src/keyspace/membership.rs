@@ -12,8 +12,8 @@ use status::{KeyspaceStatus, Role};
 
 use super::admin_client::list_keyspaces;
 
-/// How long a keyspace may lack a leader or a required learner before it counts as stuck. This allows for several
-/// elections.
+/// How long a keyspace may be without a leader, or wait for an unavailable learner, before it counts as stuck. The time
+/// is long enough for several elections.
 const UNAVAILABLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a keyspace may make no progress, for no known reason, before it counts as stuck.
@@ -25,13 +25,13 @@ const NODE_DOWN_ADVICE: &str = "it is down: start it";
 #[derive(Debug, PartialEq)]
 pub(crate) struct StuckKeyspace {
     pub(crate) name: String,
-    /// The cause, and the next step.
+    /// Why the keyspace is stuck, and how to fix that.
     pub(crate) reason: String,
-    /// The keyspace's members that have left the cluster.
+    /// The nodes that have been removed from the cluster but are still members of this keyspace.
     pub(crate) leaving: Vec<String>,
 }
 
-/// Records each keyspace's epoch and blocker, and since when both have been unchanged.
+/// Tracks the progress of each keyspace: its epoch, its blocker, and the time at which either of them last changed.
 #[derive(Default)]
 pub(crate) struct MembershipTracker(BTreeMap<String, (u64, Blocker, Instant)>);
 
@@ -104,7 +104,7 @@ impl MembershipTracker {
 }
 
 impl Blocker {
-    /// Returns the cause and the next step if this blocker has lasted too long.
+    /// Returns the cause and a suggested fix if this blocker has lasted so long that the keyspace counts as stuck.
     fn stuck_reason(&self, name: &str, changes: &str, lasted: Duration) -> Option<String> {
         match self {
             Blocker::System => Some(changes.to_owned()),
@@ -196,8 +196,8 @@ mod tests {
         shown
     }
 
-    /// Returns the result after these polls. Each poll has a time in seconds, and the views of nodes 1 and 4. Node 5 is
-    /// down.
+    /// Returns the reason why the keyspace is stuck after these polls, if it is. Each poll consists of a time in
+    /// seconds and the keyspace's status at nodes 1 and 4. Node 5 is down.
     fn verdict(looks: &[(u64, [KeyspaceStatus; 2])]) -> Option<String> {
         let (mut following, started_at) = (MembershipTracker::default(), Instant::now());
         let mut last = None;

@@ -1,4 +1,4 @@
-//! `synod keyspace reads`, and the options and the table that other commands share with it.
+//! `synod keyspace reads`. Other commands reuse its write options and its latency table.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
-//! Determines whether a member has ever run, and whether it is running now.
+//! Determines whether a member has ever been started, and whether it is running now.
 //!
-//! A join document is only safe for a member that has never run. Any other member may have made a promise, which an
-//! empty disk would forget (A6). A member that has run and stopped needs a new incarnation instead.
+//! A join document is safe only for a member that has never been started. Any other member may have made a promise,
+//! which it would forget on an empty disk (A6). Such a member needs a new incarnation instead.
 
 use std::time::{Duration, Instant};
 
@@ -23,11 +23,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The known state of a member's current incarnation.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub(super) enum MemberActivity {
-    /// The member has never run.
+    /// The member has never been started.
     Unstarted,
-    /// The member takes part in the log.
+    /// The member is running and takes part in replication.
     Running,
-    /// The member has run, or may have, and does not take part now.
+    /// The member was started earlier, or may have been, but does not take part in replication now.
     Stopped,
 }
 
@@ -44,19 +44,21 @@ pub(super) fn query(admin: &Endpoints, member: &str) -> Result<(ClusterStatus, M
     }
 }
 
-/// Returns whether the member is an initial member of the log, or any node has had contact with it.
+/// Returns whether the member may have been started before. That is the case if it is an initial member, or if any node
+/// has had contact with it.
 pub(super) fn has_run(live: &ClusterStatus, member: &Member) -> bool {
     let is_initial_member = |status: &NodeStatus| {
         let mut founders = status.genesis.iter().flat_map(|genesis| &genesis.members);
         founders.any(|founder| MemberId::of(founder) == MemberId::of(member))
     };
-    // In older versions, only the leader reports this.
+    // In older versions, only the leader reports whether it has had contact with a member.
     let is_heard = |seen: &MemberStatus| seen.started == Some(true) || seen.kept.is_some_and(|kept| kept > 0);
     live.nodes.iter().any(|(_, status)| is_initial_member(status))
         || reports(live, member).any(|(_, seen)| is_heard(seen))
 }
 
-/// Returns each node that knows this incarnation, with its report about the member.
+/// Returns the status of each node that knows the member's current incarnation, together with that node's view of the
+/// member.
 fn reports<'l>(
     live: &'l ClusterStatus,
     member: &'l Member,
@@ -79,8 +81,8 @@ fn classify(live: &ClusterStatus, member: &Member) -> (MemberActivity, bool) {
     let now = Availability::evaluate(live);
     let is_connected = !now.down.contains(&member.node);
     if !has_run(live, member) {
-        // A node without a leader may have missed the member's start. In a keyspace, a connected node starts by itself
-        // unless it has lost its directory.
+        // A node without a leader may have missed the member's start. In a keyspace other than `default`, a connected
+        // member is about to start the keyspace automatically, unless it has lost the keyspace's directory.
         let is_certain = informed.any(|(status, _)| status.is_current() && status.healthy)
             && !(is_connected && keyspace_of(&live.nodes[0].0).is_some());
         let activity = if is_certain {
@@ -93,7 +95,9 @@ fn classify(live: &ClusterStatus, member: &Member) -> (MemberActivity, bool) {
     if !is_connected || !now.abstention(member.node).is_none_or(Abstention::takes_part) {
         return (MemberActivity::Stopped, true);
     }
-    // A connection outlives its process by seconds, and a connection of an older version says nothing about a keyspace.
+    // Only the member's own response proves that it is running. Its peers may still report a connection for seconds
+    // after its process has exited, and with an older version, a connection does not show whether the member serves
+    // this keyspace.
     if reports(live, member).any(|(status, _)| status.node == member.node.0) {
         (MemberActivity::Running, true)
     } else if informed.any(|(_, seen)| seen.wire_version >= Some(VOTE_REPORTS_SINCE)) {

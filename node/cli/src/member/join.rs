@@ -75,8 +75,8 @@ pub(super) fn add(add: &AddArgs) -> Result<()> {
     Ok(())
 }
 
-/// Rejects a number or address that is in use. A node that lost its disk must not rejoin as a second member next to its
-/// old entry.
+/// Rejects a node number or address that is already in use. This prevents a node that has lost its disk from being
+/// added a second time while its old entry still exists.
 fn check_unused(newest: &Configuration, add: &AddArgs) -> Result<()> {
     let is_taken = |known: &&Member| Some(known.node.0) == add.node || known.address == host_and_port(&add.address);
     match newest.members().iter().find(is_taken) {

@@ -145,8 +145,8 @@ pub(crate) struct Arguments {
     synod: SynodOptions,
 }
 
-/// The options for reaching Synod. Like [`AdminTarget`], but the TLS flags have a prefix, because the plain ones apply to the
-/// old etcd.
+/// The options for connecting to Synod. They are those of [`AdminTarget`], except that the TLS flags start with
+/// `--synod-`, because the flags without a prefix apply to the old etcd.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Synod")]
 struct SynodOptions {

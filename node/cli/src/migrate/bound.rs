@@ -6,13 +6,14 @@
 
 use bytes::Bytes;
 
-/// The number of keys that one read should count at most.
+/// The target for the maximum number of keys that etcd counts in one read.
 const MAX_COUNTED_KEYS: u64 = 20_000;
 
-/// The prefix shrinks by one byte for each of this many consecutive empty reads, and exponentially after that.
+/// For this many consecutive empty reads, the prefix shrinks by one byte per read. After that, it shrinks
+/// exponentially.
 const LINEAR_SHRINK_READS: u32 = 3;
 
-/// The adaptive end of the next read's key range. Initially the range is unbounded.
+/// Limits the key range of each read to a prefix whose length adapts to the keys. Initially the range is unbounded.
 #[derive(Debug, Default)]
 pub(super) struct RangeLimiter {
     /// The length of the prefix.
@@ -29,7 +30,8 @@ impl RangeLimiter {
         Some([&prefix[..last], &[prefix[last] + 1]].concat().into())
     }
 
-    /// Adapts the prefix to a read that counted `count` keys, and returned this first and last key.
+    /// Adapts the prefix length to the result of a read. `count` is the number of keys in the read's range, and
+    /// `returned` has the first and the last key in the response.
     pub(super) fn record(&mut self, count: u64, returned: Option<(&[u8], &[u8])>) {
         let Some((first, last)) = returned else {
             self.prefix_len = self
@@ -41,7 +43,9 @@ impl RangeLimiter {
         self.empty = 0;
         if count > MAX_COUNTED_KEYS {
             let shared = first.iter().zip(last).take_while(|(a, b)| a == b).count();
-            // One more byte may leave only a 256th of the keys, which is less than a page.
+            // Extend the prefix beyond what the returned keys share only if the range was far too large. Each
+            // additional byte can divide the number of keys in the range by 256, which could leave too few keys to fill
+            // a page.
             self.prefix_len = shared.max(self.prefix_len + usize::from(count > 4 * MAX_COUNTED_KEYS));
         }
     }

@@ -61,8 +61,8 @@ impl Migration<'_> {
             warnings: Vec::new(),
         };
         (findings.obstacles).extend(copied.and_then(|copied| self.mismatch(copied, look.revision)));
-        // Copying may start before the nodes are restarted with an address for the keyspace, and while v2 API clients
-        // still exist.
+        // Some problems block only the cutover. Replication may start before the nodes have been restarted with an
+        // address for the keyspace, and while clients still use the v2 API.
         let leads_to_switch =
             arguments.mode() == MigrationMode::Switch || arguments.dry_run && arguments.mode() == MigrationMode::Follow;
         check_members(etcd, look, &mut findings);
@@ -163,7 +163,7 @@ impl Migration<'_> {
         Ok(())
     }
 
-    /// Reads all keys, leases and users.
+    /// Reads all keys, leases and users from the old etcd, and records what would block the migration.
     fn dry_run_source(&self, etcd: &EtcdClient, findings: &mut CheckResults) -> Result<(), CopyError> {
         let (mut rounds, mut next) = (self.scanner(), Some(Bytes::new()));
         let (mut keys, mut largest, mut oversized) = (0, 0, None);
@@ -188,7 +188,7 @@ impl Migration<'_> {
         Ok(())
     }
 
-    /// Asks the keyspace whether it would accept copy steps.
+    /// Asks the keyspace whether it would accept an import.
     fn dry_run_steps(&self) -> Result<(), CopyError> {
         let mut sender = StepSender::new(self.name, self.admin).map_err(CopyError::fatal)?;
         let is_usable: bool = retry_until(Instant::now() + RETRY_TIMEOUT, || {

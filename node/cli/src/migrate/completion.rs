@@ -46,8 +46,8 @@ impl Migration<'_> {
         );
         let clients = self.clients();
         if !clients.is_empty() && !self.arguments.yes {
-            // Keep the keyspace for now: clients would not fail over to their next endpoint on the error of a deleted
-            // keyspace.
+            // Do not delete the keyspace yet. Clients still use it, and the error for a deleted keyspace would not make
+            // them fail over to their next endpoint.
             println!(
                 "{}",
                 line("clients", &format!("at {name}: {}", format_clients(&clients)))
@@ -127,7 +127,8 @@ impl Migration<'_> {
         }
     }
 
-    /// Prints the final status and the next step for a keyspace that was opened at `revision`.
+    /// Prints the final status of a keyspace that was opened to clients at `revision`, and what the administrator
+    /// should do next.
     pub(super) fn report_opened(
         &self,
         etcd: &EtcdClient,
@@ -189,7 +190,7 @@ impl Migration<'_> {
         Ok(())
     }
 
-    /// Turns an error into a message that includes the next step.
+    /// Turns an error into a message that includes a suggested fix.
     pub(super) fn explain(&self, trouble: CopyError) -> anyhow::Error {
         let name = self.name;
         let message = match trouble {

@@ -46,7 +46,8 @@ pub(super) enum DiscoveryError {
     Unreachable(EtcdError),
 }
 
-/// Learns the cluster ID from the given addresses, and returns the status at one of them.
+/// Queries the given addresses, checks that they belong to one etcd cluster, and stores its cluster ID in `etcd`.
+/// Returns the status of the first member that responded.
 pub(super) fn identify_cluster(etcd: &mut EtcdClient) -> Result<StatusResponse, DiscoveryError> {
     let (mut first, mut errors) = (None::<(usize, StatusResponse)>, Vec::new());
     for (member, response) in etcd.member_statuses().into_iter().enumerate() {
@@ -83,8 +84,8 @@ pub(super) fn find_members(etcd: &mut EtcdClient) -> Result<(usize, Vec<(usize, 
     if !unknown.is_empty() {
         statuses = etcd.member_statuses();
     }
-    // An advertised address such as localhost may lead to a different server from here, and a learner serves few
-    // requests.
+    // Drop the addresses of other clusters and of learners. An advertised address such as localhost may lead to a
+    // different server from this machine, and a learner supports only a few kinds of requests.
     let is_useless = |status: &StatusResponse| cluster_of(status) != etcd.cluster || status.is_learner;
     let statuses = statuses.into_iter().map(Result::ok).enumerate();
     let (kept, statuses): (Vec<_>, Vec<_>) = statuses
@@ -106,7 +107,7 @@ fn cluster_of(status: &StatusResponse) -> u64 {
     status.header.map_or(0, |header| header.cluster_id)
 }
 
-/// Fails if the supposed old etcd is a keyspace of this cluster.
+/// Fails if the address given for the old etcd actually belongs to a keyspace of this Synod cluster.
 pub(super) fn check_not_self(
     status: &StatusResponse,
     live: &ClusterStatus,
@@ -143,7 +144,7 @@ impl SourceState {
         })
     }
 
-    /// Returns one address index for each member that responded.
+    /// Returns the index of one address for each member that responded. A member may be known under several addresses.
     pub(super) fn responding_members(&self) -> Vec<usize> {
         let id = |status: &StatusResponse| status.header.map_or(0, |header| header.member_id);
         let by_id: BTreeMap<u64, usize> = self
@@ -163,19 +164,20 @@ impl SourceState {
         versions.min()
     }
 
-    /// Returns whether authentication is enabled. etcd 3.4 does not report this, so there the existence of any user
-    /// counts.
+    /// Returns whether authentication is enabled. etcd 3.4 does not report this, so authentication is assumed to be
+    /// enabled there if any user exists.
     pub(super) fn has_authentication(&self) -> bool {
         !self.stamp.users.is_empty() && self.stamp.status.is_none_or(|(enabled, _)| enabled)
     }
 
-    /// Returns what blocks a migration into a keyspace. `mirror` is the keyspace's existing mirror, if it has one.
+    /// Returns the problems that block a migration into a keyspace. `mirror` is the keyspace's migration state, if a
+    /// migration has already started.
     pub(super) fn obstacles(&self, mirror: Option<&Mirror>, live: &ClusterStatus) -> Vec<String> {
         let is_foreign = |alarm: &u64| mirror.is_none_or(|mirror| !mirror.has_fence(*alarm));
         let foreign = self.alarms.of(AlarmType::Corrupt).find(is_foreign);
         let mut obstacles: Vec<String> = foreign.map(foreign_alarm_error).into_iter().collect();
         let data = self.bytes();
-        // A copy that is in progress already occupies part of the space.
+        // If the migration has already started, the imported data occupies part of the required space.
         let wanted = if mirror.is_some() {
             data
         } else {

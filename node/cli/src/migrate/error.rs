@@ -75,8 +75,8 @@ impl MemberError {
         matches!(self, WrongPassword(_) | NotRoot(_) | Learner | Unsupported(_))
     }
 
-    /// Returns the next step and its rank; the lowest rank wins. An error response from one member is more informative
-    /// than a timeout at another.
+    /// Returns a suggested fix and its rank. If members fail differently, the suggestion with the lowest rank is shown,
+    /// because an error response from one member is more informative than a timeout at another.
     fn advice(&self) -> (u8, &'static str) {
         match self {
             MemberError::WrongPassword(_) => (0, "Check --user and its password"),
@@ -140,7 +140,7 @@ impl EtcdError {
         self.errors().any(MemberError::is_permanent)
     }
 
-    /// Formats the error, followed by the next step.
+    /// Formats the error, followed by a suggested fix.
     pub(super) fn with_advice(&self) -> String {
         let advice = self.errors().map(MemberError::advice).min();
         format!("{self}. {}", advice.map_or("", |(_, advice)| advice))

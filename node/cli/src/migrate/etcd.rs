@@ -67,7 +67,8 @@ impl Interceptor for TokenInterceptor {
     }
 }
 
-/// A fingerprint that changes whenever users or roles change. Before etcd 3.5 it changes only with their names.
+/// A fingerprint that changes whenever users or roles change. Before etcd 3.5, it covers only the names of users and
+/// roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct AuthFingerprint {
     /// Whether authentication is enabled, and the auth revision. `None` before etcd 3.5.
@@ -224,10 +225,11 @@ impl EtcdClient {
         revision_in(self.cluster, header)
     }
 
-    /// Returns the status at each address, whichever cluster responds there.
+    /// Requests the status from every address, without checking the cluster ID of the responses.
     pub(super) fn member_statuses(&self) -> Vec<Result<StatusResponse, MemberError>> {
         let call = async |channel| MaintenanceClient::new(channel).status(rpc::StatusRequest {}).await;
-        // The first request also connects, for which etcdctl allows a separate timeout.
+        // Double the timeout, because the first request also opens the connection, and etcdctl has a separate timeout
+        // for that.
         let calls = (0..self.members.len()).map(|member| self.call_member(member, 2 * self.timeout(), call));
         let responses = self.runtime.block_on(join_all(calls)).into_iter();
         responses

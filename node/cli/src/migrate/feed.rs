@@ -20,7 +20,8 @@ use super::error::MemberError;
 use super::etcd::{AuthChannel, EtcdClient, revision_in};
 use crate::copy::CopyError;
 
-/// Limits for the buffered changes. Beyond them, backpressure leaves the rest in etcd.
+/// Limits for the changes that are buffered in memory. When a limit is reached, the feed stops reading from the watch,
+/// so further changes stay in etcd.
 const MAX_BUFFERED_BYTES: usize = 32 << 20;
 const MAX_BUFFERED_BATCHES: usize = 1 << 16;
 
@@ -29,12 +30,13 @@ const VERSION_OVERHEAD_BYTES: usize = 64;
 
 /// The reason why a watch has ended.
 pub(super) enum WatchEnd {
-    /// etcd has compacted the revisions that were due next.
+    /// etcd has compacted the next revisions that the watch had to deliver.
     Compacted,
     Broken(String),
 }
 
-/// A batch of complete revisions with its share of [`MAX_BUFFERED_BYTES`], or the end of the watch.
+/// Either a batch of complete revisions together with a semaphore permit for its part of [`MAX_BUFFERED_BYTES`], or the
+/// reason why the watch has ended.
 type FeedBatch = Result<(Vec<CopiedVersion>, OwnedSemaphorePermit), WatchEnd>;
 
 /// A watch at one member. Dropping it cancels the watch.
@@ -158,7 +160,7 @@ async fn watch(
     Err(Status::aborted("the member closed the stream"))
 }
 
-/// Converts a put or a deletion from etcd into a copied version.
+/// Converts a put or a deletion from etcd into the `CopiedVersion` that is sent to the keyspace.
 pub(super) fn version(kv: KeyValue, is_put: bool) -> CopiedVersion {
     let put = is_put.then_some(CopiedPut {
         create_revision: kv.create_revision,
@@ -180,8 +182,8 @@ pub(super) fn size(version: &CopiedVersion) -> usize {
     payload(version) + VERSION_OVERHEAD_BYTES
 }
 
-/// Removes and returns leading versions while they fit into `most` bytes and each one `follows` its predecessor. Takes
-/// at least one version unless the queue is empty.
+/// Removes a batch from the front of `versions` and returns it. The batch ends before it would exceed `most` bytes, or
+/// where `follows(previous, next)` is false. It has at least one version unless the queue is empty.
 pub(super) fn take_batch(
     versions: &mut VecDeque<CopiedVersion>,
     most: usize,

@@ -1,10 +1,11 @@
 //! The fence: the alarms that stop the old etcd's writes.
 //!
-//! `CORRUPT` stops all writes. However, etcd 3.4 and 3.5 enforce only the alarm type whose count last left or reached
-//! zero (`Alarm` in `etcdserver/apply.go`). A first `NOSPACE` raised after `CORRUPT` would therefore allow deletions
-//! again, and clearing the last `NOSPACE` would allow all writes. One put that exceeds the quota is enough to cause
-//! this. The fence therefore raises its own `NOSPACE` first, after which other `NOSPACE` alarms change nothing. Both
-//! alarms use the mirror's turn number as their member ID.
+//! The alarm `CORRUPT` stops all writes, but it is not enough on its own. etcd 3.4 and 3.5 enforce only one alarm type
+//! at a time: the type that most recently got its first alarm or lost its last one (`Alarm` in `etcdserver/apply.go`).
+//! If the first `NOSPACE` were raised after `CORRUPT`, etcd would allow deletions again, and once the last `NOSPACE`
+//! was cleared, it would allow all writes. A single put that exceeds the quota can cause this. The fence therefore
+//! raises its own `NOSPACE` before `CORRUPT`, so that later `NOSPACE` alarms have no effect. Both alarms use the
+//! mirror's turn number as their member ID.
 
 use futures_util::future::select_ok;
 use proto::etcdserverpb::alarm_request::AlarmAction;
@@ -29,7 +30,7 @@ impl ActiveAlarms {
         alarms.map(|alarm| alarm.member_id)
     }
 
-    /// Returns whether any alarm has a member ID that `matches`.
+    /// Returns whether `matches` is true for the member ID of any alarm.
     pub(super) fn has(&self, matches: impl Fn(u64) -> bool) -> bool {
         self.0.iter().any(|alarm| matches(alarm.member_id))
     }
@@ -41,7 +42,8 @@ impl EtcdClient {
         self.call_any(self.timeout(), list).map(ActiveAlarms)
     }
 
-    /// Raises an alarm through these members concurrently, and prefers the first member that confirms it.
+    /// Sends the request to raise an alarm to all of these members concurrently. The first member that confirms the
+    /// alarm becomes the preferred member.
     pub(super) fn raise(&self, kind: AlarmType, id: u64, members: &[usize]) -> Result<(), EtcdError> {
         let calls = members.iter().map(|&member| {
             Box::pin(async move {
@@ -54,7 +56,7 @@ impl EtcdClient {
         Ok(())
     }
 
-    /// Disarms the alarms whose member ID `matches`, and returns whether there were any.
+    /// Disarms the alarms whose member ID satisfies `matches`, and returns whether there were any.
     pub(super) fn disarm(&self, matches: impl Fn(u64) -> bool) -> Result<bool, EtcdError> {
         let alarms = self.alarms()?;
         for kind in FENCE_ALARMS.into_iter().rev() {
@@ -66,8 +68,8 @@ impl EtcdClient {
         Ok(alarms.has(matches))
     }
 
-    /// Returns whether etcd enforces `CORRUPT`, which the list of alarms does not show. The probe deletes an empty
-    /// range.
+    /// Returns whether etcd actually enforces `CORRUPT`. The list of alarms does not show that, so this method tries a
+    /// harmless write: it deletes an empty range.
     pub(super) fn refuses_writes(&self) -> Result<bool, EtcdError> {
         self.call_any(self.timeout(), async |caller| {
             let request = DeleteRangeRequest {

@@ -1,8 +1,9 @@
-//! Opens the copy of an etcd that is permanently lost.
+//! Opens a keyspace to clients although the old etcd was permanently lost during the migration.
 //!
-//! This needs no exception from the mirror's rules. The command skips to a revision beyond any that clients may have
-//! seen, and compares the mirror with its own keys: the first scan makes the history start at that revision, and the
-//! second finds no differences (B10).
+//! This works within the mirror's normal rules. The command first skips to a revision higher than any that clients may
+//! have seen. It then runs two scans that compare the mirror with its own keys instead of etcd's. The first scan makes
+//! the history start at the new revision, and the second finds no differences, which the mirror requires before it
+//! opens (B10).
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -22,17 +23,17 @@ use super::replicator::{CHECK_INTERVAL, Replicator};
 use super::report::line;
 use crate::copy::{CopyError, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, fetch_terms, retry_until};
 
-/// How far the revision is raised, as after the restore of an old backup.
+/// The amount by which the revision is raised. The same amount is recommended for restoring an old backup.
 const REVISION_BUMP: i64 = 1_000_000_000;
 
-/// A replicating command that still reaches the old etcd reports to the mirror within this time.
+/// Another `synod migrate` process that can still reach the old etcd reports to the mirror within this time.
 const REPLICATOR_REPORT_TIMEOUT: Duration = CHECK_INTERVAL.saturating_mul(2);
 
 /// The advice that is appended to errors about an unavailable old etcd.
 pub(super) const FORCE_HINT: &str = "If the old etcd is permanently lost, stop what is left of it; then --switch --accept-risk lost-writes opens the copy as it is";
 
 impl Migration<'_> {
-    /// Runs `--switch` after every given address has failed with `error`.
+    /// Runs `--switch` when the old etcd is unreachable at all given addresses. `error` describes those failures.
     pub(super) fn open_without_etcd(
         &self,
         copied: &CopyProgress,
@@ -140,10 +141,11 @@ impl Migration<'_> {
         )))
     }
 
-    /// Returns whether another command still reaches the old etcd, perhaps by another route.
+    /// Returns whether another `synod migrate` process can still reach the old etcd, perhaps over another network path.
     fn has_other_replicator(&self, sender: &StepSender<'_>, before: &Mirror) -> bool {
         let started_at = Instant::now();
-        // That command's last changes may arrive shortly after the old etcd has failed.
+        // Require a report that is more than a second newer, because the other process may send its last changes
+        // shortly after the old etcd has failed.
         while started_at.elapsed() < REPLICATOR_REPORT_TIMEOUT {
             std::thread::sleep(CHECK_INTERVAL / 6);
             let copied = fetch_terms(&sender.endpoints, self.arguments.timeout())

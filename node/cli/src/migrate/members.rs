@@ -32,7 +32,8 @@ pub(super) enum V2ApiState {
 
 #[derive(Copy, Clone, PartialEq, Eq)]
 struct StoreHash {
-    /// The hashed revision and the compacted one. Hashes are comparable only if both are equal.
+    /// The revision that was hashed, and the member's compacted revision. Two hashes are comparable only if they have
+    /// the same range.
     range: (i64, i64),
     hash: u32,
 }
@@ -41,8 +42,9 @@ impl EtcdClient {
     pub(super) fn compare(&self, members: &[usize]) -> ConsistencyCheck {
         let revisions = || self.call_each(members, self.timeout(), async |caller| self.revision_at(caller).await);
         let mut result = ConsistencyCheck::Equal(1);
-        // A compaction may happen between the requests. An idle etcd may be compacted at its newest revision, which can
-        // only be hashed as revision 0.
+        // Try up to three times, because a compaction may happen between the requests. The second attempt asks for
+        // revision 0 (the current one), because an idle etcd may be compacted at its newest revision, and cannot hash
+        // that revision by number.
         for at_present in [false, true, false] {
             let first = revisions();
             let Some(newest) = first

@@ -5,8 +5,9 @@
 //!          ─ ranges ▶ scan ─────┘   └─▶ switch: fence, last revision, leases, Open
 //! ```
 //!
-//! The command is stateless. The mirror stores the progress, and its rules (B6 to B11) make late and concurrent steps
-//! harmless. The command may therefore be killed at any point, and run again against any node.
+//! While the migration runs, the keyspace is a *mirror* of the old etcd. The command itself is stateless: the mirror
+//! stores the progress, and its rules (B6 to B11) make late and concurrent steps harmless. The command may therefore be
+//! killed at any point, and run again against any node.
 
 mod arguments;
 mod bound;
@@ -165,7 +166,8 @@ impl<'a> Migration<'a> {
         self.migrate(&etcd, &look, copy_state.as_ref())
     }
 
-    /// Continues the migration, given a working old etcd and a keyspace that is not open yet.
+    /// Continues the migration in the normal case, in which the old etcd is reachable and the keyspace is not open to
+    /// clients yet.
     fn migrate(&self, etcd: &EtcdClient, look: &SourceState, copy_state: Option<&CopyProgress>) -> Result<()> {
         let (arguments, aim) = (self.arguments, self.arguments.mode());
         let explain = |trouble| self.explain(trouble);
@@ -184,12 +186,13 @@ impl<'a> Migration<'a> {
                 .dry_run(etcd, copy_state, self.check(etcd, look, copy_state))
                 .map_err(explain);
         }
-        // Writes must not stay fenced while the checks run, or because one of them fails.
+        // Lift a fence that an earlier run left behind before running the checks. Otherwise the old etcd would reject
+        // writes while the checks run, and for longer if one of them fails.
         let usable = copy_state.filter(|copy_state| self.mismatch(copy_state, look.revision).is_none());
         let mirror = usable.and_then(|copy_state| copy_state.mirror.as_ref());
         if mirror.is_some_and(|mirror| look.alarms.has(|alarm| mirror.has_fence(alarm))) {
             match follower.claim(&self.origin()) {
-                // The switch that raised the fence has just finished.
+                // The cutover that raised the fence has just finished, so start again to report that.
                 Err(CopyError::Rejected(MirrorRejection::Open)) => return self.run(),
                 claimed => claimed.map_err(explain)?,
             }
@@ -205,7 +208,7 @@ impl<'a> Migration<'a> {
         if aim == MigrationMode::Follow && base::output::is_stdout_closed() {
             return Ok(());
         }
-        // Another command may have opened the keyspace, so read the revision from the nodes.
+        // Another `synod migrate` process may have opened the keyspace, so read the revision from the nodes.
         let terms = fetch_terms(&follower.sender.endpoints, arguments.timeout());
         let revision = terms
             .ok()

@@ -1,4 +1,5 @@
-//! Reads, before the fence goes up, what a watch does not deliver: users, leases, and the old etcd's latency.
+//! Prepares the cutover. Before the old etcd is fenced, this module reads the data that a watch does not deliver
+//! (users, roles and leases), and measures the old etcd's latency.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -13,17 +14,17 @@ use super::error::{EtcdError, retry};
 use super::etcd::{AuthFingerprint, EtcdClient};
 use crate::copy::{CopyError, retry_until};
 
-/// How long a switch waits for both sides to be ready before it starts.
+/// How long a cutover waits for the old etcd and the keyspace to be ready.
 pub(super) const PREPARE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time limit of the fence, as a multiple of the request timeout.
+/// The maximum time for which the old etcd stays fenced, as a multiple of the request timeout.
 pub(super) const FENCE_TIMEOUT_FACTOR: u32 = 5;
 
-/// The minimum timeout for a request while the fence is up. It is short, because a member that has lost its leader
-/// blocks requests that the other members could serve.
+/// The minimum timeout for a request while the old etcd is fenced. It is short so that the command moves on quickly
+/// from a member that has lost its leader and blocks requests.
 const MIN_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The approximate number of sequential requests while the fence is up.
+/// The approximate number of sequential requests that the command makes while the old etcd is fenced.
 const FENCED_CALLS: u32 = 8;
 
 pub(super) struct SwitchPreparation {
@@ -39,7 +40,7 @@ pub(super) struct SwitchPreparation {
     pub(super) call_timeout: Duration,
 }
 
-/// The steps that copy the users and roles, and their part of the inventory.
+/// The steps that import the users and roles, and the totals that the mirror must have after those steps.
 #[derive(Default)]
 pub(super) struct AccountSteps {
     pub(super) steps: Vec<MirrorStep>,
@@ -84,7 +85,7 @@ impl SwitchPreparation {
         })
     }
 
-    /// Returns a warning if the switch will pause writes for long.
+    /// Returns a warning if the cutover is expected to pause writes for more than a second.
     pub(super) fn latency_warning(&self) -> Option<String> {
         let pause = FENCED_CALLS * self.latency;
         (pause > MIN_CALL_TIMEOUT).then(|| {
@@ -140,8 +141,8 @@ impl AccountSteps {
     }
 }
 
-/// Measures the latency of one request. It is the slower of a request through etcd's log, and the mean of the two
-/// requests that count keys and list leases.
+/// Estimates the latency of one request to the old etcd. The result is the larger of two measurements: a request that
+/// goes through etcd's log, and the mean of the two reads that count keys and list leases.
 fn measure_latency(etcd: &EtcdClient) -> Result<Duration, EtcdError> {
     let started_at = Instant::now();
     etcd.alarms()?;
@@ -150,8 +151,8 @@ fn measure_latency(etcd: &EtcdClient) -> Result<Duration, EtcdError> {
     Ok(through_log.max((started_at.elapsed() - through_log) / 2))
 }
 
-/// Finds a key whose lease does not exist, which some etcd bugs leave behind. The mirror would refuse to open with such
-/// a key (B10).
+/// Finds a key that is attached to a lease that does not exist. Some etcd bugs leave such keys behind, and the mirror
+/// refuses to open if it contains one (B10).
 fn find_orphan(
     etcd: &EtcdClient,
     leased: &BTreeMap<i64, Bytes>,

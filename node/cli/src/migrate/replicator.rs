@@ -1,4 +1,5 @@
-//! Keeps a mirror up to date with the old etcd. Only the command that holds the mirror's current turn may write to it.
+//! Keeps a mirror up to date with the old etcd. Writers take *turns*: only the `synod migrate` process that claimed the
+//! mirror's current turn may write to the mirror.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -22,8 +23,8 @@ pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// How often buffered changes are sent, unless a switch is waiting for them.
 const BATCH_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The largest lag, in revisions, that a watch catches up. Beyond it, a watch costs the old etcd more memory than a
-/// scan.
+/// The largest lag, in revisions, for which the mirror catches up through a watch. With a larger lag, a watch would use
+/// more memory in the old etcd than a scan of all keys.
 const MAX_WATCH_LAG: i64 = 100_000;
 
 /// After this many consecutive watches have failed to deliver a revision, the revision counts as lost.
@@ -39,7 +40,8 @@ pub(super) struct Replicator<'a> {
     pub(super) max_request_bytes: usize,
     /// Timeout for each step at each node.
     pub(super) timeout: Duration,
-    /// How long a watch may be silent while a switch is waiting for its changes.
+    /// How long a watch may deliver nothing while a cutover is waiting for changes. After that, the watch moves to
+    /// another member.
     pub(super) watch_timeout: Duration,
     /// The mirror's state after the last step that got a response.
     pub(super) mirror: Mirror,
@@ -50,8 +52,8 @@ pub(super) struct Replicator<'a> {
     /// The error that currently blocks replication, and when it began.
     pub(super) last_error: Option<(String, Instant)>,
     feed: Option<ChangeFeed>,
-    /// The time of the last check, and the old etcd's revision at that time. `None` if a step may have taken effect
-    /// without a response.
+    /// The time of the last check, and the old etcd's revision at that time. `None` if the mirror's state must be
+    /// refreshed, because a step may have taken effect although no response arrived.
     checked: Option<(Instant, i64)>,
     /// When the last change arrived, or else when the watch started.
     last_change_at: Instant,
@@ -59,7 +61,7 @@ pub(super) struct Replicator<'a> {
 }
 
 impl<'a> Replicator<'a> {
-    /// Creates a replicator that does not hold a turn yet.
+    /// Creates a replicator that has not claimed a turn yet.
     pub(super) fn new(
         etcd: &'a EtcdClient,
         sender: StepSender<'a>,
@@ -89,7 +91,7 @@ impl<'a> Replicator<'a> {
         self.max_request_bytes.min(PIECE_BYTES)
     }
 
-    /// Proposes a step in this turn.
+    /// Proposes a step under the current turn number, and stores the mirror's resulting state.
     pub(super) fn send(&mut self, step: MirrorStep) -> Result<(), CopyError> {
         let (time, revision, turn) = (MigrationStatus::now(), self.source_revision, self.mirror.turn);
         let sighting = SourceObservation { time, revision };
@@ -100,7 +102,7 @@ impl<'a> Replicator<'a> {
         Ok(())
     }
 
-    /// Proposes a step that ends the current turn, whichever command holds it.
+    /// Proposes a step that ends the current turn, even if another process owns that turn.
     pub(super) fn end_turn(&mut self, step: &MirrorStep) -> Result<(), CopyError> {
         let started_at = Instant::now();
         self.reset_feed();
@@ -119,7 +121,7 @@ impl<'a> Replicator<'a> {
         }
     }
 
-    /// Starts a new turn that this command holds.
+    /// Starts a new turn that this process owns.
     pub(super) fn claim(&mut self, origin: &MirrorOrigin) -> Result<(), CopyError> {
         self.end_turn(&MirrorStep::Claim(origin.clone()))
     }
@@ -162,7 +164,8 @@ impl<'a> Replicator<'a> {
         (self.feed, self.checked) = (None, None);
     }
 
-    /// Sends only changes until the mirror has reached `revision`. Returns false if the deadline passes first.
+    /// Forwards changes from the watch, without scanning, until the mirror has reached `revision`. Returns false if the
+    /// deadline passes first.
     pub(super) fn catch_up(&mut self, revision: i64, deadline: Instant) -> Result<bool, CopyError> {
         self.source_revision = self.source_revision.max(revision);
         self.last_change_at = Instant::now();
@@ -191,8 +194,8 @@ impl<'a> Replicator<'a> {
         Ok(())
     }
 
-    /// Periodically refreshes both revisions, lifts the fences that dead commands left behind, and replaces a stalled
-    /// watch.
+    /// Runs the periodic checks: refreshes the revisions of the old etcd and the mirror, lifts fences that terminated
+    /// processes left behind, and replaces a stalled watch.
     fn check(&mut self) -> Result<(), CopyError> {
         let before = match self.checked {
             Some((time, _)) if time.elapsed() < CHECK_INTERVAL => return Ok(()),
@@ -225,7 +228,7 @@ impl<'a> Replicator<'a> {
         }
     }
 
-    /// Sends the changes that have arrived.
+    /// Forwards the changes that the watch has delivered to the mirror.
     fn forward_changes(&mut self, wait: Duration) -> Result<(), CopyError> {
         if self.feed.is_none() {
             let is_blank = !self.mirror.covers(b"");

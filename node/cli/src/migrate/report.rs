@@ -1,4 +1,4 @@
-//! Prints the status lines of a migration: its progress, its clients, and the next step.
+//! Prints the status lines of a migration: its progress, its clients, and what the administrator should do next.
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -12,8 +12,9 @@ use status::MigrationStatus;
 use super::MigrationMode;
 use super::replicator::Replicator;
 
-/// How often the status is printed: on a terminal, where it is redrawn in place; otherwise while data is being copied
-/// or compared; and while the copy is in sync.
+/// How often the status is printed. The first interval applies on a terminal, where the status is redrawn in place.
+/// Without a terminal, the second applies while data is being copied or compared, and the third while the keyspace is
+/// in sync.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(250);
 const BUSY_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const IDLE_REPORT_INTERVAL: Duration = Duration::from_secs(600);

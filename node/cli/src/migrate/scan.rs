@@ -1,4 +1,5 @@
-//! Scans all keys of the old etcd to copy or verify them, and compacts the mirror as far as the scans allow.
+//! Scans all keys of the old etcd to copy or verify them, and compacts the mirror up to the last verified revision at
+//! most.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -21,7 +22,8 @@ const MAX_PAGE_BYTES: usize = 8 << 20;
 /// The pause after a scan that found no differences, in seconds.
 const SCAN_INTERVAL_SECONDS: u64 = 600;
 
-/// A background comparison pauses this many times as long as it has worked.
+/// Throttles background verification: after each page, the scan pauses for this multiple of the time that the page
+/// took.
 const PAUSE_FACTOR: u32 = 4;
 
 /// How often the old etcd's compacted revision is checked.
@@ -34,7 +36,7 @@ pub(super) struct KeyScanner {
     bound: RangeLimiter,
     /// The rate limit, in bytes per second.
     rate: Option<usize>,
-    /// Whether a switch or trial is waiting for a scan without differences.
+    /// Whether scans run without pauses, because a cutover or trial is waiting for a scan that finds no differences.
     hurry: bool,
     /// Whether the next scan starts without a pause.
     scan_requested: bool,
@@ -74,7 +76,7 @@ impl KeyScanner {
         }
     }
 
-    /// Requests one more scan, and removes the pauses from all scans.
+    /// Requests one more scan, and disables throttling for all further scans.
     pub(super) fn hurry(&mut self) {
         (self.hurry, self.scan_requested) = (true, true);
     }
@@ -137,7 +139,8 @@ impl Replicator<'_> {
         !self.rounds.scan_requested && self.mirror.round.next.is_empty() && self.mirror.equal.is_some_and(is_fresh)
     }
 
-    /// Returns whether the next page is due. Pages are read only between complete revisions.
+    /// Returns whether it is time to read the next page. No page is read while the mirror has only part of a revision's
+    /// changes.
     pub(super) fn is_page_due(&self) -> bool {
         self.mirror.part == 0 && !self.is_compared() && Instant::now() >= self.rounds.next
     }
@@ -187,8 +190,8 @@ impl Replicator<'_> {
         self.send(MirrorStep::Page(extent, versions))
     }
 
-    /// Compacts the mirror to the old etcd's compacted revision, as far as B9 allows. No watch event reports that
-    /// revision, so it is found by binary search.
+    /// Compacts the mirror up to the old etcd's compacted revision, but no further than rule B9 allows. No watch event
+    /// reports etcd's compacted revision, so it is found by binary search.
     pub(super) fn compact(&mut self) -> Result<(), CopyError> {
         if Instant::now() < self.rounds.next_compaction {
             return Ok(());

@@ -1,5 +1,5 @@
-//! Opens the keyspace, either behind a fence in the order that [`SwitchStep`] defines, or next to the running etcd for a
-//! trial.
+//! Opens the keyspace to clients. A cutover (`--switch`) fences the old etcd first, and follows the order that
+//! [`SwitchStep`] defines. A trial leaves the old etcd running unchanged.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::copy::{CopyError, RETRY_DELAY, retry_until};
 /// The maximum encoded size of a lease in a step.
 const MAX_LEASE_BYTES: usize = 20;
 
-/// The result of a successful switch.
+/// The result of a successful cutover.
 #[derive(Default)]
 pub(super) struct SwitchSummary {
     /// How long neither store accepted writes.
@@ -26,11 +26,11 @@ pub(super) struct SwitchSummary {
 }
 
 impl Replicator<'_> {
-    /// Opens the keyspace in place of the old etcd. After an error the old etcd accepts writes again, unless the error
-    /// says otherwise.
+    /// Performs the cutover: fences the old etcd and opens the keyspace. After an error, the old etcd accepts writes
+    /// again unless the error message says otherwise.
     pub(super) fn switch(&mut self, report: &mut StatusDisplay<'_>) -> Result<SwitchSummary, CopyError> {
         let mut prepared = self.prepare(report)?;
-        // Ignore SIGHUP, so that closing the terminal does not leave the fence up.
+        // Ignore SIGHUP, so that closing the terminal does not leave the old etcd fenced.
         let _ = signal_hook::flag::register(signal_hook::consts::SIGHUP, std::sync::Arc::default());
         report.clear();
         self.timeout = CHECK_INTERVAL.max(prepared.call_timeout);
@@ -80,8 +80,8 @@ impl Replicator<'_> {
     /// Opens the keyspace for a trial, at a recent revision of the old etcd.
     pub(super) fn open_trial(&mut self, report: &mut StatusDisplay<'_>) -> Result<(), CopyError> {
         let mut prepared = self.prepare(report)?;
-        // A key's lease is in the list read before its revision or in the list read after it, unless the lease was very
-        // short-lived.
+        // List the leases both before and after catching up. Every lease that has a key at the mirror's revision is
+        // then in one of the two lists, unless the lease was very short-lived.
         let mut leases = self.etcd.leases()?;
         self.catch_up(self.etcd.revision()?, Instant::now() + PREPARE_TIMEOUT)?;
         leases.extend(self.etcd.leases()?);
@@ -93,7 +93,8 @@ impl Replicator<'_> {
         self.send(MirrorStep::Open { at, inventory })
     }
 
-    /// Replicates until one more scan has found no differences, the mirror has the users, and the mirror has caught up.
+    /// Prepares a cutover or trial. Replicates until a fresh scan has found no differences, imports the users and
+    /// roles, and waits until the mirror has caught up.
     fn prepare(&mut self, report: &mut StatusDisplay<'_>) -> Result<SwitchPreparation, CopyError> {
         self.rounds.hurry();
         self.replicate_until(report, Replicator::is_compared)?;
@@ -155,7 +156,7 @@ impl Replicator<'_> {
         Err(CopyError::Transient(reason.to_owned()))
     }
 
-    /// With the fence up, brings the mirror to the old etcd's final revision, and returns the `Open` step.
+    /// Brings the mirror to the final revision of the fenced etcd, and returns the `Open` step to propose next.
     fn drain(&mut self, prepared: &mut SwitchPreparation, deadline: Instant) -> Result<MirrorStep, CopyError> {
         let etcd = self.etcd;
         let last = retry(deadline, || etcd.summary())?;
@@ -197,7 +198,8 @@ impl Replicator<'_> {
         Ok(MirrorStep::Open { at, inventory })
     }
 
-    /// Sends the leases `ids`, and returns the inventory that the mirror must then have, apart from its keys.
+    /// Sends the leases `ids` to the mirror. Returns the totals that the mirror must have afterwards; the caller fills
+    /// in the number of keys.
     fn send_leases(
         &mut self,
         prepared: &mut SwitchPreparation,

@@ -1,4 +1,5 @@
-//! Coordinates concurrent commands. Only the newest one replicates; the others stand by, and resume when it stops.
+//! Coordinates concurrent `synod migrate` processes. Only the most recently started one replicates. The others stand
+//! by, and resume when it stops.
 
 use std::sync::Mutex;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -14,11 +15,12 @@ use super::{Migration, MigrationMode};
 use crate::copy::{CopyError, fetch_terms};
 use crate::keyspace::list_keyspaces;
 
-/// How long the active command may be silent before a standby takes over.
+/// How long the active process may leave the mirror unchanged before a standby process takes over.
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl Migration<'_> {
-    /// Replicates until the keyspace is open. Returns the summary of the switch if this command performed it.
+    /// Replicates until the keyspace is open to clients. Returns the summary of the cutover if this process performed
+    /// it.
     pub(super) fn run_until_open(&self, follower: &mut Replicator<'_>) -> Result<Option<SwitchSummary>, CopyError> {
         let (aim, clients) = (self.arguments.mode(), Mutex::new(self.clients()));
         let origin = self.origin();
@@ -47,7 +49,8 @@ impl Migration<'_> {
         }
     }
 
-    /// Replicates, or stands by while another command does. Returns `Ok` only if standard output is closed, as by `head`.
+    /// Replicates indefinitely, and stands by while another process replicates. Returns `Ok` only if standard output
+    /// has been closed, for example by `head`.
     fn follow(
         &self,
         follower: &mut Replicator<'_>,
@@ -113,7 +116,8 @@ impl Migration<'_> {
             .nodes
             .iter()
             .filter_map(|(node, _)| list_keyspaces(node, self.arguments.timeout()).ok());
-        // A node that has just started knows only `default`, and no leader.
+        // Ignore nodes that know no leader. A node that has just started lists only `default`, which would look as if
+        // the keyspace had been deleted.
         let Some(all) = lists.find(|all| all.first().is_some_and(KeyspaceStatus::has_working_leader)) else {
             return Ok(());
         };

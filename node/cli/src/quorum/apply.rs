@@ -151,7 +151,7 @@ pub(crate) fn check_risks(change: &ConfigComparison<'_>, accept: &[RiskKind], dr
     if open.is_empty() || dry_run {
         return Ok(());
     }
-    // Accepting the first risk may include the others.
+    // List only the risks that are not already implied by an earlier risk in the list.
     let mut names: Vec<RiskKind> = Vec::new();
     for danger in &open {
         if !danger.is_accepted(&names) {

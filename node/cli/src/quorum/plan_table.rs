@@ -242,8 +242,8 @@ pub(super) fn commands(ground: &PlanInput, wish: &PlanRequest, plan: &Plan) -> V
     commands
 }
 
-/// Returns the risks that `synod quorum apply` will ask to accept: those that the change adds or, without a current
-/// configuration, all risks of the system.
+/// Returns the risks that must be accepted when the plan is applied with `synod quorum apply`. For a running cluster,
+/// these are the risks that the change adds. Otherwise they are all risks of the quorum system.
 fn risks(ground: &PlanInput, best: &PlanChoice) -> Vec<String> {
     let Some(now) = &ground.current else {
         return best.risk.iter().cloned().collect();

@@ -31,7 +31,8 @@ pub(crate) enum RiskKind {
 }
 
 impl RiskKind {
-    /// Returns the accepted risks that the nodes check too, for the reconfiguration request.
+    /// Returns the accepted risks to include in the reconfiguration request. Risks that only the CLI checks are
+    /// omitted.
     pub(crate) fn to_request(accepted: &[RiskKind]) -> Vec<ChangeRisk> {
         let risks = accepted.iter().filter_map(|accepted| match accepted {
             RiskKind::Behind => Some(ChangeRisk::Behind),
@@ -77,8 +78,9 @@ impl RiskKind {
         })
     }
 
-    /// Returns whether accepting this risk implies accepting `other`. For example, accepting data loss with one disk
-    /// implies accepting data loss with its zone, and an outage without that disk.
+    /// Returns whether accepting this risk implies accepting `other`. For example, an administrator who accepts that
+    /// losing one disk can lose data also accepts that losing one zone can, and that losing one node can cause an
+    /// outage.
     fn covers(self, other: RiskKind) -> bool {
         match (self.scope(), other.scope()) {
             (Some((mine, data_loss)), Some((theirs, lost))) => mine <= theirs && (data_loss || !lost),
@@ -138,8 +140,8 @@ pub(crate) fn added_risks(before: &Configuration, after: &Configuration, down: &
     added_risks
 }
 
-/// Returns the risk for the smallest failure domain whose loss would stop the cluster after the change, but not before
-/// it.
+/// Finds the smallest failure domain (node, zone or region) whose loss would stop the cluster after the change but not
+/// before it, and returns the corresponding risk.
 fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -> Option<AddedRisk> {
     // Removing a failed member does not reduce the present availability.
     let leaves = |node: &NodeId| down.contains(node) && after.member(*node).is_none();
@@ -171,8 +173,8 @@ fn outage_risk(before: &Configuration, after: &Configuration, down: &[NodeId]) -
     })
 }
 
-/// Lists the units of `domain` whose loss alone stops the cluster. Returns an empty string if they are unknown, or if
-/// that is true of every unit.
+/// Lists the nodes, zones or regions (according to `domain`) whose loss alone would stop the cluster. Returns an empty
+/// string if they are unknown, or if the loss of any one would stop it.
 fn critical_units(configuration: &Configuration, domain: FailureDomain) -> String {
     let units = configuration.units(domain);
     let tolerances = Phase::BOTH.map(|phase| configuration.tolerance(phase, domain));

@@ -31,8 +31,8 @@ const LOST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct Reconfiguration<'a> {
     /// The nodes whose status is read.
     pub(crate) polled: &'a Endpoints,
-    /// The nodes that may receive the request. Nodes that were only discovered may reject changes from this machine,
-    /// and must not receive the admin token.
+    /// The nodes that may receive the request, which are those given on the command line. Automatically discovered
+    /// nodes may reject changes from this machine, and must not receive the admin token.
     pub(crate) targets: &'a Endpoints,
     /// The admin credentials.
     pub(crate) operator: &'a AdminCredentials,
@@ -112,7 +112,7 @@ impl ProgressReporter {
 
 impl Reconfiguration<'_> {
     /// Changes the cluster from `before` to the members and quorum system of `goal`, and returns once the old
-    /// configuration is retired. Reports the members that have left since `oldest`.
+    /// configuration is retired. Finally reports which members of the configuration `oldest` have been removed.
     ///
     /// An error says which steps have finished and which have not.
     pub(crate) fn run(&self, before: &Configuration, oldest: &Configuration, goal: &Configuration) -> Result<()> {
@@ -139,7 +139,8 @@ impl Reconfiguration<'_> {
                     asked = None;
                     continue;
                 }
-                // A keyspace's leader makes its next change as soon as this one is done.
+                // The goal has been reached, and the newer configuration is not a conflict: a keyspace's leader starts
+                // its next membership change as soon as the requested one is complete.
                 Ok(live) if live.newest() != &expected && expected.is_same(goal) && self.targets_keyspace() => {
                     return finish(&reporter, oldest, &expected, &[]);
                 }
@@ -266,8 +267,8 @@ impl Reconfiguration<'_> {
         }
     }
 
-    /// After a lost response, returns whether the nodes report the configuration as chosen in time. If they do not,
-    /// requesting it again is safe, because it can be chosen only once (R2).
+    /// Polls the nodes after a lost response, and returns whether they report the configuration as chosen before a
+    /// timeout. If they do not, it is safe to request the configuration again, because it can be chosen only once (R2).
     fn await_outcome(&self, configuration: &Configuration, reporter: &mut ProgressReporter) -> Result<bool> {
         let started_at = Instant::now();
         while started_at.elapsed() < LOST_RESPONSE_TIMEOUT {
@@ -379,8 +380,8 @@ fn report_removed_nodes(
     }
 }
 
-/// Returns whether the previous configuration is still needed, according to the leader or, without a leader, to all
-/// nodes that responded.
+/// Returns whether the previous configuration is still needed. The leader's status decides. Without a leader, the
+/// result is true only if all responding nodes say so.
 fn is_changing(live: &ClusterStatus) -> bool {
     match live.leader() {
         Some(leader) => leader.is_changing(),

@@ -18,7 +18,7 @@ use crate::copy::{CopyError, STEP_RETRY_TIMEOUT, STEP_TIMEOUT, StepSender, fetch
 use crate::keyspace::{AdminTarget, KeyspaceSpec};
 use crate::quorum::risk::RiskKind;
 
-/// The most disk space that the journal and compactions use during a restore, in addition to the store.
+/// The maximum disk space that the journal and compactions use during a restore, in addition to the store.
 const MAX_JOURNAL_BYTES: u64 = 512 << 20;
 
 /// The running cluster to restore into, and the options for a new keyspace.

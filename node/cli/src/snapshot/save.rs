@@ -1,5 +1,5 @@
-//! `synod snapshot save`: backs up one keyspace through its client port, or any or all keyspaces through the admin
-//! port.
+//! `synod snapshot save`: backs up keyspaces. A client port gives access to its own keyspace, and the admin port to all
+//! keyspaces.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -122,8 +122,8 @@ impl SaveArgs {
         self.endpoints_or("SYNOD_ENDPOINTS", "127.0.0.1:7480")
     }
 
-    /// Saves a keyspace through the admin port. The backup is linearizable if any node has a quorum; otherwise it is
-    /// the local state of the first node that has one.
+    /// Saves a keyspace through the admin port. The backup is linearizable if any node can reach a quorum. Otherwise it
+    /// is the local state of the first node that can serve the keyspace.
     fn save_via_admin_port(&self, name: &str, file: &Path) -> Result<BackupSummary> {
         if name != DEFAULT {
             check_name(name)?;

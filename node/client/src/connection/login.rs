@@ -86,7 +86,8 @@ impl LoginOptions {
     }
 }
 
-/// As in etcdctl, `user` is split into name and password only if no separate password is given.
+/// Builds the credentials from the user and password options. As in etcdctl, `user` is split into name and password
+/// only if no separate password is given.
 fn credentials(
     user: Option<String>,
     password: Option<String>,

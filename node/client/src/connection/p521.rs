@@ -1,4 +1,5 @@
-//! ECDSA with the curve P-521 for rustls. ring lacks it, and etcd uses it for the certificates of `--auto-tls`.
+//! Adds ECDSA with the curve P-521 to rustls. The ring crate lacks this curve, but etcd uses it for the certificates of
+//! `--auto-tls`.
 
 use std::sync::{Arc, LazyLock};
 

@@ -67,7 +67,7 @@ impl TlsOptions {
             let path = std::env::var_os(variable).filter(|path| !path.is_empty());
             path.map(PathBuf::from)
         };
-        // The spellings of Go's `strconv.ParseBool`.
+        // Accept the same spellings as Go's `strconv.ParseBool`.
         let flag = |variable| match std::env::var(variable).ok()?.to_ascii_lowercase().as_str() {
             "1" | "t" | "true" => Some(true),
             "0" | "f" | "false" => Some(false),
@@ -164,7 +164,8 @@ fn client_config(
     let secret = read(key, pem::private_key)?;
     let loaded = provider().key_provider.load_private_key(secret.clone_key());
     let secret = loaded.or_else(|error| p521::signing_key(&secret).ok_or_else(|| invalid_file(key, &error)))?;
-    // rustls would compare the keys, but it cannot parse certificates of X.509 version 1, which `openssl x509 -req` makes.
+    // Check here that the key matches the certificate. rustls can do that too, but it cannot parse X.509 version 1
+    // certificates, which `openssl x509 -req` creates.
     let (_, leaf) = X509Certificate::from_der(&chain[0])
         .map_err(|error| invalid_file(certificate, &format_args!("cannot parse the certificate: {error}")))?;
     if secret.public_key().is_some_and(|own| own[..] != *leaf.public_key().raw) {
@@ -196,7 +197,7 @@ fn system_ca_bundle() -> Option<PathBuf> {
     given.into_iter().chain(known).find(|path| path.exists())
 }
 
-/// Returns a message for a failed TLS handshake, with the next step.
+/// Returns a message for a failed TLS handshake, with a suggested fix.
 pub(super) fn describe_error(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType) => {

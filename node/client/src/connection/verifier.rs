@@ -59,7 +59,8 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>, n
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
-/// Checks a certificate that rustls has rejected with the error `rejection`.
+/// Gives a certificate that rustls has rejected a second check, for the extra cases that Go accepts. `rejection` is the
+/// error from rustls.
 fn verify_directly(
     end_entity: &CertificateDer<'_>,
     listed: &[CertificateDer<'_>],

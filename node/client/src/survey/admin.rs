@@ -59,7 +59,7 @@ pub enum RequestError {
         /// The response body.
         body: String,
     },
-    /// The node does not have the route.
+    /// The node does not serve the requested path, because it runs an older version.
     #[error("{endpoint} runs an older build that does not support this request: upgrade it")]
     Unsupported {
         /// The node's admin port.
@@ -74,7 +74,7 @@ impl RequestError {
     }
 }
 
-/// `--keyspace` and an endpoint name different keyspaces.
+/// The `--keyspace` flag names a different keyspace than an endpoint does.
 #[derive(Debug, Error)]
 #[error("--keyspace is {keyspace}, but the endpoint {endpoint} names another keyspace")]
 pub struct KeyspaceConflictError {
@@ -93,7 +93,8 @@ pub struct AdminCredentials {
     pub shown: Option<ClientCertificate>,
 }
 
-/// Returns the environment variable for `--token-file`. clap reads only one, so the old name is chosen if only that one is set.
+/// Returns the name of the environment variable for `--token-file`. clap reads only one variable per flag, so this
+/// returns the deprecated name if only that variable is set, and the current name otherwise.
 fn token_variable() -> &'static str {
     match [TOKEN_VARIABLE, OLD_TOKEN_VARIABLE].map(std::env::var_os) {
         [None, Some(_)] => OLD_TOKEN_VARIABLE,
@@ -101,7 +102,8 @@ fn token_variable() -> &'static str {
     }
 }
 
-/// Parses `--token-file`, and rejects a value from the environment if the variable's old name has a different one.
+/// Parses `--token-file`. A value from the environment is rejected if the current and the deprecated variable are set
+/// to different values.
 #[derive(Clone)]
 struct TokenFileParser;
 
@@ -203,8 +205,8 @@ pub fn request(
     AdminRequest::new(method, endpoint, path, Some(json), Some(operator), timeout)?.run()
 }
 
-/// Streams a response body of any size to `write`. `timeout` applies to each read. The caller must verify that the content is
-/// complete, because a proxy may not mark its end.
+/// Streams a response body of any size to `write`. `timeout` applies to each read. The caller must verify that the
+/// content is complete, because behind a proxy a truncated body may look like a complete one.
 ///
 /// # Panics
 /// If called from asynchronous code.

@@ -19,10 +19,10 @@ pub struct Availability {
     pub down: Vec<NodeId>,
     /// The members that are reachable but do not vote.
     abstaining: BTreeMap<NodeId, Abstention>,
-    /// The members that did not respond to this command but are connected to their peers. Either their admin ports have
-    /// other addresses, or they have just failed.
+    /// The members that did not respond to this command but are connected to their peers. Either their admin ports are
+    /// not at the guessed addresses, or the members have only just failed.
     unresponsive: Vec<NodeId>,
-    /// The voters that are down and have never run under their current identity.
+    /// The voters that are down and have not been started since they were replaced with a new incarnation.
     unstarted: Vec<NodeId>,
     /// The members that hold a maintenance permit. They may have stopped, or may stop at any moment.
     pub in_maintenance: Vec<NodeId>,
@@ -43,7 +43,8 @@ impl Availability {
             let known = view.and_then(|view| view.member(node.0));
             match known {
                 Some(known) => known.connected,
-                // The configuration is not in force yet, so only the member itself knows its state.
+                // The member belongs to a configuration that is not in force yet, so it counts as up only if it has
+                // responded itself.
                 None => statuses().any(|status| status.node == node.0),
             }
         };
@@ -114,7 +115,8 @@ impl Availability {
         }
     }
 
-    /// Returns whether one of `phases` lacks a quorum because of members that abstain for a reason matching `such`.
+    /// Returns whether one of `phases` lacks a quorum because some reachable members do not vote. Only members whose
+    /// reason for not voting satisfies `such` are considered.
     fn lacks_quorum(&self, phases: &[Phase], such: impl Fn(Abstention) -> bool) -> bool {
         let answers = |member: &Member| !self.down.contains(&member.node);
         let abstains = |member: &Member| self.abstention(member.node).is_some_and(&such);
@@ -286,8 +288,8 @@ impl Availability {
     }
 }
 
-/// Returns the members that any node reports as not voting. For its own disk and for whether it serves the keyspace, a
-/// node's own report takes precedence, because it is the most recent.
+/// Returns the members that any node reports as not voting, each with the reason. If a member has responded itself, its
+/// own report about its disk and about serving the keyspace takes precedence, because that report is the most recent.
 fn abstaining(live: &ClusterStatus) -> BTreeMap<NodeId, Abstention> {
     let statuses = || live.nodes.iter().map(|(_, status)| status);
     let has_answered = |node: u64| statuses().any(|status| status.node == node);
@@ -311,7 +313,8 @@ fn pluralize(count: u32, what: &str) -> String {
     }
 }
 
-/// Returns the active alarm that blocks all writes, or writes that add data.
+/// Returns a description of the active alarm, if any. `CORRUPT` blocks all writes, and `NOSPACE` blocks writes that add
+/// data.
 fn alarm(status: &NodeStatus) -> Option<&'static str> {
     if status.has_alarm(CORRUPT) {
         return Some("alarm CORRUPT: members hold different data");

@@ -67,7 +67,7 @@ pub struct ClusterStatus {
     newest_from: u64,
 }
 
-/// The responses of the nodes do not add up to the status of one cluster.
+/// The responses of the nodes cannot be combined into the status of one cluster.
 #[derive(Debug, Error)]
 pub enum SurveyError {
     /// No endpoint returned a status.

@@ -1,8 +1,8 @@
 //! Guesses the admin addresses of members for which no endpoint was given.
 //!
-//! A configuration lists each member's peer and client addresses, but not its admin port. That port is usually on the
-//! same host, and has either the same number as on a node that responded or the same offset from the other ports. The
-//! status response shows whether a guess was right.
+//! A configuration lists each member's peer and client addresses, but not its admin port. The admin port is usually on
+//! the same host as those addresses. Its number is guessed from a node that has responded: either the number is the
+//! same, or it has the same offset from the member's other ports. The status response shows whether a guess was right.
 
 use quorum::Member;
 use settings::normalize::host_and_port;

@@ -13,7 +13,8 @@ struct LatencyBounds {
     election: [Option<u64>; 2],
 }
 
-/// Returns a prediction for each region that has a possible leader, ordered by the first such node.
+/// Returns a prediction for each region that has a node that may lead. The regions are in the order in which those
+/// nodes appear in the configuration.
 pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<LatencyPrediction> {
     let members = configuration.members();
     let mut regions: Vec<(&str, Vec<(u8, LatencyBounds)>)> = Vec::new();
@@ -34,7 +35,8 @@ pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<L
             .iter()
             .min_by_key(|(_, costs)| most(costs))
             .expect("a region is listed for one of its nodes");
-        // Another node in the region may be closer to a quorum than the best known one.
+        // Take the lower bound over all possible leaders in the region, because a node with unmeasured round trips may
+        // be closer to a quorum than the best known one.
         let least = leaders.iter().filter_map(|(_, costs)| costs.commit[0]).min();
         let sure = |cost: [Option<u64>; 2]| cost[1].filter(|most| cost[0] == Some(*most));
         LatencyPrediction {

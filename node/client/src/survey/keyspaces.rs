@@ -140,7 +140,7 @@ fn summarize(name: &str, reports: &[KeyspaceReport<'_>], timeout: Duration) -> K
             reads: None,
         };
     };
-    // Older builds do not report a full disk to their leader.
+    // Add the nodes with a full disk here, because older versions do not report a full disk to their leader.
     let full = reports.iter().filter(|report| !report.node.disk.enough);
     status
         .abstaining

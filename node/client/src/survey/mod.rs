@@ -6,7 +6,7 @@
 //! * [`keyspaces`]: a summary of each keyspace
 //! * [`availability`]: whether writes and elections work with the members that currently vote
 //! * [`estimate`]: commit and election latency, predicted from measured round trips
-//! * [`reads`]: what local reads would save for reads and cost for writes
+//! * [`reads`]: the effect of local reads on read and write latency
 //! * [`discovery`]: the likely admin addresses of members that the caller did not name
 //! * [`region`]: whether the loss of one region could lose acknowledged writes
 

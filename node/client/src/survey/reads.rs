@@ -1,4 +1,5 @@
-//! Estimates what local reads would save for the reads of a running keyspace, and what they would cost its writes.
+//! Estimates the effect of local reads on a running keyspace: how much faster its reads and how much slower its writes
+//! would be.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use status::{NodeStatus, RequestSummary};
 use super::admin::get;
 use super::cluster_status::ClusterStatus;
 
-/// Returns the trade-off for each region with the current members and leader, or `None` without a leader.
+/// Compares both read modes for clients in each region, given the current members and leader. Returns `None` if there
+/// is no leader.
 #[must_use]
 pub fn trade_offs(
     status: &NodeStatus,

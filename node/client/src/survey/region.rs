@@ -1,4 +1,4 @@
-//! Detects regions that hold a phase-2 quorum on their own.
+//! Detects regions whose nodes form a phase-2 quorum on their own.
 
 use quorum::Configuration;
 use quorum::resilience::FailureDomain;
@@ -19,8 +19,8 @@ pub fn new_region_risk(before: &Configuration, after: &Configuration) -> Option<
     (!hazards.is_empty()).then(|| format!("{}. So one region could lose acknowledged writes", hazards.join("; ")))
 }
 
-/// Returns whether `region` holds a phase-2 quorum on its own, so that a leader there needs no vote from another
-/// region.
+/// Returns whether the nodes in `region` form a phase-2 quorum on their own, so that a leader there needs no vote from
+/// another region.
 pub fn commits_alone(configuration: &Configuration, region: &str) -> bool {
     let deciding = configuration.hazards_of(FailureDomain::Region);
     deciding.iter().any(|hazard| hazard.unit.name == region)
