@@ -14,7 +14,8 @@ use crate::mutant::{Mutant, mutated, wrong};
 use crate::replica::Replica;
 use crate::value::Value;
 
-/// An acceptor votes at most this many windows ahead of its chosen prefix. Beyond that, it must catch up first.
+/// An acceptor votes only in slots that are at most this many windows (of α slots) ahead of its chosen prefix. To vote
+/// in later slots, it must catch up first.
 const MAX_WINDOWS_AHEAD: u64 = 2;
 
 /// This node's promise. Its votes are in the log.
@@ -22,7 +23,8 @@ const MAX_WINDOWS_AHEAD: u64 = 2;
 pub(crate) struct Acceptor {
     /// The highest promised ballot. It may be ahead of the disk, but other nodes learn of it only once it is durable.
     promised: Ballot,
-    /// The last promise page that was reported, and the write that releases it (L9).
+    /// Identifies the promise page that was built last, and the write that must be durable before that page is sent
+    /// (L9).
     pending_page: Option<((MemberId, Ballot, Slot), WriteId)>,
 }
 
@@ -54,7 +56,7 @@ impl Acceptor {
         (promised, waiting.map(|(page, write)| (page, write.0 - persisted.0))).hash(into);
     }
 
-    /// A1, A2: returns whether a higher ballot than this one is promised.
+    /// A1, A2: returns whether this acceptor has promised a ballot higher than `ballot`.
     fn is_superseded(&self, ballot: Ballot) -> bool {
         ballot < self.promised && !(ballot.round == self.promised.round && mutated(Mutant::RoundsOnly))
     }
@@ -141,9 +143,9 @@ impl Replica {
         self.cx.has_space() && self.watermarks.is_trusted(&self.cx)
     }
 
-    /// C3: returns whether this node has the slot neither in its journal nor in its state. If it promised, the
-    /// candidate would wait to learn that slot (L7), although the votes of other nodes may be the only remaining
-    /// copies.
+    /// C3: returns whether `slot` is missing from both this node's journal and its state. Such a node must not promise:
+    /// its promise would report the slot as chosen, and the candidate would wait to fetch the value (L7), although the
+    /// value may survive only as votes on other nodes.
     fn cannot_serve(&self, slot: Slot) -> bool {
         self.cx.lacks_state() && slot <= self.cx.log.trimmed()
     }
@@ -172,8 +174,9 @@ impl Replica {
                         value: value.clone(),
                     });
                 }
-                // The value is chosen but lies above a gap. No vote outranks it, and it is safe in every ballot up to
-                // the promised one.
+                // This node has learned the chosen value, although an earlier slot is still missing. Report the value
+                // as a vote in the promised ballot, so that it takes precedence over every other vote. A chosen value
+                // is safe to propose in that ballot.
                 Some(JournalEntry::Learned(value)) => {
                     bytes += value.size();
                     let outranked = mutated(Mutant::LearnedOutranked);
@@ -216,8 +219,8 @@ impl Replica {
             return self.on_commit(from, ballot, chosen);
         }
         if !self.cx.has_memory(ballot, slot) {
-            // E6: apply the message's chosen prefix first. That may make this slot the next one, which is always
-            // accepted.
+            // E6: process the message's chosen prefix first. This slot may then directly follow the prefix, and such a
+            // slot is exempt from the memory limit.
             self.record_commit(ballot, chosen);
         }
         let mut records = Vec::new();
@@ -226,8 +229,9 @@ impl Replica {
             records.push(self.acceptor.promise(ballot));
         }
         if slot <= self.cx.log.chosen() && !mutated(Mutant::ChosenOverwritten) {
-            // L10, A9: the slot is decided, and a chosen value never changes. If the leader proposes another value, it
-            // was deposed by a ballot that this node has not seen, and it finds out when it learns the slot.
+            // L10, A9: the slot is decided, and a chosen value never changes. If the leader proposes another value, the
+            // leader has been deposed by a ballot that this node has not seen. The leader finds that out when it
+            // fetches the slot.
             let reply = self.cx.envelope(
                 from,
                 Message::Decided(message::Decided {
@@ -274,8 +278,9 @@ impl Replica {
         }
     }
 
-    /// A9: returns whether a different value was learned as chosen in this slot, above a gap. The proposer was then
-    /// deposed without knowing it. It gets no response, as if its message had been lost.
+    /// A9: returns whether this node has learned that a different value is chosen in `slot`, which lies beyond its
+    /// chosen prefix. If so, the proposer has been deposed without knowing it, and gets no response, as if its message
+    /// had been lost.
     fn contradicts(&self, slot: Slot, value: &Value) -> bool {
         matches!(self.cx.log.at(slot), Some(JournalEntry::Learned(known)) if known != value)
             && !mutated(Mutant::LearnedContradicted)

@@ -3,10 +3,11 @@
 //! The other nodes forget the watermark of a removed member (A10). If that member returned under its old identity with
 //! a stale copy of its disk, it would be trusted although it has lost promises and votes.
 //!
-//! No list of former members is kept. A new node gets the epoch of its change as its incarnation, so all removed
-//! members have incarnations below the next epoch. Incarnations that an administrator chose, or that a keyspace
-//! inherits, can be ahead of the epoch. Such members are recognized by the first configuration if they were initial
-//! members, and otherwise by their watermark, which every node keeps.
+//! No list of former members is kept. A new node's incarnation is the epoch of the change that adds it, so the
+//! incarnations of removed members are normally below the next epoch. The exceptions are incarnations that an
+//! administrator chose or that a keyspace inherited, which can be higher. A former member with such an incarnation is
+//! recognized in one of two ways: an initial member appears in the first configuration, and for any other member every
+//! node keeps its watermark.
 //!
 //! The leader checks this rule before it proposes. It is not part of R2, because logs that were written without the
 //! rule must keep their meaning.
@@ -20,8 +21,8 @@ use crate::mutant::{Mutant, mutated};
 use crate::watermark::Watermarks;
 
 impl Context {
-    /// R9: returns whether the incarnation is high enough for the next change, so that the incarnation alone does not
-    /// rule out this identity.
+    /// R9: returns whether the member's incarnation is at least the minimum that the next configuration change requires
+    /// of a new member.
     pub(crate) fn is_ahead(&self, member: MemberId) -> bool {
         member.incarnation >= self.configurations.newest().least_incarnation(member.node)
     }

@@ -1,9 +1,9 @@
 //! Backpressure on data that waits for this node's disk, or waits in memory to be chosen and applied (rule E6).
 //!
-//! A disk may hang for a long time and then recover. Its node cannot vote meanwhile, and need not, because the others
-//! choose values without it. So a node with too large a backlog takes no more values: it does not vote, learn or
-//! propose. To the leader this looks like message loss, so it retransmits until a quorum has voted, and never waits for
-//! more than a quorum. When the disk recovers, the node fetches the missing values.
+//! A disk may hang for a long time and then recover. Meanwhile its node cannot vote, but the other nodes choose values
+//! without it. So a node whose backlog is too large stops voting, learning and proposing. To the leader this looks like
+//! message loss: the leader retransmits until a quorum has voted, and never waits for more than a quorum. When the disk
+//! recovers, the node fetches the missing values.
 
 use alloc::collections::VecDeque;
 
@@ -63,9 +63,9 @@ impl Context {
         self.log.bytes() >= self.memory_limit()
     }
 
-    /// E6: returns whether there is memory for a value of this ballot in this slot. Only values that will be applied
-    /// before it count towards the limit, because the others cannot leave memory until this slot is chosen. The next
-    /// slot is always accepted.
+    /// E6: returns whether there is memory for a value of `ballot` in `slot`. Only values that will be applied before
+    /// `slot` count towards the limit, because the remaining values cannot be freed until `slot` is chosen. The slot
+    /// directly after the chosen prefix is exempt from the limit.
     pub(crate) fn has_memory(&self, ballot: Ballot, slot: Slot) -> bool {
         !self.is_memory_full()
             || slot == self.log.chosen().next()

@@ -49,7 +49,8 @@ impl fmt::Debug for Ballot {
     }
 }
 
-/// A position of the log, from 1; each slot is one instance of Paxos. Slot 0 stands for "nothing yet" in prefixes.
+/// A position in the log, counted from 1. Each slot is one instance of Paxos. A prefix of the log is identified by its
+/// last slot, so slot 0 denotes the empty prefix.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Default, Hash)]
 pub struct Slot(pub u64);
 

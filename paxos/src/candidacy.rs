@@ -45,8 +45,9 @@ impl Candidacy {
 }
 
 impl Replica {
-    /// L1: starts phase 1 with a round above all that were seen, and requests promises once this node's own is durable.
-    /// `release` is set if the previous leader released its leases to transfer leadership to this node (E4).
+    /// L1: starts phase 1 with a round higher than any that this node has seen. The `Prepare`s are sent once this
+    /// node's own promise is durable. `release` is set if the previous leader released its leases to transfer
+    /// leadership to this node (E4).
     pub(crate) fn campaign(&mut self, release: Option<LeaseRelease>) {
         let mut ballot = self.election.next_ballot(&self.cx, self.acceptor.promised());
         let inherited = self.acceptor.promised().leader == self.cx.me().node
@@ -104,7 +105,7 @@ impl Replica {
         self.cx.send(to, prepare);
     }
 
-    /// L1: records that the write which held back the first `Prepare`s is durable.
+    /// L1: records that this node's own promise is durable, and that the first `Prepare`s have therefore been sent.
     pub(crate) fn mark_prepares_sent(&mut self, ballot: Ballot) {
         if let Role::Candidate(candidacy) = &mut self.role
             && candidacy.ballot() == ballot
@@ -178,8 +179,9 @@ impl Replica {
     /// Becomes the leader once a phase-1 quorum has promised and every slot that it reported as decided is learned
     /// (L7). Those slots may hold a newer configuration, whose members must then promise too.
     ///
-    /// L3 ii, R3: the quorum must belong to the configuration of the first open slot. Configurations that govern later
-    /// slots of the window can promise after this node has become leader; each is opened separately.
+    /// L3 ii, R3: the quorum must belong to the configuration of the first slot after the chosen prefix. If another
+    /// configuration governs later slots of the window, its members can promise after this node has become leader. The
+    /// leader proposes in those slots only once they have.
     pub(crate) fn advance_candidacy(&mut self) {
         let (now, chosen) = (self.cx.now, self.cx.log.chosen());
         let Role::Candidate(candidacy) = &mut self.role else {

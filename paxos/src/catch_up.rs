@@ -43,7 +43,8 @@ pub(crate) struct CatchUp {
     preferred_peer: Option<MemberId>,
     /// Peers that could not help since the chosen prefix last grew.
     tried: Vec<NodeId>,
-    /// Peers that have trimmed the next slot, since the chosen prefix last grew, with their trimmed prefixes.
+    /// The peers that have reported, since the chosen prefix last grew, that they have trimmed the next needed slot.
+    /// Each is listed with the last slot that it has trimmed.
     trimmed: Vec<(MemberId, Slot)>,
     /// Whether the unresponsive peers are being tried a second time since the chosen prefix last grew.
     second_pass: bool,
@@ -79,7 +80,7 @@ impl CatchUp {
         };
     }
 
-    /// Remembers the sender of a pre-vote as a source, if its chosen prefix is ahead of this node's.
+    /// Remembers the sender of a pre-vote as a peer to fetch from, if its chosen prefix is ahead of this node's.
     pub(crate) fn record_ahead_peer(&mut self, cx: &Context, node: MemberId, chosen: Slot) {
         if chosen > cx.log.chosen() {
             self.ahead_peer = Some(node);
@@ -202,7 +203,8 @@ impl Replica {
         let Some(peer) = next.or(peers.first().copied()) else {
             return;
         };
-        // Chosen slots that wait for the state machine free memory when they are applied; slots above a gap do not.
+        // If memory is full, wait only while chosen slots are being applied, because applying them frees memory. Slots
+        // beyond a gap are freed only after this fetch has filled the gap.
         let applying = self.cx.log.applied() < self.cx.log.chosen();
         let full = (applying && self.cx.is_memory_full()) || self.cx.is_backlogged() || !self.cx.has_space();
         let timeout = if !full && (self.catch_up.second_pass || server == Some(peer)) {
@@ -346,8 +348,8 @@ impl Replica {
                 );
                 return;
             }
-            // C1: this leader must step down. If it announced the slot as chosen, its followers would mistake their
-            // votes for its value for the chosen value.
+            // C1: a value other than this leader's proposal was chosen, so the leader must step down. If it announced
+            // the slot as chosen, its followers would wrongly conclude that the value they voted for is the chosen one.
             Some(JournalEntry::Voted(ballot, voted)) if Some(*ballot) == self.own_ballot() && *voted != value => {
                 self.step_down_overtaken(slot);
             }
@@ -370,7 +372,8 @@ impl Replica {
             self.fetch();
             return;
         }
-        // A late response to a request that timed out. Record it last, so that faster peers are preferred.
+        // This is a late response to a request that timed out. Put the peer at the end of the list, so that faster
+        // peers are asked for a snapshot first.
         let catch_up = &mut self.catch_up;
         let counted = catch_up.trimmed.iter().any(|(peer, _)| *peer == from);
         if catch_up.tried.contains(&from.node) && !counted && trimmed > self.cx.log.chosen() {

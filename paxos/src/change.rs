@@ -7,7 +7,8 @@ use quorum::{Configuration, Epoch, NodeId};
 use crate::ballot::Slot;
 use crate::value::CommandId;
 
-/// The content of `Value::Reconfigure`: the origin of the change, and the configuration that should follow the newest one.
+/// The content of `Value::Reconfigure`: the ID of the request, and the configuration that should succeed the newest
+/// one.
 ///
 /// R2: the epoch of the configuration identifies its predecessor. So a change takes effect at most once, however often
 /// it is requested, and if two administrators change the same configuration, the second change is rejected.
@@ -76,12 +77,12 @@ pub enum ChangeRejection {
         /// The total number of voters.
         voters: u8,
     },
-    /// R7: this member alone would be a phase-2 quorum, so its disk alone could hold an acknowledged write.
+    /// R7: this member alone would be a phase-2 quorum, so an acknowledged write could be stored on only one disk.
     OneDisk {
         /// The member.
         node: NodeId,
     },
-    /// R7: the voters in the zone of this member alone would be a phase-2 quorum.
+    /// R7: the voters in this member's zone would form a phase-2 quorum without any other zone.
     OneZone {
         /// The member.
         node: NodeId,

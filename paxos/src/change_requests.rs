@@ -1,8 +1,8 @@
 //! Queueing and forwarding of configuration changes, and their outcomes (R2, X2).
 //!
-//! Changes are handled like commands. The administrator's node keeps a change until it knows the outcome, and forwards
-//! it under one ballot only. The outcome is unknown if that ballot's leader is deposed. Only the leader validates a
-//! change, because only the leader knows the members' progress.
+//! Changes are handled like commands. The node that received the administrator's request keeps the change until the
+//! outcome is known, and forwards it only to the leader of one ballot. If that leader is deposed, the outcome is
+//! unknown. Only the leader validates a change, because only the leader knows the members' progress.
 
 use alloc::collections::VecDeque;
 

@@ -2,13 +2,13 @@
 //!
 //! Leases tolerate clocks that drift by ρ. A heartbeat response carries a timestamp of the peer's clock, which was
 //! taken between two times on this node's clock: when the heartbeat was sent, and when the response arrived. Two such
-//! samples bound the rate of the peer's clock, however slow the network was. The further apart they are, the tighter
-//! the bounds. Only a difference that the bounds prove counts.
+//! samples bound the rate of the peer's clock, however slow the network was. The further apart the samples are, the
+//! tighter the bounds. Drift is reported only if these bounds prove it.
 //!
-//! A follower bounds the rate of its leader's clock in the same way, because a heartbeat was sent after the response
-//! that it echoes and before it arrived. Neither side knows which of the two clocks is wrong. So a proven difference is
-//! assumed until samples refute it: for the peer's next process, for the follower's next leader, and for all peers when
-//! the follower itself becomes leader.
+//! A follower bounds the rate of its leader's clock in the same way: the leader sent each heartbeat after the
+//! follower's response that the heartbeat echoes, and before the heartbeat arrived. Neither side knows which of the two
+//! clocks is wrong. So proven drift is assumed to persist until new samples refute it. The assumption carries over when
+//! the peer restarts, when the follower gets a new leader, and, for all peers, when the follower itself becomes leader.
 
 use core::time::Duration;
 
@@ -24,8 +24,8 @@ use crate::mutant::{Mutant, mutated};
 use crate::replica::Replica;
 use crate::time::Time;
 
-/// The time between the two baseline samples with which new ones are compared. A corrected clock is trusted again after
-/// at most twice this time.
+/// How often a sample is kept as a baseline. New samples are compared with the last two baselines, so a corrected clock
+/// is trusted again after at most twice this time.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(300);
 
 /// Samples closer together than this are not compared, so that small clock adjustments do not count as drift.
@@ -54,7 +54,8 @@ pub(crate) struct ClockRate {
 /// A follower's comparison of its leader's clock with its own.
 #[derive(Copy, Clone, Hash, Debug, Default)]
 pub(crate) struct LeaderClock {
-    /// The ballot whose heartbeats are compared. It belongs to one process, and so to one clock.
+    /// The ballot whose heartbeats are sampled. Only one process ever leads under a ballot, so all samples come from
+    /// the same clock.
     ballot: Ballot,
     rate: ClockRate,
 }
@@ -71,8 +72,8 @@ fn parts_per_million(part: u128, whole: u128) -> i64 {
 }
 
 impl ClockSample {
-    /// Returns the nanoseconds from this sample to `later` on the peer's clock, and their lower and upper bounds on the
-    /// local clock.
+    /// Returns the time from this sample to `later` in nanoseconds: first as the peer's clock measured it, then the
+    /// lower and the upper bound as the local clock measured it.
     fn elapsed(&self, later: &ClockSample) -> (u128, u128, u128) {
         let theirs = later.theirs.at.since(self.theirs.at);
         let (least, most) = (later.sent.since(self.arrived), later.arrived.since(self.sent));
@@ -204,8 +205,9 @@ impl LeaderClock {
         self.rate.is_within_tolerance(cx)
     }
 
-    /// D8: returns whether this node may serve reads under read leases. They can arrive before a new process knows that
-    /// its log uses leases.
+    /// D8: returns whether this node may serve reads under read leases. Unlike `is_within_tolerance`, this checks the
+    /// drift even if leases appear to be disabled, because a restarted node can receive a read lease before it knows
+    /// that leases are in use.
     pub(crate) fn allows_read_leases(&self, cx: &Context) -> bool {
         !self.rate.is_excessive(cx) || mutated(Mutant::WrongClockTrusted)
     }
@@ -230,16 +232,17 @@ impl LeaderContext<'_> {
         };
         rate.record_and_report(self.cx, from.node, reading);
         if was_excessive && !rate.is_excessive(self.cx) {
-            // A member's clock agrees with this node's. Any member that disagrees detects that itself, as a follower.
+            // This member's clock agrees with this node's, so stop suspecting this node's clock. If another member's
+            // clock disagrees, that member detects the drift itself, as a follower.
             *inherited = ClockRate::default();
         }
     }
 }
 
 impl Replica {
-    /// D8: returns by how many parts per million a leader's clock was faster (positive) or slower than this node's, if
-    /// that exceeds what leases tolerate and is not refuted yet. Pass the result to
-    /// [`Replica::assume_clock_difference`] of this node's next replica.
+    /// D8: returns the drift of a leader's clock relative to this node's, in parts per million (positive if the
+    /// leader's was faster). Returns `None` if the drift is within what leases tolerate, or has been refuted. When this
+    /// replica is replaced, pass the result to [`Replica::assume_clock_difference`] of the new one.
     #[must_use]
     pub fn clock_difference(&self) -> Option<i64> {
         let rate = &self.leader_clock.rate;

@@ -404,13 +404,13 @@ impl Envelope {
 }
 
 impl Configurations {
-    /// Returns the configurations as bytes, for state and journal.
+    /// Encodes the configurations, to be stored in the state and in the journal.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         Encoder::contiguous(|out| self.put(out))
     }
 
-    /// Configurations from bytes.
+    /// Decodes the configurations from bytes.
     ///
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one encoded value.
@@ -454,7 +454,7 @@ impl JournalEntry {
         *out = Encoder::append_to(core::mem::take(out), |out| self.put(out));
     }
 
-    /// A journal entry from bytes.
+    /// Decodes a journal entry from bytes.
     ///
     /// # Errors
     /// [`CodecError`] if the bytes are not exactly one entry.

@@ -20,9 +20,9 @@ const MAX_CONFIGURATIONS: usize = 2;
 
 /// The newest configuration, and the one before it, each with the first slot that it governs; oldest first.
 ///
-/// This is a snapshot as of one slot of the log, and is stored with the state. Replaying earlier slots on a later value
-/// changes nothing, because an applied change no longer has the next epoch, and a rejected change is rejected again
-/// (R2).
+/// The value describes the configurations as of one slot of the log, and is stored with the state. Replaying earlier
+/// slots leaves it unchanged: a change that was already applied no longer has the next epoch, and a change that was
+/// rejected is rejected again (R2).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Configurations {
     from: Vec<(Slot, Configuration)>,
@@ -56,7 +56,7 @@ impl Configurations {
         &self.from
     }
 
-    /// Returns the newer of two values from the same log.
+    /// Returns whichever of `self` and `other` has the higher epoch. Both must come from the same log.
     #[must_use]
     pub fn newer(self, other: Configurations) -> Configurations {
         if other.newest().epoch() > self.newest().epoch() {
@@ -107,8 +107,8 @@ impl Configurations {
     /// Adds a configuration that governs the slots from `from` on.
     pub(crate) fn put(&mut self, from: Slot, configuration: Configuration) {
         self.from.push((from, configuration));
-        // Only the last two are needed: the new change was chosen under its predecessor, so older ones govern no open
-        // slot.
+        // Only the last two configurations are needed. The new one was chosen in a slot that its predecessor governs,
+        // so all slots of older configurations are already chosen.
         let forgotten = self.from.len().saturating_sub(MAX_CONFIGURATIONS);
         self.from.drain(..forgotten);
     }
@@ -160,8 +160,8 @@ impl Configurations {
         self.from.len() > 1
     }
 
-    /// Returns the configurations that govern a slot in `(chosen, chosen + α]`, oldest first, each with the first such
-    /// slot; at least one.
+    /// Returns the configurations that govern the slots in `(chosen, chosen + α]`, oldest first. Each comes with the
+    /// first slot that it governs in that range. The result is never empty.
     pub(crate) fn governing(&self, chosen: Slot) -> impl Iterator<Item = (Slot, &Configuration)> {
         let (next, last) = (chosen.next(), chosen.plus(self.alpha()));
         let first = self.from.partition_point(|(from, _)| *from <= next).max(1) - 1;
@@ -175,8 +175,8 @@ impl Configurations {
         index_of(self.newest(), member).is_some()
     }
 
-    /// Returns whether `acks`, which depend on the configuration, are a quorum of every configuration that governs a
-    /// slot in `(chosen, chosen + α]`.
+    /// Returns whether every configuration that governs a slot in `(chosen, chosen + α]` has a quorum. `acks` returns
+    /// the acknowledging members of a given configuration.
     pub(crate) fn all_have_quorum(&self, chosen: Slot, phase: Phase, acks: impl Fn(&Configuration) -> NodeSet) -> bool {
         let phase = match phase {
             Phase::One if mutated(Mutant::PhaseTwoTwice) => Phase::Two,

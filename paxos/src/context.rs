@@ -159,7 +159,7 @@ impl Context {
             log,
             configurations,
             paths,
-            // Not hashed: while the clock stands still, the disk neither stalls nor fills up.
+            // Not hashed: the model checker's clock does not advance, so the disk neither stalls nor fills up.
             space: _,
             backlog: _,
             in_maintenance,

@@ -90,7 +90,7 @@ pub enum Input {
         /// The answer.
         answer: Bytes,
     },
-    /// This write and all earlier ones are durable. Their messages have been released already.
+    /// This write and all earlier ones are durable. The messages that waited for them have already been sent.
     Persisted(WriteId),
     /// Everything up to this slot has been applied to the state machine.
     Applied(Slot),
@@ -166,9 +166,9 @@ pub enum Input {
     Reluctance(u32),
     /// Sets the nodes that are in maintenance, and so may stop at any moment (V6).
     OnLeave(Vec<NodeId>),
-    /// D10, D15: `Some` enables local reads, and gives the time for which a write may be delayed for coalescing.
-    /// `None`, the initial state, sends reads through the leader. Before passing `Some`, the node must ensure that its
-    /// later processes start with [`has_lent`](crate::ReadLeaseOptions::has_lent).
+    /// D10, D15: enables or disables local reads. `Some` enables them, and gives the time for which a write may be
+    /// delayed for coalescing. `None`, the initial state, sends reads through the leader. Before passing `Some`, the
+    /// node must ensure that [`has_lent`](crate::ReadLeaseOptions::has_lent) will be set after every later restart.
     ReadEverywhere(Option<Duration>),
     /// The time given by [`Replica::deadline`](crate::Replica::deadline) was reached.
     Tick,
@@ -177,7 +177,7 @@ pub enum Input {
 /// An action that the node must perform. Outputs must be performed in order.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Output {
-    /// Make records durable, then release messages.
+    /// Make records durable, then send the messages that depend on them.
     Write(Write),
     /// Send a message that does not depend on unfinished writes.
     Send(Envelope),
@@ -185,7 +185,8 @@ pub enum Output {
     Apply(Entry),
     /// Respond to a client's request. Commands that succeed are answered by the applier instead.
     Answer(RequestId, Outcome),
-    /// K2: answer this query with [`Input::Told`]. This node is the leader, and was when the query arrived.
+    /// K2: answer this query with [`Input::Told`]. This node is the leader, and was already the leader when the query
+    /// arrived.
     Question(LeaderQuery),
     /// Read chosen values back from the journal for a peer that is far behind.
     Load {
@@ -228,8 +229,8 @@ pub enum Output {
         /// The last slot applied in the snapshot.
         slot: Slot,
     },
-    /// A10: this node's disk has lost records that it once held. The process must exit, and no other may start on this
-    /// disk.
+    /// A10: this node's disk has lost records that it once held. The process must exit, and the node must never be
+    /// started from this disk again.
     Condemn {
         /// The peer that reports it.
         by: MemberId,

@@ -3,11 +3,12 @@
 //!
 //! Safety depends only on the L rules. The timing of a campaign affects only speed and stability.
 //!
-//! E1: a node waits for its leader for a random time between one and two election timeouts, and for at least four times
-//! the longest round trip. It denies a pre-vote if it hears from a healthy leader or a candidate, is a candidate
-//! itself, or has trimmed slots that the requester lacks. Whichever side has the lower chosen prefix fetches the rest.
-//! A node that cannot campaign reports after the same timeout that there is no leader. A node that may not lead in its
-//! configuration still sends pre-votes, because a newer configuration may have made it the only voter.
+//! E1: a node considers its leader lost after a random time between one and two election timeouts, and no sooner than
+//! four times the longest round trip. A node denies a pre-vote if it hears from a healthy leader or a candidate, is a
+//! candidate itself, or has trimmed slots that the requester lacks. A pre-vote also exchanges the two nodes' chosen
+//! prefixes, and the node that is behind fetches the missing slots. A node that cannot campaign reports after the same
+//! timeout that there is no leader. A node that may not lead in its configuration still sends pre-votes, because a
+//! newer configuration may have made it the only voter.
 //!
 //! E2: exponential backoff resolves duelling candidates, and does not interrupt a slow phase 1 that is making progress.
 
@@ -87,8 +88,9 @@ pub(crate) struct Election {
     horizon: Option<(Ballot, Slot)>,
     /// The highest ballot whose leader has responded that it no longer leads.
     deposed: Ballot,
-    /// The first ballot under which this process campaigned. This node's lower ballots belong to earlier processes. The
-    /// promise on disk cannot serve this purpose, because the disk is not trusted until a peer has confirmed it (A10).
+    /// The first ballot under which this process campaigned. Any lower ballot of this node was used before a restart.
+    /// The promise on disk cannot be used to tell the two apart, because the disk is not trusted until a peer has
+    /// confirmed it (A10).
     first_own_ballot: Option<Ballot>,
     /// E3: the ballot whose leader reports that it cannot reach a phase-2 quorum.
     unhealthy: Option<Ballot>,
@@ -234,8 +236,8 @@ impl Context {
 }
 
 impl Replica {
-    /// E2: restarts the election timer when a candidate requests a promise or its next page, so that it has time to
-    /// finish.
+    /// E2: restarts the election timer when a candidate requests a promise or its next page, so that the candidate has
+    /// time to finish phase 1.
     pub(crate) fn yield_to_candidate(&mut self) {
         self.election.candidate_heard_at = Some(self.cx.now);
         if matches!(self.role, Role::Follower | Role::PreCandidate(_)) {
@@ -404,8 +406,8 @@ impl Replica {
         self.watermarks.on_remembered(&mut self.cx, from, remembered);
         self.watermarks.merge_all(&self.cx, others);
         self.election.highest = self.election.highest.max(promised);
-        // The peer may know more chosen slots. They may hold the only configuration that can still elect a leader,
-        // because too many members of the previous one may be gone (R6).
+        // The peer may know of more chosen slots. Those slots may contain a newer configuration, which may be the only
+        // one that can still elect a leader if too many members of the previous one are gone (R6).
         self.cx.log.raise_known(chosen);
         if let Role::PreCandidate(start_pre_vote) = &mut self.role
             && attempt == self.election.attempt
@@ -419,8 +421,8 @@ impl Replica {
         }
     }
 
-    /// Campaigns if a phase-1 quorum has granted the pre-vote and a phase-2 quorum has responded. Without the latter, a
-    /// new leader could do no more than the old one.
+    /// Campaigns if a phase-1 quorum has granted the pre-vote and a phase-2 quorum has responded. Without a reachable
+    /// phase-2 quorum, a new leader could not commit anything either.
     fn campaign_if_granted(&mut self) {
         if let Role::PreCandidate(start_pre_vote) = &self.role
             && self.cx.have_quorum(Phase::One, &start_pre_vote.granted)

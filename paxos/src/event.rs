@@ -170,7 +170,8 @@ pub enum Event {
         /// Why the change has no effect.
         objection: ChangeRejection,
     },
-    /// At the leader: a phase-1 quorum of a new configuration has promised, so it may propose in its slots (R3).
+    /// R3: a phase-1 quorum of a new configuration has promised, so this leader may propose in the slots that the
+    /// configuration governs.
     ConfigurationOpened {
         /// The epoch of the new configuration.
         epoch: Epoch,
@@ -214,7 +215,8 @@ pub enum SnapshotAbortReason {
     Silent,
     /// The peer has no such snapshot, or cannot make one.
     Gone,
-    /// The snapshot is of a slot that this node has applied already, or of one below its journal's beginning.
+    /// The snapshot is too old: this node has already applied its slot, or its slot precedes the start of this node's
+    /// journal.
     Old,
     /// The snapshot failed verification.
     Refused,
@@ -240,7 +242,7 @@ pub enum RetentionEndReason {
 pub enum ReadSource {
     /// Locally, without waiting for another node.
     Itself,
-    /// Locally, once the slot of the node's read lease is applied.
+    /// Locally, once the node has applied the prefix that its read lease specifies.
     ItselfLater,
     /// Through a request to the leader, or the leader's own confirmation round, because there is no lease.
     Leader,

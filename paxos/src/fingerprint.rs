@@ -6,8 +6,8 @@ use crate::replica::Replica;
 
 impl Replica {
     /// Hashes everything that determines this replica's future behaviour, provided that all durations in its options
-    /// are zero and its clock stands still. Under those conditions random numbers have no effect, and all that matters
-    /// about a write is whether it is durable.
+    /// are zero and its clock does not advance. Under those conditions random numbers have no effect, and all that
+    /// matters about a write is whether it is durable.
     ///
     /// # Panics
     /// If the replica has pending outputs. Drain [`Replica::next_output`] first.

@@ -26,7 +26,7 @@ pub(crate) struct FollowerProgress {
     chosen: Slot,
     /// The prefix that is durable in the member's state machine.
     flushed: Slot,
-    /// The timestamps and the readiness to lead from the member's heartbeat responses.
+    /// What the member's heartbeat responses reported: its timestamps, and whether it could lead.
     pub(crate) contact: MemberContact,
     /// D8: the drift of the member's clock.
     pub(crate) clock_rate: ClockRate,

@@ -21,7 +21,8 @@ use crate::queue::QueuedCommand;
 use crate::replica::Replica;
 use crate::value::Command;
 
-/// The maximum number of skipped numbers that may still arrive late. Older ones count as handled.
+/// The maximum number of missing message numbers that are remembered in case their messages arrive late. Older missing
+/// numbers are treated as already handled.
 const MAX_MISSED: u64 = 1024;
 
 /// How long a forwarded command may wait in the leader's queue.
@@ -155,13 +156,13 @@ impl Replica {
             return false;
         }
         let judged = self.proposals.forwards.seen.entry((origin, boot)).or_default();
-        // A duplicate is ignored: accepting the commands could execute them twice, and a rejection could be wrong.
-        // Their origin waits, and then reports the outcome as unknown.
+        // A duplicate is ignored: accepting its commands could execute them twice, and rejecting them would be wrong if
+        // the original was accepted. The sender eventually times out and reports the outcome as unknown.
         judged.insert(number) || mutated(Mutant::ForwardTakenTwice) || mutated(Mutant::RepeatRefused)
     }
 
-    /// Returns why this node rejects a message forwarded under `ballot`, if it does. `full` is whether the queue is
-    /// full.
+    /// Returns the reason to reject a message forwarded under `ballot`, or `None` to accept it. `full` tells whether
+    /// the queue is full.
     pub(crate) fn forward_rejection(&self, ballot: Ballot, full: bool) -> Option<RejectionReason> {
         match &self.role {
             Role::Leader(leading) if leading.ballot() == ballot => match (leading.is_healthy(), full) {

@@ -235,8 +235,8 @@ impl Replica {
             return;
         };
         let cx = &mut *leader_cx.cx;
-        // The follower may be ahead, because this leader may know only a retired configuration, in which no node votes
-        // any more (R6).
+        // The follower's chosen prefix may be ahead of the leader's. This happens if the leader knows only a retired
+        // configuration, in which no node votes any more (R6).
         cx.log.raise_known(ack.chosen);
         if !leader_cx.leading.open_slots.are_all_open() && ack.chosen > cx.log.chosen().plus(cx.configurations.alpha())
         {

@@ -41,7 +41,7 @@ struct InFlightProposal {
     proposed: Time,
 }
 
-/// The state of a leader: its proposals, and the components that last only as long as its ballot.
+/// The state of a leader: its proposals, and the components that are discarded when it steps down.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct LeaderState {
     ballot: Ballot,
@@ -49,13 +49,14 @@ pub(crate) struct LeaderState {
     horizon: Slot,
     /// C5: the highest slot that a witness may know to be chosen before this leader does.
     witnessed: Slot,
-    /// The members that have promised (L3 ii, R3), and the values that their votes bind to slots, until these are proposed (L3 iii).
+    /// The result of phase 1: the members that have promised (L3 ii, R3), and the recovered values that the leader must
+    /// still propose again (L3 iii).
     pub(crate) phase_one: PhaseOne,
     /// R3: the slots in which the leader may propose.
     pub(crate) open_slots: OpenSlots,
-    /// The slots above the chosen prefix that hold a change of configuration, or are bound to one.
+    /// The slots above the chosen prefix in which a configuration change is proposed, or was recovered by phase 1.
     changes: BTreeSet<Slot>,
-    /// The removal of old members, from a change until the old configuration is retired.
+    /// Tracks the members that a change removes, until the old configuration is retired.
     pub(crate) removals: PendingRemovals,
     /// The proposals for the slots from `first` on, without gaps.
     in_flight: VecDeque<InFlightProposal>,
@@ -140,7 +141,8 @@ impl LeaderState {
         self.first.plus(self.in_flight.len() as u64)
     }
 
-    /// L3 iii: adopts the values that phase 1 has bound to the open slots. Returns the new horizon.
+    /// L3 iii: adopts the values that phase 1 recovered for the slots in which the leader may propose. Returns the new
+    /// horizon.
     pub(crate) fn adopt(&mut self) -> Slot {
         let next = self.next();
         for (slot, value) in self.phase_one.bound(next, self.open_slots.last()) {
@@ -153,9 +155,9 @@ impl LeaderState {
         self.horizon
     }
 
-    /// A9: returns the next slot if this node has learned a value there, above a gap, that differs from what it would
-    /// propose. Phase 1 binds a slot to any value chosen under a lower ballot, so a different value implies a higher
-    /// ballot that this leader has not seen (L6).
+    /// A9: returns the next slot to propose in, if this node has already learned a chosen value there that differs from
+    /// what it would propose. Phase 1 recovers every value chosen under a lower ballot, so a different value implies a
+    /// higher ballot that this leader has not seen (L6).
     fn find_learned_conflict(&self, cx: &Context) -> Option<Slot> {
         let slot = self.next();
         let Some(JournalEntry::Learned(known)) = cx.log.at(slot) else {
@@ -171,9 +173,9 @@ impl LeaderState {
         self.open_slots.are_all_open() && self.changes.first().is_none_or(|slot| *slot > self.horizon)
     }
 
-    /// Returns whether the leader may propose in the next slot. L3 i, R3: the slot's configuration must be known and
-    /// must have promised. The window also bounds what a successor may have to recover, and how far the state machine
-    /// may fall behind. E6: this node's own disk must keep up.
+    /// Returns whether the leader may propose in the next slot. L3 i, R3: the slot's configuration must be known, and a
+    /// phase-1 quorum of it must have promised. The window also limits how much the next leader may have to recover,
+    /// and how far the state machine may fall behind. E6: this node's own disk must keep up.
     fn may_open(&self, cx: &Context) -> bool {
         let (chosen, alpha) = (cx.log.chosen(), cx.configurations.alpha());
         !cx.is_backlogged()
@@ -236,7 +238,8 @@ impl LeaderState {
         true
     }
 
-    /// Returns the end of the run of chosen proposals that follows the chosen prefix, if there is one.
+    /// Returns the last of the consecutive chosen proposals that directly follow the chosen prefix, or `None` if there
+    /// are none.
     pub(crate) fn chosen_run(&self) -> Option<Slot> {
         let mut run = self.in_flight.iter().take_while(|proposal| proposal.chosen).count() as u64;
         let last = || self.in_flight.iter().rposition(|proposal| proposal.chosen);
@@ -244,8 +247,8 @@ impl LeaderState {
         (run > 0).then(|| Slot(self.first.0 - 1 + run))
     }
 
-    /// Returns the slots that are not chosen and that `peer`, a member of their configuration, has not answered, with
-    /// the times at which they were proposed.
+    /// Returns the unchosen slots for which `peer`'s vote is still missing, each with the time of its proposal. Slots
+    /// whose configuration does not include `peer` are skipped.
     pub(crate) fn unanswered(&self, cx: &Context, peer: MemberId) -> Vec<(Slot, Time)> {
         let missing = self.unchosen_proposals().filter(|(slot, proposal)| {
             let index = index_of(cx.configurations.of(*slot), peer);
@@ -283,7 +286,7 @@ impl LeaderContext<'_> {
     fn next_proposal(&mut self) -> Option<(Slot, Value)> {
         let slot = self.leading.next();
         if slot <= self.leading.horizon {
-            // L3 iii: the value that phase 1 bound to the slot, or a no-op where it bound none.
+            // L3 iii: propose the value that phase 1 recovered for the slot, or a no-op if there is none.
             let ballot = self.leading.ballot;
             let bound = self.leading.phase_one.take_bound(slot);
             let waits = bound.is_none() && self.proposals.queued() > 0;
@@ -318,8 +321,9 @@ impl LeaderContext<'_> {
         Some((slot, self.proposals.next_batch(self.cx, ballot)))
     }
 
-    /// L4, L8: sends the one value of this ballot and slot to all members, in parallel with this node's own write.
-    /// Returns that write: the record of the leader's vote, and the `Accepted` messages that depend on it.
+    /// L4, L8: proposes `value` in `slot`, where this ballot may propose only once. The value is sent to all members in
+    /// parallel with this node's own write. Returns the content of that write: the record of the leader's vote, and the
+    /// `Accepted` messages that depend on it.
     fn propose(&mut self, slot: Slot, value: Value) -> (Record, Vec<Envelope>) {
         let (now, chosen) = (self.cx.now, self.cx.log.chosen());
         let ballot = self.leading.ballot;
@@ -396,7 +400,7 @@ impl Replica {
         self.abort_rounds(leading.rounds);
     }
 
-    /// Proposes as much as is allowed now: first the values bound by phase 1, then new commands.
+    /// Proposes as much as is allowed now: first the values recovered by phase 1, then new commands.
     fn propose_all(&mut self) {
         while let Some(leading) = self.role.leading()
             && leading.may_open(&self.cx)
@@ -437,8 +441,8 @@ impl Replica {
         }
     }
 
-    /// C1 at the leader: extends the chosen prefix over the run of chosen slots. D11: the prefix must not pass the slot
-    /// of any valid read lease.
+    /// C1: extends the leader's chosen prefix over the consecutive chosen slots that follow it. D11: the prefix must
+    /// not grow beyond the slot specified by any unexpired read lease.
     fn extend_chosen(&mut self) {
         if let Some(leading) = self.role.leading()
             && let Some(prefix) = leading.chosen_run()

@@ -14,8 +14,8 @@ use crate::value::Value;
 pub(crate) struct Learner {
     /// C1: the highest ballot whose leader announced a chosen prefix, and that prefix.
     commit: (Ballot, Slot),
-    /// The chosen prefix announced on the stream of `Accept`s, where it cannot overtake them, and when that stream last
-    /// delivered a message.
+    /// The chosen prefix last announced on the stream that carries `Accept`s, and when that stream last delivered a
+    /// message. An announcement on that stream cannot overtake the `Accept`s that it refers to.
     announced: (Slot, Time),
     /// The last chosen prefix written to the journal.
     recorded: Slot,
@@ -141,7 +141,8 @@ impl Replica {
     }
 
     pub(crate) fn on_flushed(&mut self, slot: Slot) {
-        // A slot that is durable in the state machine is also applied: this report may overtake the other one.
+        // A slot that is durable in the state machine has also been applied, and `Input::Flushed` may arrive before
+        // `Input::Applied`.
         if slot > self.cx.log.applied() {
             self.on_applied(slot);
         }

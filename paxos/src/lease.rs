@@ -32,8 +32,8 @@ use crate::time::Time;
 /// The options of the leader leases that a node requests and grants.
 #[derive(Copy, Clone, PartialEq, Eq, Debug)]
 pub struct LeaseOptions {
-    /// The duration of a granted lease. A node grants no lease longer than its own setting, and promises nothing for
-    /// this long after its process starts (D4). So a duration above the election timeout delays elections.
+    /// The duration of a granted lease. A node grants no lease longer than its own setting, and makes no Paxos promise
+    /// for this long after its process starts (D4). So a duration above the election timeout delays elections.
     pub duration: Duration,
     /// ρ: by how many parts in a million a clock may run faster or slower than true time.
     pub drift_ppm: u32,
@@ -47,7 +47,8 @@ impl LeaseOptions {
         self.discount_drift(self.duration)
     }
 
-    /// Returns `span · (1 − 2ρ)`, which elapses on the slowest clock before `span` elapses on the fastest.
+    /// Shortens `span` to `span · (1 − 2ρ)`. The shortened time elapses on the slowest tolerated clock before the full
+    /// `span` elapses on the fastest.
     pub(crate) fn discount_drift(&self, span: Duration) -> Duration {
         let kept = 1_000_000_u64.saturating_sub(2 * u64::from(self.drift_ppm));
         let nanos = span.as_nanos() * u128::from(kept) / 1_000_000;
@@ -75,7 +76,8 @@ pub struct HeartbeatTiming {
     /// How long before `sent` a phase-2 quorum last confirmed this ballot, if ever. Every slot chosen by then is at or
     /// below the chosen prefix or the horizon.
     pub confirmed: Option<Duration>,
-    /// The receiver's timestamp from its latest response to reach the leader.
+    /// Echoes the timestamp in the latest heartbeat response that the leader has received from this heartbeat's
+    /// receiver.
     pub heard: Option<ProcessTime>,
 }
 
@@ -92,8 +94,8 @@ pub struct AckTiming {
     pub fit: Option<u32>,
 }
 
-/// E4: a leader's release of the leases from its heartbeats up to `round`. A candidate presents it to prove that it is
-/// the chosen successor.
+/// E4: a leader's statement that it gives up the leases obtained by its heartbeats up to `round`. A candidate presents
+/// it to prove that the leader has picked it as successor.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LeaseRelease {
     /// The leader's ballot.
@@ -139,8 +141,8 @@ impl LeaseState {
         }
     }
 
-    /// D3: grants the lease that a heartbeat requests, unless it is longer than this node would wait after a restart
-    /// (D4). Returns whether it was granted.
+    /// D3: grants the lease that a heartbeat requests, and returns whether it was granted. A lease longer than this
+    /// node's waiting period after a restart is refused (D4).
     pub(crate) fn grant(&mut self, cx: &Context, ballot: Ballot, round: u64, span: Duration) -> bool {
         let Some(own) = cx.lease() else { return false };
         let outbid = self.grant.is_some_and(|grant| {
@@ -266,8 +268,9 @@ impl LeaderState {
         (!left.is_zero()).then(|| left.min(lease.holder_duration()))
     }
 
-    /// Returns the latest time that `moment` reaches for a phase-2 quorum of every governing configuration, counting
-    /// this leader. Returns [`Time::NEVER`] if the leader is a quorum by itself.
+    /// Returns the latest time `t` such that the followers with `moment(follower) >= t`, together with this leader,
+    /// form a phase-2 quorum of every governing configuration. Returns [`Time::NEVER`] if the leader is a quorum by
+    /// itself.
     fn quorum_since(&self, cx: &Context, moment: impl Fn(&FollowerProgress) -> Option<Time>) -> Option<Time> {
         let me = cx.me();
         let enough = |since: Time| {
@@ -293,7 +296,8 @@ impl LeaderState {
 
 impl Replica {
     /// D3: returns whether a granted lease forbids this acceptor to vote in `ballot`, since a vote implies a promise.
-    /// That leader may have been elected without this node's promise, by another quorum or under R3.
+    /// The check is needed because the leader of `ballot` may have been elected without this node's promise, by another
+    /// quorum or under R3.
     pub(crate) fn withholds_vote(&self, ballot: Ballot) -> bool {
         ballot > self.acceptor.promised()
             && !self.leases.promise_delay(&self.cx, ballot, None).is_zero()
@@ -390,7 +394,8 @@ impl MemberContact {
         }
     }
 
-    /// E4: returns when the granted lease starts, unless its round was released.
+    /// E4: returns the start time of the lease that the member granted, or `None` if the leader has released that lease
+    /// for a transfer.
     fn granted_after(&self, given_back: u64) -> Option<Time> {
         let (round, since) = self.granted?;
         (round > given_back || mutated(Mutant::LeaseKept)).then_some(since)

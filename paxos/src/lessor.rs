@@ -88,8 +88,8 @@ pub fn is_expiry_valid(term: Ballot, by: Ballot) -> bool {
 
 impl Lessor {
     /// Creates a lessor without leases, for clocks that drift by at most `drift_ppm` parts per million. If
-    /// [`take_expired`](Lessor::take_expired) is not called for longer than `pause`, the lessor assumes that it was
-    /// suspended or could not receive keep-alives.
+    /// [`take_expired`](Lessor::take_expired) is not called for longer than `pause`, the lessor assumes that the
+    /// process was suspended or could not receive keep-alives.
     #[must_use]
     pub fn new(drift_ppm: u32, pause: Duration) -> Lessor {
         Lessor {
@@ -201,8 +201,8 @@ impl Lessor {
             .is_some_and(|ballot| ballot == self.term || mutated(Mutant::TermUnlogged))
     }
 
-    /// K2: handles a keep-alive that arrived at `arrived`, when this node was confirmed as the only leader, under
-    /// `ballot`.
+    /// K2: handles a keep-alive. `arrived` is its arrival time, and this node must have been confirmed as the only
+    /// leader at that time, under `ballot`.
     pub fn renew(&mut self, ballot: Ballot, arrived: Time, id: i64) -> RenewalResult {
         if self.leads != Some(ballot) {
             return RenewalResult::Later;
@@ -285,8 +285,8 @@ impl Lessor {
     }
 }
 
-/// K1: returns `ttl · (1 + ρ) / (1 − ρ)`, the time that the fastest clock must measure for `ttl` to have elapsed on the
-/// slowest.
+/// K1: lengthens `ttl` to `ttl · (1 + ρ) / (1 − ρ)`. When the fastest tolerated clock has measured that time, at least
+/// `ttl` has elapsed on the slowest.
 fn with_drift_margin(ttl: Duration, drift_ppm: u32) -> Duration {
     let drift = u128::from(drift_ppm).min(MILLION / 2);
     let nanos = (ttl.as_nanos() * (MILLION + drift)).div_ceil(MILLION - drift);

@@ -9,8 +9,9 @@
 //! margin of an eighth of that round trip or 10 ms, so that the renewal arrives in time. The round-trip estimate falls
 //! immediately and rises slowly, so a node that was frozen does not lengthen the leases.
 //!
-//! D15: a write that is not yet visible is coalesced with those that follow within two heartbeats; a lone write is not
-//! delayed. With a longer `write_within`, the leader raises `p` just often enough that no write waits longer than that.
+//! D15: if further writes arrive within two heartbeats of a write that is not yet visible, they are all made visible
+//! together. A single write is not delayed. With a longer `write_within`, the leader raises `p` just often enough that
+//! no write waits longer than `write_within`.
 
 use core::time::Duration;
 
@@ -151,7 +152,8 @@ impl Context {
             .map_or(usual, |_| usual.min(self.options.lending.heartbeat_interval))
     }
 
-    /// C5: returns whether this node may learn from the votes for a ballot that it does not lead now.
+    /// C5: returns whether this node may act as a witness for `ballot`, which it does not currently lead. A witness
+    /// counts the votes itself to learn that a slot is chosen.
     pub(crate) fn may_witness(&self, ballot: Ballot) -> bool {
         !self.options.lending.has_lent || ballot.leader != self.me().node || mutated(Mutant::OwnVotesHeard)
     }
@@ -209,7 +211,8 @@ impl LeaderContext<'_> {
         let Some(span) = self.leading.read_lease_duration(self.cx, self.proposals) else {
             return;
         };
-        // D12: bind this node's own acceptor too, because another candidate may need its promise.
+        // D12: this node's own acceptor grants the leader lease too, because another candidate could otherwise win with
+        // its promise.
         let (ballot, round) = (self.leading.ballot(), self.leading.heartbeat.round());
         if !mutated(Mutant::LenderUnbound) && !self.leases.grant(self.cx, ballot, round, span.min(lease.duration)) {
             return;
@@ -254,7 +257,8 @@ impl Replica {
         self.cx.options.lending.has_lent |= write_within.is_some();
     }
 
-    /// D14: stores a read lease, which also serves the reads that were waiting for a higher slot.
+    /// D14: stores a read lease. If waiting reads need a higher slot than the new lease requires, their requirement is
+    /// lowered.
     pub(crate) fn on_read_lease(&mut self, lease: message::ReadLease) {
         if !self.leader_clock.allows_read_leases(&self.cx) {
             // D8: this node's clock drifts too much, which a new or restarted leader does not know yet.

@@ -193,8 +193,8 @@ impl Log {
         self.bytes
     }
 
-    /// Returns the bytes in memory of the whole chosen prefix, plus those of the slots before `slot` that are learned
-    /// or voted for in `ballot`.
+    /// Returns the size of the values in memory that precede `slot`: all those in the chosen prefix, and beyond it
+    /// those that are learned or were voted for in `ballot`.
     pub(crate) fn bytes_before(&self, ballot: Ballot, slot: Slot) -> usize {
         let open = (self.chosen.0 + 1..=self.last().0).map(Slot);
         let held = open.filter_map(|at| Some((at, self.at(at)?)));

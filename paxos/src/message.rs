@@ -244,7 +244,7 @@ pub struct Relay {
     pub named: Option<u64>,
 }
 
-/// The leader is alive; also opens a round of read confirmation (D1).
+/// Tells the members that the leader is alive, and starts a round of read confirmation (D1).
 #[derive(Clone, PartialEq, Debug)]
 pub struct Heartbeat {
     /// The leader's ballot.
@@ -269,7 +269,7 @@ pub struct Heartbeat {
     pub others: Vec<(MemberId, DiskWatermark)>,
 }
 
-/// D1: the sender has promised nothing above `ballot`.
+/// D1: the response to a heartbeat. It confirms that the sender has promised no ballot above `ballot`.
 #[derive(Clone, PartialEq, Debug)]
 pub struct HeartbeatAck {
     /// The leader's ballot.
@@ -365,7 +365,8 @@ pub struct ReadIndexReply {
 /// version 10.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReadLease {
-    /// The start of the lease: the receiver's own timestamp from a response that the leader had received.
+    /// The start of the lease, on the receiver's clock. The leader copies this timestamp from one of the receiver's
+    /// heartbeat responses.
     pub since: ProcessTime,
     /// The duration of the lease from `since`.
     pub span: Duration,

@@ -54,8 +54,8 @@ macro_rules! mutants {
                 HITS.set(0);
             }
 
-            /// Returns how often the mutant has taken effect on this thread since [`set`]. A mutant that survives
-            /// without any hit proves nothing.
+            /// Returns how often the mutant has taken effect on this thread since [`set`]. If that is zero, the test
+            /// never reached the mutant, so its passing proves nothing.
             #[must_use]
             pub fn hits() -> u64 {
                 HITS.get()
@@ -101,7 +101,7 @@ pub(crate) use wrong;
 
 mutants! {
     Mutant:
-    /// A `Prepare` below the promise is granted, and lowers it.
+    /// An acceptor grants a `Prepare` whose ballot is below its promise, and so lowers the promise.
     PromiseLowered = "promise-lowered", "A1";
     /// Two ballots of one round count as the same, as if ballots did not contain their leader.
     RoundsOnly = "rounds-only", "A1";
@@ -109,11 +109,11 @@ mutants! {
     VotesUnreported = "votes-unreported", "A1";
     /// A promise reports the vote in the highest slot only.
     OnlyLastReported = "only-last-reported", "A1";
-    /// A value learned above a gap is reported as if it had been voted for in the lowest ballot.
+    /// A promise reports a value learned beyond the chosen prefix as a vote in the lowest ballot.
     LearnedOutranked = "learned-outranked", "A1";
     /// An `Accept` in exactly the promised ballot is rejected.
     AcceptStrict = "accept-strict", "A2";
-    /// An `Accept` below the promise is voted for.
+    /// An acceptor votes for an `Accept` whose ballot is below its promise.
     AcceptUnchecked = "accept-unchecked", "A2";
     /// An `Accept` is compared with the vote in its slot, not with the promise.
     VoteCompared = "vote-compared", "A2";
@@ -125,15 +125,15 @@ mutants! {
     PromiseBeforeWrite = "promise-before-write", "A3";
     /// An `Accepted` is sent before the vote is durable.
     VoteBeforeWrite = "vote-before-write", "A3";
-    /// A response without records of its own overtakes the writes that it depends on.
+    /// A response that needs no records of its own is sent before the earlier writes that it depends on are durable.
     AnswerOvertakes = "answer-overtakes", "A3";
     /// A leader counts its own vote before it is durable.
     OwnVoteEarly = "own-vote-early", "A3";
     /// Members are identified by their node ID alone, ignoring the incarnation.
     EarlierLivesCounted = "earlier-lives-counted", "A8";
-    /// An `Accept` in the chosen prefix is voted for.
+    /// An acceptor votes for an `Accept` whose slot is already in its chosen prefix.
     ChosenOverwritten = "chosen-overwritten", "A9";
-    /// An `Accept` for another value than the one learned is answered as if it had been voted for.
+    /// An acceptor acknowledges an `Accept` although it has learned that a different value is chosen in that slot.
     LearnedContradicted = "learned-contradicted", "A9";
     /// A node continues after a peer reports that its disk has lost records.
     MemoryIgnored = "memory-ignored", "A10";
@@ -147,7 +147,8 @@ mutants! {
     PrepareBeforeWrite = "prepare-before-write", "L1";
     /// A candidate's `Prepare` covers only the slots above its own last entry.
     PreparedFromLast = "prepared-from-last", "L2";
-    /// The votes of members that were asked for a new configuration replace those reported before, whatever their ballots.
+    /// Votes reported by the members of a new configuration replace the votes reported earlier, even those of higher
+    /// ballots.
     LatecomerBelieved = "latecomer-believed", "L3 iii";
     /// A leader proposes beyond the window.
     WindowIgnored = "window-ignored", "L3 i";
@@ -157,7 +158,7 @@ mutants! {
     PhaseTwoTwice = "phase-2-twice", "L3 ii";
     /// A promise that arrives twice counts as two.
     PromiseCountedTwice = "promise-counted-twice", "L3 ii";
-    /// A promise of an older candidacy counts for this one.
+    /// A promise for an earlier campaign is counted for the current campaign.
     OldPromiseCounted = "old-promise-counted", "L3 ii";
     /// A candidate adopts the last reported vote, regardless of its ballot.
     AdoptAny = "adopt-any", "L3 iii";
@@ -171,7 +172,8 @@ mutants! {
     AdoptConfirmed = "adopt-confirmed", "L3 iii";
     /// A candidate considers only the votes of the highest ballot in each promise.
     AdoptByAcceptor = "adopt-by-acceptor", "L3 iii";
-    /// A new leader begins above all reported votes and leaves what is below as it is.
+    /// A new leader starts proposing after the highest slot with a reported vote, and never proposes in the earlier
+    /// slots again.
     HolesLeft = "holes-left", "L3 iii";
     /// A slot for which no vote was reported is filled with a command, not with a no-op.
     HoleFilled = "hole-filled", "L3 iii";
@@ -181,9 +183,9 @@ mutants! {
     DuplicatesCounted = "duplicates-counted", "L5";
     /// A leader considers a slot chosen after the first vote.
     ChosenByOne = "chosen-by-one", "L5";
-    /// An `Accepted` of an older ballot counts for this one.
+    /// An `Accepted` of an older ballot is counted for the current ballot.
     BallotsSummed = "ballots-summed", "L5";
-    /// The chosen prefix reaches to the last chosen slot, over gaps.
+    /// The chosen prefix is extended to the last chosen slot, even if earlier slots are not chosen.
     PrefixOverGaps = "prefix-over-gaps", "L5";
     /// A leader or candidate does not step down when it sees a higher ballot.
     HigherBallotIgnored = "higher-ballot-ignored", "L6";
@@ -211,9 +213,9 @@ mutants! {
     AppliedBeforeDurable = "applied-before-durable", "C2";
     /// A witness adds up the votes of different ballots.
     VotesMixed = "votes-mixed", "C5";
-    /// A node counts votes for a slot of a retired configuration by the configuration after it.
+    /// A witness counts the votes for a slot of a retired configuration against the quorums of the next configuration.
     RetiredCounted = "retired-counted", "C5";
-    /// A leader serves reads without the slots that a witness may know to be chosen.
+    /// A leader serves reads without waiting for the slots that a witness may know to be chosen.
     WitnessForgotten = "witness-forgotten", "D2";
     /// A peer that fetches trimmed slots gets no answer.
     TrimmedUntold = "trimmed-untold", "C3";
@@ -239,11 +241,11 @@ mutants! {
     SpaceIgnored = "space-ignored", "E5";
     /// A node accepts values without limit, regardless of its write backlog.
     BacklogIgnored = "backlog-ignored", "E6";
-    /// A leader proposes more, however many values wait in its memory for a lower slot.
+    /// A leader keeps proposing although its memory is full of values that wait for an earlier slot.
     WaitingUnbounded = "waiting-unbounded", "E6";
     /// A node accepts commands without limit, regardless of their queueing delay.
     OverloadTaken = "overload-taken", "E7";
-    /// One command that is stuck counts as overload, however quickly others get done.
+    /// A single stuck command counts as overload, even if other commands complete quickly.
     StuckCounted = "stuck-counted", "E7";
     /// A node does not retransmit after a connection loss.
     BreakIgnored = "break-ignored", "N1";
@@ -257,11 +259,12 @@ mutants! {
     FetchedInFlight = "fetched-in-flight", "N5";
     /// A leader keeps sending through a relay that has failed.
     RelayTrusted = "relay-trusted", "N7";
-    /// A leader sends copies to far regions through the nearest one although it needs their votes.
+    /// A leader routes proposals to distant regions through the nearest region, although it needs their votes for a
+    /// quorum.
     VotesDetoured = "votes-detoured", "N8";
-    /// A node votes for a proposal although it no longer has all bytes of its own commands in it.
+    /// A node votes for a proposal although it cannot restore the omitted payloads of its own commands.
     PayloadsGuessed = "payloads-guessed", "N9";
-    /// A configuration is in force from the slot on that follows the one it was chosen in.
+    /// A configuration takes effect in the slot directly after the one in which it was chosen.
     InForceAtOnce = "in-force-at-once", "R1";
     /// An acceptor applies a configuration change as soon as it votes for it.
     InForceWhenVoted = "in-force-when-voted", "R1";
@@ -281,9 +284,10 @@ mutants! {
     BehindAccepted = "behind-accepted", "R5";
     /// An old configuration is retired as soon as the new one is chosen.
     RetiredWhenChosen = "retired-when-chosen", "R6";
-    /// An old configuration is retired when a phase-2 quorum of the new one knows all its slots, kept on disks or not.
+    /// An old configuration is retired once a phase-2 quorum of the new one has learned all the old slots, even if that
+    /// is not durable yet.
     RetiredUnkept = "retired-unkept", "R6";
-    /// A change is proposed though the loss of one disk or one zone may then lose what was acknowledged.
+    /// A change is proposed although, after it, the loss of one disk or one zone could lose acknowledged writes.
     FrailAccepted = "frail-accepted", "R7";
     /// A leader continues although it is not a voter of the configuration in force.
     LeftOutLeads = "left-out-leads", "R8";
@@ -291,11 +295,12 @@ mutants! {
     MemberReturns = "member-returns", "R9";
     /// The watermark of a removed member is forgotten, although its incarnation is ahead of the epoch.
     FormerForgotten = "former-forgotten", "R9";
-    /// A leader serves reads without a round.
+    /// A leader serves reads without a confirmation round.
     ReadUnconfirmed = "read-unconfirmed", "D1";
     /// Reads are confirmed by a round that began before they arrived.
     RoundBeforeRead = "round-before-read", "D1";
-    /// A round that a change of configuration overtook is confirmed for what was chosen when it began.
+    /// A confirmation round is not repeated if the configuration changes meanwhile, so its reads see only what was
+    /// chosen when it began.
     RoundOutlived = "round-outlived", "D1";
     /// A round is confirmed by a simple majority, regardless of the quorum system.
     HeadsCounted = "heads-counted", "D1";
@@ -303,27 +308,27 @@ mutants! {
     HeartbeatAlwaysAnswered = "heartbeat-always-answered", "D1";
     /// A new leader confirms reads up to its own chosen prefix, not to its horizon.
     HorizonIgnored = "horizon-ignored", "D2";
-    /// A leader reports states as fresh before it knows its horizon.
+    /// A leader's heartbeats give followers a staleness bound before the leader knows its horizon.
     HorizonClaimed = "horizon-claimed", "D2";
-    /// A leader counts its lease from when the answer arrives.
+    /// A leader measures its lease from the arrival of the response, instead of from its request.
     LeaseFromReceipt = "lease-from-receipt", "D3";
     /// A lease is valid if a simple majority granted it, regardless of the quorum system.
     LeaseByHeads = "lease-by-heads", "D3";
     /// An acceptor that has granted a lease promises a higher ballot all the same.
     GrantIgnored = "grant-ignored", "D3";
-    /// An acceptor votes in a higher ballot while a lease runs that it has granted.
+    /// An acceptor votes in a higher ballot although a lease that it has granted has not expired.
     GrantOutvoted = "grant-outvoted", "D3";
-    /// A lease that is granted to a new leader takes the place of one that still runs.
+    /// An acceptor grants a lease to a new leader, replacing an unexpired lease of an earlier leader.
     GrantReplaced = "grant-replaced", "D3";
     /// A leader measures its lease without allowing for clock drift.
     DriftIgnored = "drift-ignored", "D3";
-    /// A lease holds if it is granted by a quorum of the configuration of the next slot.
+    /// A lease is considered valid with a quorum of only the configuration that governs the next slot.
     LeaseOfOldConfiguration = "lease-of-old-configuration", "D3";
     /// A lease counts grants from members whose clocks are known to drift.
     WrongClockTrusted = "wrong-clock-trusted", "D8";
     /// A wrong clock is trusted again under a new leader, or in a new process.
     WrongClockForgotten = "wrong-clock-forgotten", "D8";
-    /// A read lease counts from its arrival.
+    /// A node measures a read lease from the arrival of the message that grants it.
     ReadLeaseFromArrival = "read-lease-from-arrival", "D10";
     /// A read lease does not allow for clock drift.
     ReadDriftIgnored = "read-drift-ignored", "D10";
@@ -333,11 +338,12 @@ mutants! {
     LentShown = "lent-shown", "D11";
     /// A read lease ends later than its leader's lease.
     ReadLeaseOutlasts = "read-lease-outlasts", "D12";
-    /// A leader that grants read leases does not bind its own acceptor.
+    /// A leader grants read leases without making its own acceptor grant the leader lease.
     LenderUnbound = "lender-unbound", "D12";
-    /// A restarted node waits only for the leases of its settings.
+    /// A restarted node waits only for the lease duration in its options, and forgets the lease implied by local reads.
     LendingForgotten = "lending-forgotten", "D12";
-    /// A restarted node waits for the lease of its settings, although the implicit one was longer.
+    /// A restarted node waits for the lease duration in its options, although the lease implied by local reads is
+    /// longer.
     ImplicitLeaseForgotten = "implicit-lease-forgotten", "D12";
     /// Read leases are granted before the horizon is known.
     ReadsLentEarly = "reads-lent-early", "D13";
@@ -349,7 +355,7 @@ mutants! {
     BorrowedUnapplied = "borrowed-unapplied", "D14";
     /// A process uses a read lease that was granted to an earlier process.
     ReadLeaseInherited = "read-lease-inherited", "D14";
-    /// A read lease that has ended before it arrives serves the reads that wait.
+    /// Waiting reads are served under a read lease that had already expired when it arrived.
     LateLeaseServes = "late-lease-serves", "D14";
     /// A read lease is renewed for a slot that the chosen prefix has passed.
     LevelOutlived = "level-outlived", "D15";
@@ -357,15 +363,16 @@ mutants! {
     OwnVotesHeard = "own-votes-heard", "C5";
     /// Witnesses are used while read leases are valid.
     WitnessWhileLending = "witness-while-lending", "C5";
-    /// A `Commit` for which reads wait goes through another region.
+    /// A `Commit` that reads are waiting for is relayed through another region instead of being sent directly.
     CommitDetoured = "commit-detoured", "N8";
-    /// A restarted acceptor promises at once.
+    /// A restarted acceptor promises immediately, without waiting for leases that it may have granted before the
+    /// restart.
     GrantForgotten = "grant-forgotten", "D4";
     /// A leader keeps reading under the leases that it released for a transfer.
     LeaseKept = "lease-kept", "E4";
     /// A release also overrides leases that were granted after it.
     ReleaseForEver = "release-for-ever", "E4";
-    /// A follower serves a read at once when the leader answers.
+    /// A follower serves a read as soon as the leader responds, without waiting to apply the confirmed prefix.
     PrefixNotAwaited = "prefix-not-awaited", "D6";
     /// A read is served when its prefix is chosen, not when it is applied.
     ReadBeforeApplied = "read-before-applied", "D6";
@@ -385,7 +392,7 @@ mutants! {
     ForwardTakenTwice = "forward-taken-twice", "X2";
     /// A duplicate `Forward` is rejected.
     RepeatRefused = "repeat-refused", "X2";
-    /// A restarted node rejects what was forwarded to its earlier process.
+    /// A restarted node rejects commands that were forwarded to it before the restart.
     EarlierProcessRefuses = "earlier-process-refuses", "X2";
     /// A command is executed although its deadline had passed when it arrived.
     LateTaken = "late-taken", "X3";

@@ -19,7 +19,8 @@ impl Context {
         peers
     }
 
-    /// Returns the end of the gapless run of slots after `slot`, whether or not they are chosen.
+    /// Returns the last of the consecutive slots after `slot`, up to `last`, that have a value, whether or not it is
+    /// chosen.
     pub(crate) fn voted_up_to(&self, mut slot: Slot, last: Slot) -> Slot {
         while slot < last && self.log.value(slot.next()).is_some() {
             slot = slot.next();

@@ -29,14 +29,14 @@ pub struct Options {
     pub introduced: Option<Configuration>,
     /// The interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// Whether heartbeats are sent at multiples of their interval on this node's clock, so that those of all its logs
-    /// share packets.
+    /// Whether heartbeats are sent at multiples of their interval on this node's clock, so that the heartbeats of all
+    /// logs on this node can share network packets.
     pub heartbeats_together: bool,
     /// The minimum time without a heartbeat after which the leader is suspected. The actual timeout is random, between
     /// one and two times this value.
     pub election_timeout: Duration,
-    /// Whether this node bootstraps a new log. While it has promised nothing, it campaigns as soon as the other members
-    /// should have opened the log.
+    /// Whether this node bootstraps a new log. If so, and if it has never promised, it campaigns as soon as the other
+    /// members are expected to have opened the log.
     pub founds: bool,
     /// How much longer than other nodes this one waits before it campaigns. A node with 0 campaigns first.
     pub reluctance: u32,
@@ -64,7 +64,7 @@ pub struct Options {
     pub max_backlog_bytes: usize,
     /// Bytes of applied entries kept in memory for peers that are slightly behind.
     pub cache_bytes: usize,
-    /// The number of applied slots that the journal keeps although every member has them.
+    /// The number of applied slots that the journal keeps as a reserve, even after every member has applied them.
     pub keep_slots: u64,
     /// The maximum size in bytes of the values kept by `keep_slots`.
     pub keep_bytes: u64,
@@ -72,13 +72,13 @@ pub struct Options {
     /// this node's state (C4).
     pub max_log_slots: u64,
     /// The maximum size in bytes of the values kept for lagging members. For a peer that is catching up after a
-    /// snapshot, the limit is four times this or the bytes of the snapshot that it has read, whichever is more, and
-    /// `max_log_slots` does not apply.
+    /// snapshot, `max_log_slots` does not apply, and the byte limit is the larger of four times this value and the
+    /// amount of snapshot data that the peer has read.
     pub max_log_bytes: u64,
     /// The number of slots that are trimmed together, because deleting a range costs about the same whatever its
     /// length.
     pub trim_step: u64,
-    /// Fewer than `trim_step` slots are trimmed if their values exceed this many bytes.
+    /// If the trimmable values exceed this many bytes, they are trimmed even if they span fewer than `trim_step` slots.
     pub trim_bytes: u64,
     /// The maximum number of bytes of values in one page of a promise (L9); one vote is reported even if it is larger.
     pub page_bytes: usize,

@@ -79,7 +79,7 @@ impl Context {
         self.paths.to(node).map_or(ASSUMED_ROUND_TRIP, |path| path.round_trip)
     }
 
-    /// Returns the longest measured round trip to any peer: what a phase that needs every member would take.
+    /// Returns the longest measured round trip to any peer. A phase that needs every member takes this long.
     pub(crate) fn longest_round_trip(&self) -> Duration {
         let all = self.paths.known.iter().map(|(_, path)| path.round_trip);
         all.max().unwrap_or(ASSUMED_ROUND_TRIP)

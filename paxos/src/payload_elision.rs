@@ -5,7 +5,8 @@
 //! own commands, and a checksum of the complete value. If the node lacks one of these commands, it ignores the proposal
 //! as if it were lost, and the retransmission has all payloads (N2).
 //!
-//! Values that an earlier leader may have proposed are sent whole, because their node may have dropped their commands.
+//! Values that an earlier leader may have proposed are sent with all payloads, because the nodes that forwarded their
+//! commands may no longer have them.
 
 use alloc::vec::Vec;
 
@@ -36,7 +37,8 @@ impl Value {
         sum
     }
 
-    /// This value with another payload for each command of one node.
+    /// Returns a copy of this value in which `payload` supplies the payload of each command from node `of`. Returns
+    /// `None` if `payload` fails for one of them.
     fn with_payloads(&self, of: NodeId, mut payload: impl FnMut(&CommandId) -> Option<Bytes>) -> Option<Value> {
         let Value::Commands(batch) = self else {
             return Some(self.clone());

@@ -20,9 +20,10 @@ pub(crate) struct PhaseOne {
     from: Slot,
     /// E4: the lease release sent with the `Prepare`s, after a leadership transfer.
     release: Option<LeaseRelease>,
-    /// R3: the first slot covered, for members whose promise was requested only for a new configuration.
+    /// R3: the members whose promise was requested only for a new configuration, each with the first slot that its
+    /// promise covers.
     newcomers: BTreeMap<MemberId, Slot>,
-    /// Next slot that a page of each promise must begin at (L9).
+    /// L9: for each member, the slot at which the next page of its promise must begin.
     pages: BTreeMap<MemberId, Slot>,
     /// Members with a complete promise.
     promised: Vec<MemberId>,
@@ -56,7 +57,8 @@ impl PhaseOne {
         self.release
     }
 
-    /// L7: every slot up to here must be learned before anything is proposed.
+    /// L7: returns the last slot that a promise reports as decided. All slots up to it must be learned before anything
+    /// is proposed.
     pub(crate) fn decided(&self) -> Slot {
         self.decided
     }
@@ -139,8 +141,9 @@ impl PhaseOne {
         }
     }
 
-    /// L3 iii: returns the values that the votes bind to the slots from `first` to `to`. The votes are kept with their
-    /// ballots, because members of a new configuration (R3) may later report a higher one.
+    /// L3 iii: returns the values that must be proposed again in the slots from `first` to `to`, which are those of the
+    /// highest-ballot votes. The votes are kept with their ballots, because members of a new configuration (R3) may
+    /// later report a vote of a higher ballot.
     pub(crate) fn bound(&mut self, first: Slot, to: Slot) -> impl Iterator<Item = (Slot, &Value)> {
         // The earlier slots are already proposed or chosen.
         self.votes = self.votes.split_off(&first);
@@ -149,12 +152,12 @@ impl PhaseOne {
         votes.map(|(slot, (_, value))| (*slot, value))
     }
 
-    /// L3 iii: returns the value that the votes bind to one slot.
+    /// L3 iii: returns the value that must be proposed again in `slot`, if any vote was reported for it.
     pub(crate) fn bound_to(&self, slot: Slot) -> Option<&Value> {
         self.votes.get(&slot).map(|(_, value)| value)
     }
 
-    /// Takes the value that is bound to a slot, which is proposed or chosen now.
+    /// Removes and returns the recovered value of a slot that is now being proposed or has been chosen.
     pub(crate) fn take_bound(&mut self, slot: Slot) -> Option<Value> {
         self.votes.remove(&slot).map(|(_, value)| value)
     }
@@ -167,7 +170,7 @@ impl PhaseOne {
     }
 }
 
-/// L3 iii: returns whether a vote takes the place of the best one reported for its slot so far: that of the highest
+/// L3 iii: returns whether a vote of ballot `vote` replaces the best vote reported for its slot so far. The highest
 /// ballot wins.
 fn outranks(vote: Ballot, best: Option<Ballot>) -> bool {
     match best {

@@ -3,8 +3,9 @@
 //!
 //! The client's node keeps a command until it knows the outcome. When the leader changes, a command with an unknown
 //! outcome is sent to the next leader under the same ID, and the state machine executes it once even if it is chosen in
-//! several slots (X1). A command that was never retried this way was either proposed in one slot of one ballot or
-//! rejected, so a rejection is certain. A retried command can only complete or end with an unknown outcome (X2).
+//! several slots (X1). Before such a retry, a command is either proposed in one slot of one ballot or rejected, so a
+//! rejection proves that it had no effect. After a retry it can no longer be rejected: it either completes or ends with
+//! an unknown outcome (X2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -88,7 +89,7 @@ impl ProposalTracker {
         }
     }
 
-    /// Returns the next batch of a leader.
+    /// Dequeues the commands for the leader's next proposal, and packs them into a value.
     pub(crate) fn next_batch(&mut self, cx: &Context, ballot: Ballot) -> Value {
         let taken = self.queue.take(cx.options.max_batch_bytes);
         self.outstanding.track_commands(cx, ballot, None, &taken);
@@ -110,8 +111,8 @@ impl ProposalTracker {
         }
     }
 
-    /// Queues a request for a retry, ahead of later ones. It must not have been proposed, or be deduplicated if it was
-    /// (X1).
+    /// Queues a request for a retry, ahead of later ones. This is safe only if the request was never proposed, or if
+    /// the state machine will detect the duplicate (X1).
     pub(crate) fn requeue(&mut self, cx: &Context, request: QueuedRequest) {
         match request {
             QueuedRequest::Command(queued) => self.queue.push_front(queued),
@@ -174,7 +175,8 @@ impl ProposalTracker {
         }
         let peers = cx.peers();
         for ((origin, boot), sequences) in foreign {
-            // If two incarnations of a node are members, only the process that sent the request accepts the rejection.
+            // Send the rejection to every incarnation of the node that is a member. Only the process that sent the
+            // request acts on it.
             for peer in peers.iter().filter(|peer| peer.node == origin) {
                 cx.send_forward_refused(*peer, ballot, boot, reason, sequences.clone());
             }

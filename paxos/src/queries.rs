@@ -1,8 +1,9 @@
 //! Queries that only the leader can answer, because the answer is not in the log (K2).
 //!
 //! A node sends a query on behalf of its client. The leader confirms that no other node led when the query arrived,
-//! with a round that starts afterwards (D1) or under its lease (D5). It waits until it has applied every slot that was
-//! chosen by then, and only then passes the query to its node. The query is opaque to the core.
+//! either with a heartbeat round that starts afterwards (D1) or under its lease (D5). The leader waits until it has
+//! applied every slot that was chosen by then, and only then outputs the query for the application to answer. The query
+//! is opaque to the core.
 //!
 //! An unanswered query is retransmitted to the current leader under the same number. So it may be answered twice, and
 //! must be idempotent.
@@ -31,7 +32,7 @@ pub struct QueryOrigin {
     pub number: u64,
 }
 
-/// A query, as passed to the leader's node.
+/// A query that the core outputs at the leader, for the application to answer.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct LeaderQuery {
     /// The origin of the query.

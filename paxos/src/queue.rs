@@ -85,7 +85,7 @@ impl CommandQueue {
         self.bytes
     }
 
-    /// X2: returns whether a command waits that an earlier leader may have proposed.
+    /// X2: returns whether the queue contains a command that an earlier leader may have proposed.
     pub(crate) fn has_retries(&self) -> bool {
         self.retries > 0
     }
@@ -102,7 +102,7 @@ impl CommandQueue {
         self.commands.push_front(queued);
     }
 
-    /// Takes commands from the front, at least one, at most `max_bytes` if more than one.
+    /// Dequeues commands up to a total of `max_bytes`. The first command is taken even if it is larger.
     pub(crate) fn take(&mut self, max_bytes: usize) -> Vec<QueuedCommand> {
         let mut taken = Vec::new();
         let mut bytes = 0;

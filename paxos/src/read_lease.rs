@@ -29,7 +29,7 @@ impl ReadLease {
 /// The read leases that a node has granted or holds. There is at most one for each heartbeat within a lease's duration.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct ReadLeases {
-    /// No lease implies another, so later ones have higher slots and expire later.
+    /// The leases, sorted by prefix. A lease that another one implies is dropped, so they are also sorted by expiry.
     valid: Vec<ReadLease>,
 }
 
@@ -61,8 +61,8 @@ impl ReadLeases {
 pub(crate) enum CoalesceMode {
     /// Keep granting the same prefix for this long, regardless of new proposals.
     Hold(Duration),
-    /// Grant new prefixes immediately. If another write follows within this time, the first stays invisible until both
-    /// are.
+    /// Grant new prefixes immediately. If a second write follows the first within this time, both become visible
+    /// together.
     Join(Duration),
 }
 
@@ -71,13 +71,15 @@ pub(crate) enum CoalesceMode {
 pub(crate) struct LeasePrefix {
     /// The current prefix, and since when it has been granted.
     current: Option<(Slot, Time)>,
-    /// The prefix before the writes that are being coalesced, and since when higher ones have been granted.
+    /// The prefix that was granted before the writes now being coalesced, and the time at which a higher prefix was
+    /// first granted.
     previous: Option<(Slot, Time)>,
 }
 
 impl LeasePrefix {
-    /// Returns the prefix for the next read lease, and optionally a lower prefix whose lease is extended until the last
-    /// lease expires. Slots up to `shown` may already be applied.
+    /// Returns the prefix for the next read lease. While writes are being coalesced, it also returns a lower prefix,
+    /// whose lease the caller must extend until the last granted lease expires. Slots up to `shown` may already be
+    /// applied.
     pub(crate) fn next(
         &mut self,
         shown: Slot,
@@ -102,8 +104,8 @@ impl LeasePrefix {
     }
 }
 
-/// The estimated heartbeat round trip to a member. Every write waits for the longest one, so a member's late responses
-/// must raise the estimate only slowly.
+/// The estimated heartbeat round trip to a member. Every write waits for the longest round trip of any member, so late
+/// responses must raise the estimate only slowly.
 #[derive(Copy, Clone, Hash, Debug)]
 pub(crate) struct RoundTripEstimate {
     pub(crate) round_trip: Duration,

@@ -46,7 +46,8 @@ pub(crate) struct ReadTracker {
     /// The reads sent to another node, by batch number.
     asked: BTreeMap<u64, ReadBatch>,
     batches: u64,
-    /// D14: the sent batches that a read lease covers, each with the prefix after which it needs no response.
+    /// D14: the sent batches that a read lease also covers, as pairs of prefix and batch number. Once the prefix is
+    /// applied, the batch is served without the leader's response.
     leased: BTreeSet<(Slot, u64)>,
     /// The confirmed reads, by the prefix that must be applied before they are served.
     ready: BTreeMap<Slot, Vec<PendingRead>>,
@@ -59,8 +60,8 @@ impl ReadTracker {
         self.pending == 0
     }
 
-    /// At a follower: serves the waiting reads under its read lease for the prefix `borrowed` (D14), or sends them to
-    /// the leader.
+    /// At a follower: serves the waiting reads under its read lease for the prefix `leased` (D14), or sends them to the
+    /// leader.
     fn take(&mut self, cx: &mut Context, leased: Option<Slot>, leader: Option<(Ballot, MemberId)>) {
         if self.waiting.is_empty() {
             return;
@@ -154,7 +155,7 @@ impl ReadTracker {
         }
     }
 
-    /// Rejects the reads whose deadline has passed, except those in this node's own rounds.
+    /// Rejects the reads whose deadline has passed, except those that wait for a confirmation round at this node.
     fn expire(&mut self, cx: &mut Context, reason: RejectionReason) {
         let now = cx.now;
         let late = |read: &mut PendingRead| read.deadline <= now;
@@ -211,7 +212,7 @@ impl ReadRounds {
         open.chain(self.waiting)
     }
 
-    /// When the next round may begin, if a read waits for it.
+    /// Returns when the next round may begin, or `Time::NEVER` if no request waits for one.
     pub(crate) fn deadline(&self, interval: Duration) -> Time {
         match self.last {
             _ if self.waiting.is_empty() => Time::NEVER,
@@ -283,7 +284,7 @@ impl LeaderContext<'_> {
         }
     }
 
-    /// D1: begins a round for the reads that have arrived, so that its confirmations are later than they are.
+    /// D1: starts a confirmation round for the waiting reads. The round must start after the reads have arrived.
     fn open_round(&mut self) {
         if !self.leading.knows_horizon() && !mutated(Mutant::HorizonIgnored) {
             return;
@@ -366,8 +367,8 @@ impl LeaderContext<'_> {
         }
     }
 
-    /// K2: confirms leadership for a query, under the lease or with the next round. The answer need not reflect
-    /// anything later.
+    /// K2: confirms leadership for a query, under the lease or with the next round. The answer need not reflect events
+    /// after the query's arrival.
     pub(crate) fn confirm_query(&mut self, question: LeaderQuery) -> Result<(), RejectionReason> {
         if let Some(prefix) = self.leading.leased_prefix(self.cx) {
             self.queries.confirm(self.cx, prefix, question);
@@ -427,8 +428,8 @@ impl Replica {
         }
     }
 
-    /// At the end of a leadership term, returns the unconfirmed reads for a retry at the next leader. Retrying a read
-    /// is harmless.
+    /// At the end of a leadership term, releases the unconfirmed reads so that they are retried at the next leader.
+    /// Retrying a read is harmless.
     pub(crate) fn abort_rounds(&mut self, rounds: ReadRounds) {
         for asker in rounds.into_waiters() {
             match asker {

@@ -5,8 +5,9 @@
 //! proposes in a slot only with promises from that slot's configuration (L3 ii). This module checks whether a change
 //! may be proposed, runs phase 1 with the new configuration under the current ballot, and fills the window.
 //!
-//! R5: new members count towards the phase-1 quorum before they have started. If the current configuration has no
-//! reachable phase-1 quorum either, members that have already promised count too.
+//! R5: when a change is checked, its new members are assumed to be able to promise, even if they have not started yet.
+//! If the current configuration has no reachable phase-1 quorum either, unreachable members that have already promised
+//! count too.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -86,16 +87,17 @@ impl Reconfiguration {
 /// R3: the slots in which a leader may propose.
 #[derive(Clone, Hash, Debug)]
 pub(crate) struct OpenSlots {
-    /// The last open slot. It is `u64::MAX` if a phase-1 quorum of every known configuration has promised.
+    /// The last slot in which the leader may propose. It is `u64::MAX` if a phase-1 quorum of every known configuration
+    /// has promised.
     last: Slot,
-    /// The newest configuration that is open.
+    /// The epoch of the newest open configuration. A configuration is open once a phase-1 quorum of it has promised.
     epoch: Epoch,
     /// When promises were last requested from the members of a configuration that is not open.
     asked: Time,
 }
 
 impl OpenSlots {
-    /// For a leader that begins with these promises.
+    /// Creates the state for a new leader, from the promises that it has collected.
     pub(crate) fn new(cx: &Context, phase_one: &PhaseOne) -> OpenSlots {
         let (last, epoch) = OpenSlots::open_to(cx, phase_one, Epoch(0));
         OpenSlots {
@@ -105,17 +107,17 @@ impl OpenSlots {
         }
     }
 
-    /// Returns the last slot that is open.
+    /// Returns the last slot in which the leader may propose.
     pub(crate) fn last(&self) -> Slot {
         self.last
     }
 
-    /// Returns the newest configuration that is open.
+    /// Returns the epoch of the newest configuration in whose slots the leader may propose.
     pub(crate) fn epoch(&self) -> Epoch {
         self.epoch
     }
 
-    /// Returns whether every known configuration that governs an open slot has promised.
+    /// Returns whether a phase-1 quorum has promised in every known configuration that governs a slot of the window.
     pub(crate) fn are_all_open(&self) -> bool {
         self.last == Slot(u64::MAX)
     }
@@ -139,7 +141,8 @@ impl OpenSlots {
 }
 
 impl Context {
-    /// Returns whether every slot before the first of the newest configuration is chosen.
+    /// Returns whether the newest configuration is in force, which it is once all slots of earlier configurations are
+    /// chosen.
     pub(crate) fn is_newest_in_force(&self) -> bool {
         self.log.chosen().next() >= self.configurations.newest_from()
     }
@@ -159,7 +162,8 @@ impl Context {
 }
 
 impl LeaderState {
-    /// R3: closes the slots of a newly chosen configuration, until a phase-1 quorum of its members has promised.
+    /// R3: blocks proposals in the slots of a newly chosen configuration, until a phase-1 quorum of its members has
+    /// promised.
     fn on_more_members(&mut self, cx: &Context) {
         self.followers.sync_with_peers(cx);
         let before = Slot(cx.configurations.newest_from().0 - 1);
@@ -205,8 +209,9 @@ impl LeaderState {
         cx.event(Event::ConfigurationOpened { epoch });
     }
 
-    /// R5: rejects `next` if too few of its voters are connected and within one window for a phase-2 quorum, or too few
-    /// can promise (R3) for a phase-1 quorum. Nothing could be chosen after such a change, so it could not be undone.
+    /// R5: rejects `next` if it could not form both quorums now. Its phase-2 quorum must consist of voters that are
+    /// connected and at most one window behind, and its phase-1 quorum of voters that can promise (R3). Otherwise
+    /// nothing could be chosen after the change, so the change could not be undone.
     fn check_caught_up(&self, cx: &Context, next: &Configuration) -> Option<ChangeRejection> {
         let (now, silence) = (cx.now, cx.effective_timeout());
         // Require an actual response, because every member counts as recently heard at the start of a term.
@@ -222,7 +227,7 @@ impl LeaderState {
         let mut electing = followers(&there);
         if may_lead(next, cx.me()) && !cx.have_quorum(Phase::One, &electing) {
             // No other node could be elected under the current configuration either. This node stays leader, so it is
-            // enough that the new slots can be opened.
+            // enough that it has the promises which it needs to propose under the new configuration.
             electing.extend(self.phase_one.promised());
         }
         let electing = members(next, electing.into_iter().chain(new)) & next.universe();
@@ -238,7 +243,7 @@ impl LeaderState {
 }
 
 impl LeaderContext<'_> {
-    /// Returns the next queued change to propose in `slot`, and rejects the invalid ones before it.
+    /// Returns the next valid queued change to propose in `slot`, and rejects any invalid changes queued before it.
     pub(crate) fn next_change(&mut self, slot: Slot) -> Option<Value> {
         let ballot = self.leading.ballot();
         loop {
@@ -367,8 +372,8 @@ impl Replica {
     }
 
     /// Returns the peers that this node may need to reach, with their addresses. They are the members of all
-    /// configurations that are not retired, as described by the newest one, and for a joining node also those of its
-    /// join configuration.
+    /// configurations that are not retired, and for a joining node also those of its join configuration. For a member
+    /// of several configurations, the newest entry is used.
     #[must_use]
     pub fn contacts(&self) -> Vec<Member> {
         let mut contacts: Vec<Member> = Vec::new();
@@ -423,7 +428,7 @@ impl Replica {
 }
 
 impl RiskWaivers {
-    /// Returns the waivers for the risks that a configuration has (R7), which an administrator must have accepted.
+    /// R7: returns the waivers that an administrator must give to accept the risks of `configuration`.
     #[must_use]
     pub fn required_by(configuration: &Configuration) -> RiskWaivers {
         RiskWaivers {
@@ -434,7 +439,7 @@ impl RiskWaivers {
     }
 }
 
-/// R7: a member that would be a phase-2 quorum by itself.
+/// R7: returns a member that would be a phase-2 quorum by itself, if there is one.
 fn single_disk_quorum(configuration: &Configuration) -> Option<NodeId> {
     let mut alone = configuration
         .universe()
@@ -445,7 +450,7 @@ fn single_disk_quorum(configuration: &Configuration) -> Option<NodeId> {
         .map(|index| configuration.members()[usize::from(index)].node)
 }
 
-/// R7: a member whose zone would hold a phase-2 quorum.
+/// R7: returns a member of a zone that contains a whole phase-2 quorum, if there is such a zone.
 fn single_zone_quorum(configuration: &Configuration) -> Option<NodeId> {
     let members = configuration.members();
     let zone = |of: &Member| -> NodeSet {

@@ -1,14 +1,15 @@
 //! Relays, which let the leader send one copy of each value to each region (rules N6 to N8).
 //!
-//! Every proposal goes to every member. If several members are in another region, one of them receives it and forwards
-//! it to the others, so that it crosses the wide-area link once. Regions whose votes arrive too late to count receive
-//! it from the farthest region whose votes do count, so the leader's region sends them no copy at all. All members
-//! respond to the leader directly, and forwarded messages name the leader as their sender, so the rest of the protocol
-//! is unaware of relays.
+//! Every proposal goes to every member. If several members are in another region, one of them receives the proposal and
+//! forwards it to the others, so that it crosses the wide-area link once. The leader sends nothing directly to regions
+//! that are too distant for their votes to be needed. Those regions get the proposal from the farthest region whose
+//! votes are needed. All members respond to the leader directly, and forwarded messages name the leader as their
+//! sender, so the rest of the protocol is unaware of relays.
 //!
-//! A member that has not responded for an election timeout is not used as a relay. No slot waits for the votes of the
-//! farthest regions (N8), and their copy arrives no later than its `Commit`, so N7 applies to them only after four
-//! election timeouts. With local reads, `Commit`s are sent directly, because reads wait for them (D14).
+//! A member that has not responded for an election timeout is not used as a relay. The leader bypasses a relay that
+//! fails to reach a member (N7), but for the farthest regions only after four election timeouts: no slot waits for
+//! their votes (N8), and they receive a proposal no later than its `Commit`. With local reads, `Commit`s are sent
+//! directly, because reads wait for them (D14).
 
 use alloc::vec::Vec;
 use core::hash::{Hash, Hasher};
@@ -37,7 +38,8 @@ pub(crate) struct RelayState {
     bypass_until: Time,
     /// The highest slot in which the member has voted.
     voted: Slot,
-    /// The member's highest vote when its relay got ahead of it, and when that was.
+    /// Set while the member's votes lag behind its relay's: the last slot in which the member voted, and when the lag
+    /// was first noticed.
     behind: Option<(Slot, Time)>,
 }
 
@@ -56,11 +58,12 @@ impl RelayState {
     }
 }
 
-/// N8: a member is served through another region's relay only if its round trip is at least this many halves of the
-/// relay's.
+/// N8: a member is served through another region's relay only if its round trip is at least `MIN_DETOUR_HALVES / 2`
+/// times the relay's.
 const MIN_DETOUR_HALVES: u32 = 3;
 
-/// N8: the members whose votes no slot waits for, and the relay in a nearer region that forwards to them.
+/// N8: the members that are too distant for their votes to be needed, and the relay in a nearer region that forwards
+/// proposals to them.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct DetourPlan {
     epoch: Option<Epoch>,
@@ -109,8 +112,9 @@ impl message::Relay {
 }
 
 impl Context {
-    /// Groups the members by the region through which they are served. Returns the first member of each group, with the
-    /// members to which it forwards. A member that does not satisfy `shares` is a group of its own.
+    /// Groups the members by the region through which they are served. Returns the first member of each group, which
+    /// acts as the relay, together with the rest of the group. A member that does not satisfy `shares` is a group of
+    /// its own.
     fn group_by_region<'a>(
         &self,
         members: impl Iterator<Item = (MemberId, Option<&'a str>)>,
@@ -134,7 +138,8 @@ impl Context {
 }
 
 impl LeaderState {
-    /// N6: returns the members to which this leader sends directly, each with the members to which it forwards.
+    /// N6: returns the members to which this leader sends directly. Each comes with the members for which it acts as a
+    /// relay.
     pub(crate) fn routes(&self, cx: &Context) -> Vec<(MemberId, Vec<MemberId>)> {
         let own = cx.region(cx.me());
         let shares = |member: MemberId| {
@@ -155,9 +160,9 @@ impl LeaderState {
         cx.group_by_region(near.chain(far.into_iter().map(|peer| (peer, through))), shares)
     }
 
-    /// N8: finds the members whose votes no slot waits for, because nearer members form a phase-2 quorum with the
-    /// leader. The plan is kept while it is approximately right, because after a route change new values wait for those
-    /// still on the old route.
+    /// N8: finds the members whose votes are not needed, because nearer members form a phase-2 quorum with the leader.
+    /// The existing plan is kept while it is approximately right, because after a route change new values must wait for
+    /// the values that are still on the old route.
     fn plan_detour(&mut self, cx: &Context) {
         // The region that sends the leader most values should not also relay them. Two thresholds keep the plan from flapping.
         let part = if self.detour.to.is_empty() { 4 } else { 2 };
@@ -268,8 +273,8 @@ impl LeaderState {
         }
     }
 
-    /// N7, on each heartbeat tick: bypasses a relay for the members that it does not reach, or for all its members if
-    /// it does not respond.
+    /// N7: runs on each heartbeat tick, and bypasses failed relays. The leader sends directly to any member that a
+    /// relay does not reach, and to all members behind a relay that does not respond.
     pub(crate) fn check_relays(&mut self, cx: &mut Context) {
         self.plan_detour(cx);
         let (now, timeout) = (cx.now, cx.response_timeout());

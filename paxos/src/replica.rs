@@ -44,7 +44,7 @@ pub enum WakeReason {
     Election,
     /// A heartbeat or a retransmission is due.
     Leader,
-    /// A batch or a read round is due, or a read lease expires that something is waiting for.
+    /// A batch or a read round is due, or a read lease that is delaying other work expires.
     Batch,
     /// A request for log entries or snapshot pieces times out.
     CatchUp,
@@ -197,7 +197,8 @@ impl Replica {
         self.cx.next_output()
     }
 
-    /// When to call [`step`](Replica::step) with [`Input::Tick`] if nothing else happens before, and why.
+    /// Returns when and why [`step`](Replica::step) must next be called with [`Input::Tick`], unless another input
+    /// arrives first.
     #[must_use]
     pub fn deadline(&self) -> (Time, WakeReason) {
         let candidates = [
@@ -252,7 +253,8 @@ impl Replica {
         } = envelope;
         let votes = matches!(message, Message::Prepare(_) | Message::Accept(_));
         let stale = votes && epoch < self.cx.configurations.oldest().epoch();
-        // A sender that names a configuration which is not known here yet may be a member of it.
+        // If the sender's epoch is newer than any that this node knows, the sender may be a member of that newer
+        // configuration.
         let newer = epoch > self.cx.configurations.newest().epoch();
         let usurped = message.leader_ballot().is_some_and(|ballot| ballot.leader != from.node);
         let here = self.cx.options.me;
@@ -319,7 +321,7 @@ impl Replica {
         self.feed_applier();
     }
 
-    /// A3: makes `records` durable, and only then releases `then`.
+    /// A3: makes `records` durable, and only afterwards sends the messages in `then`.
     pub(crate) fn write(&mut self, mut records: Vec<Record>, mut then: Vec<Envelope>) {
         if crate::MUTANTS_ENABLED {
             let early = then.extract_if(.., |envelope| self.is_sent_early(&records, envelope));

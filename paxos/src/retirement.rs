@@ -2,9 +2,9 @@
 //!
 //! An excluded leader could lead safely, but steps down because it will soon be shut down.
 //!
-//! A leader that knows only a retired configuration learns of that from its heartbeat responses, and steps down if it
-//! is more than one window behind. The leader notifies removed members when they may stop. A member that misses the
-//! notice learns it from any node that it contacts.
+//! A leader that knows only a retired configuration finds that out from the responses to its heartbeats, and steps down
+//! if it is more than one window behind. The leader notifies removed members when they may stop. A member that misses
+//! the notice gets it from any node that it contacts.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -33,7 +33,8 @@ const RETIRED_NOTICE_ROUNDS: u32 = 8;
 pub(crate) struct PendingRemovals {
     /// The removed members to notify, each with the number of remaining notices.
     notices: BTreeMap<MemberId, u32>,
-    /// R8: whether this leader has already attempted a transfer because it is excluded.
+    /// R8: whether this leader, which may not lead in the newest configuration, has already attempted a leadership
+    /// transfer.
     transfer_attempted: bool,
 }
 
@@ -56,7 +57,7 @@ impl Context {
         left
     }
 
-    /// R8: returns whether this node, which leads, may not lead in the newest configuration.
+    /// R8: returns whether the newest configuration excludes this leader from leading.
     fn is_excluded(&self) -> bool {
         !may_lead(self.configurations.newest(), self.me()) && !mutated(Mutant::LeftOutLeads)
     }
@@ -189,7 +190,8 @@ impl Replica {
     }
 
     /// R6: retires the old configuration once all its slots are chosen and a phase-2 quorum of the new one has recorded
-    /// that durably. R8: an excluded leader leaves this to its successor, if there is one.
+    /// that durably. R8: a leader that may not lead in the new configuration leaves the retirement to its successor, if
+    /// there is one.
     pub(crate) fn advance_retirement(&mut self) {
         let early = || self.cx.configurations.has_unretired() && mutated(Mutant::RetiredWhenChosen);
         let due = self.cx.is_newest_in_force() || early();

@@ -7,8 +7,8 @@
 //! A peer may also drop a message silently, because its disk is full or busy, or it is too far behind. The leader
 //! detects this because responses arrive in order, and it periodically probes a member that does not respond at all.
 //!
-//! The transport reports a loss once messages get through again. The loss of either connection to a peer matters,
-//! because votes use the connection that their sender has dialled.
+//! The transport reports a loss once messages get through again. Two nodes have two connections, one opened by each,
+//! and the loss of either matters, because a node sends its votes over the connection that it opened.
 
 use alloc::vec::Vec;
 
@@ -27,7 +27,7 @@ pub(crate) struct VoteProgress {
     last: Time,
     /// When the member was last sent a retransmission.
     resent_at: Time,
-    /// The highest slot that the member has acknowledged since then.
+    /// The highest slot that the member has acknowledged since the last retransmission.
     answered: Slot,
 }
 
@@ -62,9 +62,10 @@ impl LeaderState {
             };
             // N2: the member has acknowledged a later slot, so it received these and dropped them.
             let passed_over = voting.answered > *first && !mutated(Mutant::PassedOverForgotten);
-            // N3: the member may have dropped everything. Resend the first slot, which all others wait for, and the
-            // last, whose response reveals the missing ones. Also resend the end of the lowest gap, because a member
-            // whose memory is full (E6) may drop the last slot but not that one.
+            // N3: the member may have dropped everything. Resend the first unacknowledged slot, which blocks all later
+            // ones, and the last, whose acknowledgement reveals which slots are missing. Also resend the end of the
+            // first run of unacknowledged slots, because a member whose memory is full (E6) may accept that slot while
+            // it drops the last.
             let silent = now.since(voting.last.max(*proposed)) >= silence && !mutated(Mutant::SilenceEndured);
             if passed_over && now.since(voting.resent_at) >= timeout {
                 let before = unanswered.iter().map(|(slot, _)| *slot);

@@ -30,7 +30,7 @@ const MAX_PIECES_IN_FLIGHT: u64 = 4;
 const MAX_PIECES_PER_REQUEST: u64 = 16;
 
 /// For how many election timeouts a node waits after its disk had no space for a snapshot, so that an administrator can
-/// free some.
+/// free up space.
 const NO_SPACE_BACKOFF_TIMEOUTS: u32 = 60;
 
 /// After this many consecutive timeouts, the node gives up on a peer.
@@ -42,7 +42,7 @@ pub(crate) struct SnapshotFetcher {
     transfer: Option<SnapshotTransfer>,
     /// When to look for a peer, for a node that lost its state.
     retry_at: Option<Time>,
-    /// Peers that could not help since all were asked last.
+    /// The peers that have failed to supply a snapshot. The list is cleared once every peer has been tried.
     tried: Vec<NodeId>,
 }
 
@@ -209,7 +209,7 @@ impl Context {
         self.log.applied() < self.log.trimmed()
     }
 
-    /// Returns the oldest snapshot that is of any use to this node.
+    /// Returns the lowest slot that a snapshot must have reached to be useful to this node.
     fn oldest_useful_snapshot(&self) -> Slot {
         if self.lacks_state() {
             self.log.trimmed()

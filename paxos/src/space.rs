@@ -2,9 +2,9 @@
 //!
 //! Promises and votes need journal records. So with a full disk, a node does not promise, vote or campaign, and a
 //! leader steps down. Work that needs no new records continues: the node follows the leader, serves its log to peers,
-//! and serves reads from its applied state. A leader whose disk stalls also steps down if the others can elect another.
-//! It could still lead, but everything that needs its local copy, above all its state machine, would wait for that
-//! disk.
+//! and serves reads from its applied state. A leader whose disk stalls also steps down, if the other nodes can elect a
+//! new leader. It could still lead, but everything that depends on its own journal, above all its state machine, would
+//! wait for the disk.
 //!
 //! A leader with a full disk notifies its followers, so that they stop waiting for it, and rejects its clients'
 //! requests.
@@ -68,7 +68,7 @@ impl Context {
             .map_or(Duration::ZERO, |(_, since)| self.now.since(since))
     }
 
-    /// Returns whether this node's disk takes so long that another should lead.
+    /// Returns whether this node's disk is so slow that another node should lead.
     pub(crate) fn is_stalled(&self) -> bool {
         self.write_age() > self.effective_timeout() * STALL_TIMEOUTS
     }

@@ -65,7 +65,8 @@ pub struct Status {
     pub lending: Option<ReadLeaseStatus>,
     /// The target of a leadership transfer in progress (E4).
     pub handing_over: Option<NodeId>,
-    /// The newest configuration and the one before it, if that is not retired, each with the first slot that it governs (R6).
+    /// The newest configuration, and the previous one unless it is retired (R6). Each comes with the first slot that it
+    /// governs.
     pub configurations: Configurations,
     /// At a leader: the newest configuration in whose slots it may propose (R3).
     pub opened: Option<Epoch>,
@@ -79,8 +80,8 @@ pub struct Status {
     pub trusted: bool,
     /// E5: whether the disk has stalled, which delays the node's votes.
     pub stalled: bool,
-    /// A10: the members whose watermark this node knows, including itself. Each of them has therefore run at least
-    /// once.
+    /// A10: the members whose watermark this node knows. The list includes this node. A known watermark proves that the
+    /// member has been started at least once.
     pub remembered: Vec<MemberId>,
 }
 

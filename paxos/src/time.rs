@@ -16,7 +16,7 @@ impl Time {
     /// A time later than every real one, used for timers that are not running.
     pub const NEVER: Time = Time(u64::MAX);
 
-    /// Returns how long ago `earlier` was; zero if it is still to come.
+    /// Returns the time elapsed since `earlier`, or zero if `earlier` is in the future.
     #[must_use]
     pub fn since(self, earlier: Time) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

@@ -6,9 +6,9 @@
 //! the queue and go to the next leader. If the successor does not take over in time, the leader continues as before,
 //! since it never gave up its ballot.
 //!
-//! The leader waits for one election timeout, and afterwards uses only leases from later heartbeats. The successor's
-//! `Prepare`s identify the released leases by ballot and last heartbeat, so a late `Prepare` does not override newer
-//! leases.
+//! The leader waits one election timeout for the successor. If it then continues, it uses only leases obtained by later
+//! heartbeats. The successor's `Prepare`s identify the released leases by ballot and last heartbeat, so a late
+//! `Prepare` does not override newer leases.
 //!
 //! The safety of the log depends on none of this. The successor's ballot goes through phase 1 like any other.
 
@@ -110,7 +110,8 @@ impl LeadershipTransfer {
 /// E4: the state of a leadership transfer at a node that is not the leader.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct SuccessionState {
-    /// The leader's request that this node take over once its chosen prefix reaches the slot.
+    /// The leader's request that this node take over: the released leases, and the slot that this node's chosen prefix
+    /// must reach first.
     requested: Option<(LeaseRelease, Slot)>,
     /// The transfer that this node started before it stepped down.
     outgoing: Option<OutgoingTransfer>,
@@ -137,7 +138,8 @@ enum TransferStage {
     Released(LeaseRelease),
 }
 
-/// A transfer whose old leader has stepped down, and waits to learn who the new leader is.
+/// A transfer as tracked by the old leader after it has stepped down. It is kept until that node learns who the new
+/// leader is.
 #[derive(Clone, Hash, Debug)]
 struct OutgoingTransfer {
     to: NodeId,
@@ -145,8 +147,8 @@ struct OutgoingTransfer {
     began: Time,
 }
 
-/// Tracks since when a less reluctant leader has been available. The target is picked only when the transfer is due,
-/// because jitter changes which of two equally good members is nearer.
+/// Tracks how long a node with a lower reluctance than the leader's has been able to lead. The target is picked only
+/// when the transfer is due, because jitter changes which of two equally good members is nearer.
 #[derive(Copy, Clone, Hash, Debug, Default)]
 struct FailbackTimer {
     since: Option<Time>,
@@ -407,8 +409,8 @@ impl LeaderContext<'_> {
         }
     }
 
-    /// E2, E4: transfers leadership to a less reluctant node that has caught up, once some such node has been able to
-    /// lead for long enough.
+    /// E2, E4: transfers leadership to a caught-up node with a lower reluctance. This happens only once a node with a
+    /// lower reluctance has been able to lead for long enough.
     fn consider_failback(&mut self) {
         let Some(rest) = self.cx.options.hand_back else { return };
         if self.cx.options.reluctance == 0 {
@@ -455,8 +457,8 @@ impl Replica {
         self.advance_succession();
     }
 
-    /// Campaigns as the successor once this node has learned the leader's whole chosen prefix. Until then the leader
-    /// can still continue.
+    /// Campaigns as the successor once this node has learned the leader's whole chosen prefix. Waiting until then lets
+    /// the old leader continue if this node fails to catch up.
     pub(crate) fn advance_succession(&mut self) {
         let Some((release, chosen)) = self.succession.requested else {
             return;

@@ -2,8 +2,9 @@
 //!
 //! Slots are trimmed for either of two reasons. First, every member has them durably in its state, so no member will
 //! fetch them; a reserve is kept nevertheless. Second, the log has exceeded its limit in bytes or slots. Slow members
-//! are served from the log within those limits, and a member that is down cannot make the log grow further, because it
-//! can use a snapshot (C3). In both cases, a slot is trimmed only if its effects are durable in this node's own state.
+//! are served from the log within those limits. A member that falls further behind, for example because it is down,
+//! must use a snapshot instead (C3). In both cases, a slot is trimmed only if its effects are durable in this node's
+//! own state.
 //!
 //! A peer that receives a snapshot from this node will next fetch the slots after it. If those were trimmed, the
 //! transfer would be wasted. So they are retained beyond the limits until the peer has caught up, as long as they take
@@ -25,7 +26,7 @@ use crate::time::Time;
 /// The maximum number of segments tracked. Beyond that, neighbouring segments are merged.
 const MAX_SEGMENTS: usize = 1024;
 
-/// A segment holds about `trim_bytes` divided by this.
+/// The target size of a segment is `trim_bytes` divided by this.
 const SEGMENTS_PER_TRIM: u64 = 4;
 
 /// By what factor the log may exceed its byte limit for a peer that receives a snapshot, however small the snapshot is.
@@ -34,8 +35,8 @@ const SNAPSHOT_RETENTION_FACTOR: u64 = 4;
 /// For how many election timeouts a peer may be idle while it reads or installs a snapshot.
 const READER_IDLE_TIMEOUTS: u32 = 32;
 
-/// A peer may also be idle for its reading time so far divided by this, because a snapshot that is slow to read is slow
-/// to install.
+/// A peer may also stay idle for the time that it has spent reading the snapshot, divided by this. A snapshot that is
+/// slow to read is also slow to install.
 const READER_IDLE_DIVISOR: u32 = 2;
 
 /// For how many more election timeouts the log is retained for a peer that has caught up, so that a brief stall does
@@ -81,7 +82,7 @@ struct SnapshotReader {
 }
 
 impl LogTrimmer {
-    /// For a journal that holds `slots` slots up to `to`, with values of so many bytes.
+    /// Creates the state for a journal that contains `slots` slots, ending at `to`, whose values total `bytes` bytes.
     pub(crate) fn new(to: Slot, slots: u64, bytes: u64) -> LogTrimmer {
         let mut trimming = LogTrimmer::default();
         if slots > 0 {
@@ -217,8 +218,8 @@ impl LogTrimmer {
         readers[at].renew(now, least);
     }
 
-    /// C4: records that a peer fetches the slots from `from` on, and so has the earlier ones. `all` is whether the
-    /// response reaches the end of the chosen prefix.
+    /// C4: records that a peer fetches the slots from `from` on, which shows that it has the earlier ones. `all` tells
+    /// whether the response reaches the end of the chosen prefix.
     pub(crate) fn record_fetch(&mut self, cx: &Context, peer: MemberId, from: Slot, all: bool) {
         let (now, silence) = (cx.now, cx.effective_timeout());
         if let Some(reader) = self.readers.iter_mut().find(|reader| reader.peer == peer) {
@@ -305,8 +306,8 @@ impl SnapshotReader {
 }
 
 impl LogSegment {
-    /// Returns the number of this segment's slots up to `to`, which must be below its end, and their share of its
-    /// bytes.
+    /// Returns how many of this segment's slots are at or below `to`, and their proportional share of its bytes. `to`
+    /// must be below the end of the segment.
     fn share(&self, to: Slot) -> (u64, u64) {
         let first = self.to.0 - self.slots;
         let slots = to.0.saturating_sub(first);

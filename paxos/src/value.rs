@@ -19,7 +19,7 @@ pub enum Value {
     Noop,
     /// Client commands, in the order in which they are applied.
     Commands(Batch),
-    /// A change of members or of the quorum system, in force from the slot `α` later if it takes effect (R2).
+    /// A change of the members or of the quorum system. If it is valid, it takes effect `α` slots later (R2).
     Reconfigure(Box<ConfigChange>),
 }
 

@@ -2,9 +2,10 @@
 //!
 //! A disk that was restored from an older copy is consistent, but has lost the promises and votes made since. So has a
 //! disk that acknowledged a sync without performing it. Nothing on the disk reveals the loss, but the other nodes know
-//! its watermark: each node reports its own in heartbeat responses, the leader distributes it, and every node persists
-//! it. A node that requests a vote includes the watermark that it remembers for the receiver. A process does not vote
-//! until it has received such a watermark, and exits if its disk is behind it.
+//! how far the disk had advanced: its watermark. Each node reports its watermark in heartbeat responses, the leader
+//! distributes the watermarks, and every node persists them. A node that requests a vote includes the watermark that it
+//! remembers for the receiver. A process does not vote until it has received such a watermark, and exits if its disk is
+//! behind that watermark.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -67,8 +68,8 @@ impl DiskWatermark {
 /// Whether this node's disk is known not to have lost records.
 #[derive(Copy, Clone, PartialEq, Eq, Hash, Debug)]
 enum DiskTrust {
-    /// No peer has reported this disk's watermark yet. Holds the watermark at process start, because values learned
-    /// since then must not mask a lost vote.
+    /// No peer has reported this disk's watermark yet. The field is the watermark at process start. A report is
+    /// compared with that value, so that slots learned since the start cannot hide a lost vote.
     Unconfirmed(DiskWatermark),
     /// A peer has reported a watermark, and the disk covers it.
     Confirmed,
@@ -176,9 +177,9 @@ impl Watermarks {
         }
     }
 
-    /// Trusts the disk when this node campaigns, which it may do unconfirmed if it is a quorum by itself. The journal
-    /// then grows beyond the watermark at process start, and a peer may report the newer watermark, which must not be
-    /// mistaken for lost records.
+    /// Marks the disk as trusted when this node campaigns. A node that is a quorum by itself may campaign without a
+    /// peer's confirmation. Its journal then grows beyond the watermark at process start, and a peer's report of the
+    /// newer watermark must not be mistaken for lost records.
     pub(crate) fn confirm_self(&mut self) {
         if matches!(self.trust, DiskTrust::Unconfirmed(_)) {
             self.trust = DiskTrust::Confirmed;
@@ -219,8 +220,8 @@ impl Watermarks {
         *peers = merged;
     }
 
-    /// Returns a record of the peers' watermarks, if one is due. It is only written along with other records, because
-    /// without those there is no progress to protect.
+    /// Returns a record of the peers' watermarks, if one is due. The record is only added to writes that have other
+    /// records, so an idle cluster does not write for it.
     pub(crate) fn take_record(&mut self, cx: &Context) -> Option<Record> {
         let due = self
             .persisted_at
@@ -239,8 +240,8 @@ impl Watermarks {
 }
 
 impl Context {
-    /// Returns whether the watermark of `of` is kept: it is a member, or a former member that must be recognized if a
-    /// change names it again (R9).
+    /// Returns whether this node keeps the watermark of `of`. It does so for members, and for former members that must
+    /// be recognized if a change tries to add them again (R9).
     fn keeps_watermark(&self, of: MemberId) -> bool {
         self.configurations.knows(of) || (self.is_ahead(of) && !mutated(Mutant::FormerForgotten))
     }

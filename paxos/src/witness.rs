@@ -25,7 +25,8 @@ const MIN_ROUND_TRIP_BATCHES: u32 = 4;
 /// The votes that a node has received as a witness.
 #[derive(Clone, Hash, Debug, Default)]
 pub(crate) struct Witness {
-    /// For each slot above the chosen prefix the highest ballot, and its voters.
+    /// For each slot above the chosen prefix: the highest ballot with a vote, and the members that voted in that
+    /// ballot.
     votes: BTreeMap<Slot, (Ballot, NodeSet)>,
 }
 
@@ -40,7 +41,7 @@ impl Context {
         far_origins.to_vec()
     }
 
-    /// Returns the far members whose clients wait for `value`.
+    /// Returns the distant members at which clients are waiting for commands in `value`.
     pub(crate) fn far_origins(&self, value: &Value) -> Vec<MemberId> {
         let Value::Commands(batch) = value else {
             return Vec::new();

@@ -201,7 +201,7 @@ fn advance_all(cluster: &mut Cluster) {
     }
 }
 
-/// Returns whether every node has applied the same and no client waits.
+/// Returns whether all nodes have applied the same slots, and no client is waiting.
 fn is_quiet(cluster: &Cluster) -> bool {
     let newest = cluster.checker.newest();
     let mut statuses = cluster

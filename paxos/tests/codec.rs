@@ -1,4 +1,5 @@
-//! Every encoding decodes to its value; any other bytes are an error, never a panic, and never half accepted.
+//! Checks that every encoded value decodes to itself, and that invalid bytes cause an error, never a panic or a partial
+//! result.
 
 use std::time::Duration;
 
@@ -111,7 +112,7 @@ fn refusal() -> impl Strategy<Value = RejectionReason> {
     ]
 }
 
-/// Messages of phase 1 and phase 2, and what announces their outcome.
+/// Generates the messages of phase 1 and phase 2, and those that announce chosen values.
 fn log_message() -> impl Strategy<Value = Message> {
     let votes = prop::collection::vec(vote(), 0..4);
     let promise = (ballot(), slot(), prop::option::of(slot()), votes, slot(), slot());
@@ -225,7 +226,7 @@ fn echo() -> impl Strategy<Value = AckTiming> {
     })
 }
 
-/// Messages around leadership, clients' commands and reads.
+/// Generates the messages for leadership, client commands and reads.
 fn other_message() -> impl Strategy<Value = Message> {
     let heartbeat = (
         ballot(),

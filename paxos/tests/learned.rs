@@ -1,7 +1,8 @@
-//! A9 at the leader: a value learned as chosen above a gap is proposed again, or the leader steps down.
+//! Tests A9 at the leader: if it has learned that a value is chosen in a slot beyond its chosen prefix, it either
+//! proposes that value again or steps down.
 //!
-//! These tests inject unsolicited values. A real peer only responds to requests, so a response above a gap needs a
-//! restart, but the rule does not depend on that.
+//! These tests inject chosen values that the node did not request. Real peers send only requested values, so in
+//! practice this situation arises only after a restart, but the rule does not rely on that.
 
 use paxos::{ClusterId, Envelope, JournalEntry, Message, ReplicaRole, Slot, Value, message};
 use quorum::Epoch;

@@ -69,7 +69,7 @@ fn difference(expected: &str, seen: &str) -> String {
     lines.join("\n")
 }
 
-/// All scripts, or those that `SCRIPT` names.
+/// Returns the paths of all scripts, or of those whose path contains the value of the `SCRIPT` environment variable.
 fn scripts() -> Vec<PathBuf> {
     let directory = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let mut paths: Vec<PathBuf> = fs::read_dir(directory)

@@ -1,9 +1,9 @@
 //! Configuration changes: their effect on each member, and the reasons to reject them.
 //!
 //! Old and new quorums need not intersect, because every slot has exactly one configuration (R1). So validating a
-//! change does not compare quorums. It checks that the epoch is the next one, that the voters can have caught up, and
-//! that the new quorums cannot lose acknowledged writes. Only the running cluster knows whether a learner has caught
-//! up; this module lists the members that must have.
+//! change does not compare quorums. It checks that the epoch is the next one, that enough voters are existing members,
+//! which may have caught up, and that the new quorums cannot lose acknowledged writes. Only the running cluster knows
+//! whether a learner has really caught up, so this module only lists the members that need to.
 
 use crate::resilience::{DurabilityHazard, FailureDomain};
 use crate::{Configuration, Epoch, Incarnation, Member, QuorumSystem, Role};
@@ -73,7 +73,7 @@ pub enum ChangeObstacle {
         /// The proposed value.
         proposed: u64,
     },
-    /// The voters that are already members do not form a phase 2 quorum, so no quorum can have caught up (R5).
+    /// The new configuration's phase 2 quorums all need a new member, which cannot have caught up yet (R5).
     Unready {
         /// The names of the new voters.
         newcomers: Vec<String>,
@@ -217,8 +217,8 @@ impl Configuration {
             });
         }
         let hazards = self.hazards();
-        // A node is the smaller failure domain, so its risk is the greater one. If the cluster already has that risk,
-        // an administrator has accepted it and all lesser ones.
+        // The risk of losing writes with one node is worse than that of losing them with one zone. If the cluster
+        // already has a risk, an administrator has accepted that risk and all lesser ones.
         let accepted = before.risk();
         if let Some(domain) = hazards.first().map(|hazard| hazard.domain)
             && accepted.is_none_or(|accepted| domain < accepted)

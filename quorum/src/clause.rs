@@ -6,13 +6,13 @@ use alloc::vec::Vec;
 
 /// A condition for a quorum, over nodes, regions and zones.
 ///
-/// As text: `2 of (any@us, any@eu, any@ap)`, `all of (1, 2)`, `3 of (1=2, 2, 3, 4)`. A region's members are determined when
-/// the rule is applied, so new nodes there count, too.
+/// As text: `2 of (any@us, any@eu, any@ap)`, `all of (1, 2)`, `3 of (1=2, 2, 3, 4)`. A region's members are looked up
+/// anew for each configuration, so nodes that are added to the region later count too.
 #[derive(Clone, Eq, PartialEq, Hash, Debug)]
 pub enum Clause {
     /// One voter.
     Node(NodeId),
-    /// A number of any voters of a region or zone: `majority@us`.
+    /// A required number of voters from a region or zone, as in `majority@us`.
     Within {
         /// The number.
         count: Count,
@@ -23,7 +23,7 @@ pub enum Clause {
     Of {
         /// The required sum of weights.
         count: Count,
-        /// Each clause with its weight, from 1.
+        /// The clauses, each with its weight, which is at least 1.
         of: Vec<(u32, Clause)>,
     },
 }
@@ -31,7 +31,7 @@ pub enum Clause {
 /// A required count: a number, or a share of the total.
 #[derive(Copy, Clone, Eq, PartialEq, Hash, Debug)]
 pub enum Count {
-    /// This number; 1 is written `any`.
+    /// At least this number. In text, 1 is written as `any`.
     AtLeast(u32),
     /// More than half.
     Majority,

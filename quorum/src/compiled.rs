@@ -1,20 +1,20 @@
-//! A rule compiled for evaluation, once per vote on the node's hot path.
+//! Compiles a rule for fast evaluation, because it is checked once per vote on the node's hot path.
 
 use crate::{NodeSet, Rule};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-/// A [`Rule`] as bit masks, wherever it is flat. It always gives the same result as the rule.
+/// A [`Rule`] whose flat parts are compiled to bit masks. It always gives the same result as the rule.
 #[derive(Clone, Debug)]
 pub(crate) enum CompiledRule {
-    /// At least `k` bits of the mask.
+    /// Satisfied if at least `k` bits of the mask are set.
     Flat { mask: u64, k: u32 },
-    /// Bits whose weights add up to `k`: a mask for each weight.
+    /// Satisfied if the weights of the set bits add up to at least `k`. There is one mask for each distinct weight.
     WeightMasks { k: u64, of: WeightMasks },
-    /// All bits of any one mask: the full lines of a grid.
+    /// Satisfied if all bits of any one mask are set. Used for the full rows or columns of a grid.
     Lines(Box<[u64]>),
-    /// At least `k` groups, each a mask with the number of its bits that must be set. Used for zones, and for one cell
-    /// of every row.
+    /// Satisfied if at least `k` groups are. Each group is a mask, and the number of its bits that must be set. Used
+    /// for zones, and for grid quorums that need one cell of every row.
     Groups { k: u32, of: Box<[(u64, u32)]> },
     /// Nested rules; the weights of the satisfied ones must add up to `k`.
     Nested { k: u64, of: Box<[(u64, CompiledRule)]> },
@@ -79,7 +79,7 @@ impl CompiledRule {
     }
 }
 
-/// Returns the rule as a count over a mask, if each member occurs once with weight 1.
+/// Returns the rule as a mask and a required number of bits, if its children are distinct members with weight 1.
 fn flat(rule: &Rule) -> Option<(u64, u32)> {
     match rule {
         Rule::Node(index) => Some((NodeSet::single(*index).bits(), 1)),
@@ -117,7 +117,7 @@ fn weights(rule: &Rule) -> Option<(u64, WeightMasks)> {
     Some((u64::from(*k), masks.into_boxed_slice()))
 }
 
-/// Children as counts over masks, if each is flat and none has a weight.
+/// Returns each child as a mask and a required number of bits, if all children are flat and have weight 1.
 fn groups(of: &[(u32, Rule)]) -> Option<Vec<(u64, u32)>> {
     of.iter()
         .map(|(weight, child)| if *weight == 1 { flat(child) } else { None })

@@ -58,7 +58,8 @@ impl Configuration {
         sorted.sort_by_key(|(_, member)| member.node);
         let distinct = sorted.windows(2).all(|pair| pair[0].1.node != pair[1].1.node);
         let mut system = None;
-        // If two members have the same number, a cell or a count is ambiguous.
+        // Skip the quorum system if two members have the same node number, because grid cells and counts would be
+        // ambiguous.
         if distinct && sorted.iter().any(|(_, member)| member.role.votes()) {
             match checked_system(&sorted, &spec) {
                 Ok(checked) => system = Some(checked),
@@ -134,7 +135,7 @@ impl Configuration {
         member.is_some_and(|member| member.role.leads())
     }
 
-    /// Returns the voters that may lead; at least one.
+    /// Returns the voters that may lead. There is always at least one.
     #[must_use]
     pub fn leaders(&self) -> NodeSet {
         let all = 0..self.members().len() as u8;
@@ -285,7 +286,8 @@ fn validate_member(position: usize, member: &Member, faults: &mut Vec<Configurat
     }
 }
 
-/// Names are used in the text of a grid, where blanks, brackets and numbers have other meanings.
+/// Returns whether a member name is valid. The rules are strict because names appear in the text of a grid, where
+/// spaces, brackets and numbers have other meanings.
 fn is_name(name: &str) -> bool {
     let plain = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     name.chars().all(plain) && name.starts_with(char::is_alphanumeric) && !is_number(name)

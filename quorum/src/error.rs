@@ -173,18 +173,18 @@ pub enum ConfigurationError {
         /// The voter.
         member: MemberRef,
     },
-    /// A row or a column has only dead cells.
+    /// A row or a column has only dead (empty) cells.
     GridHollow {
         /// `row` or `column`.
         kind: &'static str,
         /// The number of the row or column, from 1.
         number: usize,
     },
-    /// Every row (or column) has a dead cell, so none is a quorum.
+    /// Every row (or column) has a dead (empty) cell, so none of them is a quorum.
     GridNoFullLine {
-        /// The phase that needs one.
+        /// The phase that needs a full row or column.
         phase: Phase,
-        /// The kind of line.
+        /// Whether rows or columns are needed.
         line: GridQuorum,
     },
     /// A part of a rule is invalid for these members.

@@ -19,13 +19,15 @@ macro_rules! number {
 }
 
 number! {
-    /// The number of a node for the lifetime of the cluster. From 1: the etcd API and a ballot without a leader use 0 for "none".
+    /// The number of a node for the lifetime of the cluster. Numbers start at 1, because the etcd API and a ballot
+    /// without a leader use 0 for "none".
     NodeId
 }
 
 number! {
-    /// The incarnation of a node's disk, from 1. A node whose disk was wiped or restored from a backup has forgotten its promises; it comes back
-    /// under the same [`NodeId`] with a larger incarnation, which is another member (A6, A8).
+    /// The incarnation of a node's disk, starting at 1. A node whose disk was wiped or restored from a backup has
+    /// forgotten its promises. It rejoins under the same [`NodeId`] with a higher incarnation, and then counts as a
+    /// different member (A6, A8).
     Incarnation
 }
 

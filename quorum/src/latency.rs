@@ -48,7 +48,7 @@ pub struct RoundTrips {
 }
 
 impl RoundTrips {
-    /// Records a measurement by `from` to `to`, which replaces an earlier one.
+    /// Records the round trip that `from` has measured to `to`, replacing any earlier measurement.
     pub fn record(&mut self, from: &Member, to: &Member, micros: u64) {
         self.nodes.insert((from.node, to.node), micros);
         let pair = (from.region.clone(), to.region.clone());
@@ -56,8 +56,9 @@ impl RoundTrips {
         *shortest = micros.min(*shortest);
     }
 
-    /// Returns the round trip from one node to another: measured by `from`, otherwise by `to`, otherwise the shortest
-    /// one between their regions. `None` if it is unknown; 0 from a node to itself.
+    /// Returns the round trip from one node to another. It uses the measurement by `from` if there is one, otherwise
+    /// that by `to`, and otherwise the shortest round trip between their regions. Returns 0 from a node to itself, and
+    /// `None` if the round trip is unknown.
     #[must_use]
     pub fn between(&self, from: &Member, to: &Member) -> Option<u64> {
         if from.node == to.node {
@@ -78,7 +79,7 @@ impl RoundTrips {
 pub struct LatencyPrediction {
     /// The region.
     pub region: String,
-    /// The node of the region with the fastest commits, which should lead there.
+    /// The best leader in the region, which is the node with the fastest commits.
     pub leader: NodeId,
     /// The commit latency: a round trip to the nearest phase 2 quorum. `None` if too few round trips are known.
     pub commit: Option<u64>,
@@ -87,7 +88,7 @@ pub struct LatencyPrediction {
     pub election: Option<u64>,
 }
 
-/// A prediction for each region with a possible leader, in the order of their first nodes.
+/// Returns a prediction for each region that has a possible leader. Regions are ordered by their first such node.
 #[must_use]
 pub fn predict(configuration: &Configuration, round_trips: &RoundTrips) -> Vec<LatencyPrediction> {
     let mut best: Vec<LatencyPrediction> = vec![];

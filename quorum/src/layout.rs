@@ -128,8 +128,8 @@ impl<'a> SortedMembers<'a> {
         Ok(Rule::at_least(zones, large.into_iter().map(zone_rule)))
     }
 
-    /// Returns the cells of the grid that `spec` describes, checked: every voter in one cell, no row or column without
-    /// members.
+    /// Returns the cells of the grid that `spec` describes. Checks that every voter is in exactly one cell, and that
+    /// every row and column has a member.
     fn cells(&self, spec: &SystemSpec) -> Result<GridCells, Vec<ConfigurationError>> {
         let filled = |rows: Vec<Vec<u8>>| {
             rows.into_iter()
@@ -250,7 +250,8 @@ fn column(cells: &GridCells, index: usize) -> impl Iterator<Item = Option<u8>> {
 /// Returns the quorums of one phase, in a grid without an empty row or column.
 fn lines(phase: Phase, line: GridQuorum, cells: &GridCells) -> Result<Rule, ConfigurationError> {
     let columns = || (0..width(cells)).map(|index| column(cells, index).collect::<Vec<_>>());
-    // Dead cells are holes, not members that are down: a line with a hole does not share a member with the line that crosses it there.
+    // A dead cell is a hole in the grid, not a member that is down. A row with a hole shares no member with the column
+    // through that hole, so only full rows and columns are quorums.
     let full = |line: &[Option<u8>]| line.iter().copied().collect::<Option<Vec<u8>>>();
     let live = |line: &[Option<u8>]| Rule::any(line.iter().copied().flatten().map(Rule::Node));
     let full_lines: Vec<Vec<u8>> = match line {

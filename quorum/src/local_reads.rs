@@ -1,8 +1,8 @@
 //! Local reads: the duration of a read lease, and its effect on read and write latency.
 //!
-//! A write becomes visible when all read leases that do not cover it have expired. A node's own view of a lease expires
-//! one one-way delay earlier, and the commit takes one one-way delay to arrive. So after each write, reads at that node
-//! wait for up to one round trip to the leader.
+//! A write becomes visible when all read leases that do not cover it have expired. At a reading node, a lease expires
+//! earlier than at the leader, by the one-way network delay. The commit then needs that same delay to reach the node.
+//! So after each write, reads at that node wait for up to one round trip to the leader.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -87,8 +87,8 @@ impl LocalReadModel {
         }
     }
 
-    /// Returns the latency at a node whose round trip to the leader is `way`. `members` are the leader's round trips to
-    /// all members.
+    /// Returns the latency at a node whose round trip to the leader is `way`. `commit` is the leader's commit latency,
+    /// and `members` are the leader's round trips to all members.
     #[must_use]
     pub fn latency(&self, way: u64, commit: u64, members: impl Iterator<Item = u64>) -> MeanLatency {
         let farthest = members.filter(|trip| *trip <= self.farthest).max().unwrap_or(0);
@@ -100,7 +100,8 @@ impl LocalReadModel {
         let showings = self
             .write_every
             .map(|every| VisibilityModel::new(every as f64, self.write_within, span));
-        // On average, the last lease that does not cover a write is half a heartbeat old.
+        // On average, the last lease that does not cover a write was granted half a heartbeat interval before the
+        // write.
         let shown =
             span - micros(HEARTBEAT_INTERVAL) / 2 + showings.map_or(0.0, |showings| showings.coalesce_delay) as u64;
         MeanLatency {
@@ -113,8 +114,9 @@ impl LocalReadModel {
         }
     }
 
-    /// Compares both read modes for clients next to the nearest node of each region. With `leases`, the leader serves
-    /// reads under its leader lease in both modes.
+    /// Compares the latency with and without local reads for each region. A region's clients are assumed to be next to
+    /// its node that is nearest to the leader. With `leases`, the leader serves reads under its leader lease in both
+    /// modes.
     #[must_use]
     pub fn compare_read_modes(
         &self,
@@ -192,8 +194,8 @@ impl VisibilityModel {
         }
     }
 
-    /// Returns the mean wait of a read. The wait exceeds `way − u` if the node's lease moved to a pending write within
-    /// the last `u`.
+    /// Returns the mean wait of a read at a node whose round trip to the leader is `way`. If the node's read lease
+    /// advanced to a still invisible write less than `u` ago, the read waits longer than `way − u`.
     fn mean_read_wait(self, way: f64) -> f64 {
         let (cycle, within) = (self.min_interval + self.idle, way.min(self.min_interval));
         let quiet = self.idle / cycle * self.write_interval * (1.0 - exp_neg((way - within) / self.write_interval));
@@ -201,8 +203,8 @@ impl VisibilityModel {
     }
 }
 
-/// Returns the latency of a write whose node is a witness: to the leader, on to a quorum, and back to the node. The
-/// proposal must have reached the node too.
+/// Returns the latency of a write whose node is a witness. The write travels to the leader and on to a quorum, whose
+/// votes go directly back to the node. The node must also have received the proposal.
 fn witnessed_write_latency(configuration: &Configuration, out: &[u64], back: &[u64], way: u64) -> Option<u64> {
     let votes: Vec<u64> = out.iter().zip(back).map(|(out, back)| out + back).collect();
     Some((way + quorum_cost(configuration, Phase::Two, &votes)?.max(way)) / 2)

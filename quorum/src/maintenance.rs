@@ -1,12 +1,12 @@
 //! Decides whether one more member may stop for maintenance (rule V2).
 //!
-//! Failures cannot be planned, but maintenance must not lose a quorum in combination with other maintenance or with a
-//! known failure.
+//! Failures cannot be planned, but maintenance can. It must not cause the loss of a quorum, even in combination with
+//! other maintenance or with a known failure.
 //!
 //! A single maintenance permit may use up the last slack, so that a failed node does not block upgrades. If all other
 //! voters are available, the permit is always granted, because waiting would not help. Stopping a node that the leader
-//! cannot reach changes nothing, so such a node is checked only against the members in maintenance, whose permits may
-//! have relied on it.
+//! cannot reach changes nothing. So such a node is checked only against the members in maintenance, whose permits may
+//! have been granted on the assumption that this node is up.
 
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 
@@ -31,7 +31,7 @@ impl Configuration {
     pub fn shortfall_without(&self, going: u8, heard: NodeSet, on_leave: NodeSet) -> Option<QuorumShortfall> {
         let others = self.universe().minus(NodeSet::single(going));
         // Stopping a member that is down changes nothing. But the member may return soon, and other maintenance permits
-        // may have relied on it.
+        // may have been granted on the assumption that it is up.
         let is_up = heard.contains(going);
         let staying = if is_up { others & heard } else { others }.minus(on_leave);
         if !self.is_voter(going) || staying == others {

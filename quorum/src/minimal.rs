@@ -14,7 +14,7 @@ pub use crate::deprecated::in_minimal::*;
 /// There are more sets than the caller's limit.
 #[derive(Copy, Clone, Eq, PartialEq, Debug)]
 pub struct TooManySetsError {
-    /// The number of sets; an upper bound if members repeat in the rule. `u64::MAX` means "this or more".
+    /// The number of sets, or an upper bound if a member occurs several times in the rule. It saturates at `u64::MAX`.
     pub count: u64,
 }
 
@@ -52,10 +52,12 @@ pub fn count_minimal_quorums(rule: &Rule) -> u64 {
     count
 }
 
-/// The step budget for reducing a rule with repeated members. It takes well under a second.
+/// The step budget for listing the minimal quorums of a rule with repeated members. Using it up takes well under a
+/// second.
 const MAX_REDUCTION_STEPS: u64 = 1 << 24;
 
-/// Every minimal quorum, each once, in an order that depends on the rule only; smallest first if a member repeats in it.
+/// Returns every minimal quorum once. The order depends only on the rule. If a member occurs several times in the rule,
+/// the smallest quorums come first.
 ///
 /// # Errors
 /// [`TooManySetsError`] if there are more than `cap` sets, or if members repeat so often that the computation takes too long.
@@ -85,8 +87,8 @@ pub fn minimal_quorums(rule: &Rule, cap: u64) -> Result<Vec<NodeSet>, TooManySet
 }
 
 /// Returns the minimal quorums of a rule in which members repeat, or `None` if the budget is exceeded. Supersets are
-/// dropped after each child rather than at the end, because nine lists of five have two million combinations but only a
-/// few dozen minimal ones.
+/// dropped after each child rather than at the end, to keep the lists short. For example, nine children with five
+/// choices each have two million combinations, of which only a few dozen may be minimal.
 fn reduced(rule: &Rule, budget: &mut u64) -> Option<Vec<NodeSet>> {
     let Rule::Threshold { k, of } = rule else {
         let Rule::Node(index) = rule else { return None };
@@ -142,7 +144,7 @@ fn drop_superfluous(sets: &mut Vec<NodeSet>, budget: &mut u64) -> Option<()> {
     Some(())
 }
 
-/// A smallest quorum within `within`; `None` if there is none.
+/// Returns a smallest quorum among the members in `within`, or `None` if there is none.
 ///
 /// # Errors
 /// [`TooManySetsError`] if members repeat in the rule so often that the computation takes too long.
@@ -177,12 +179,12 @@ pub fn smallest_quorum(rule: &Rule, within: NodeSet) -> Result<Option<NodeSet>, 
     Ok(None)
 }
 
-/// Maximum number of sets in the search for a smallest quorum: well below a second.
+/// The maximum number of sets that the search for a smallest quorum examines. That many take well under a second.
 const MAX_SEARCH_STEPS: u64 = 1 << 21;
 
 struct BudgetExhausted;
 
-/// The search for a quorum of a given size where members repeat.
+/// Searches for a quorum of a given size in a rule with repeated members.
 struct QuorumSearch {
     rule: CompiledRule,
     budget: u64,
@@ -224,7 +226,7 @@ impl QuorumSearch {
     }
 }
 
-/// `set` without its superfluous members, dropping higher indexes first. `set` must satisfy the rule.
+/// Removes members from `set`, highest index first, until it is a minimal quorum. `set` must satisfy the rule.
 #[must_use]
 pub fn shrink(rule: &Rule, set: NodeSet) -> NodeSet {
     let mut members = [0; NodeSet::CAPACITY];
@@ -248,7 +250,8 @@ fn by_descending_weight(of: &[(u32, Rule)]) -> Vec<(u32, &Rule)> {
     children
 }
 
-/// Returns every set that the tree can select. The sets are minimal and distinct if no member repeats.
+/// Returns every set that results from picking enough children at each threshold of the rule. The sets are minimal and
+/// distinct if no member repeats.
 fn expand(rule: &Rule) -> Vec<NodeSet> {
     match rule {
         Rule::Node(index) => vec![NodeSet::single(*index)],
@@ -264,7 +267,8 @@ fn expand(rule: &Rule) -> Vec<NodeSet> {
     }
 }
 
-/// Adds to `chosen` every union of `so_far` with a selection of children whose weights reach `missing`.
+/// Adds to `chosen` every set that extends `so_far` by a selection of children with a total weight of at least
+/// `missing`.
 fn choose(children: &[(u64, Vec<NodeSet>)], missing: u64, so_far: NodeSet, chosen: &mut Vec<NodeSet>) {
     if missing == 0 {
         chosen.push(so_far);
@@ -281,14 +285,15 @@ fn choose(children: &[(u64, Vec<NodeSet>)], missing: u64, so_far: NodeSet, chose
     choose(rest, missing, so_far, chosen);
 }
 
-/// Returns a smallest quorum of a read-once rule. The result is exact, because the children share no member and so
-/// their sizes add up.
+/// Returns a smallest quorum of a rule in which no member repeats. The result is exact, because the children share no
+/// member and so their sizes add up.
 fn smallest_read_once(rule: &Rule, within: NodeSet) -> Option<NodeSet> {
     match rule {
         Rule::Node(index) => within.contains(*index).then(|| NodeSet::single(*index)),
         Rule::Threshold { k, of } => {
             let k = *k as usize;
-            // `best[s]`: the smallest union of children so far whose weights add up to `s`, the last entry to `k` or more.
+            // `best[s]` is the smallest union of the children seen so far whose weights add up to `s`. The last entry
+            // covers all sums of `k` or more.
             let mut best: Vec<Option<NodeSet>> = vec![None; k + 1];
             if let Some(none) = best.first_mut() {
                 *none = Some(NodeSet::EMPTY);

@@ -105,8 +105,8 @@ impl NodeSet {
         self.0 & other.0 == 0
     }
 
-    /// Returns the members of this set that are not in `other`. `universe.minus(set)` is the complement of `set`: there
-    /// is no complement without a universe.
+    /// Returns the members of this set that are not in `other`. There is no complement operation; use
+    /// `universe.minus(set)` instead.
     #[must_use]
     pub const fn minus(self, other: NodeSet) -> NodeSet {
         NodeSet(self.0 & !other.0)

@@ -1,7 +1,9 @@
 //! The fault tolerance of each phase, and the risks to durability.
 //!
-//! Members that fail together are a unit: a node, a zone, a region. The minimal sets of units whose loss stops a phase are the minimal quorums
-//! of the dual of its rule, with every member renamed to its unit. So the same exact computation works for nodes, zones and regions.
+//! A *unit* is a group of members that fail together: a node, a zone or a region. A set of units is *fatal* to a phase
+//! if its loss leaves no quorum. To find the minimal fatal sets, take the dual of the phase's rule, replace every
+//! member by its unit, and list the minimal quorums of the result. So the same exact computation works for nodes, zones
+//! and regions.
 
 use crate::minimal::{TooManySetsError, minimal_quorums, smallest_quorum};
 use crate::{Configuration, Member, NodeSet, Phase, QuorumSystem, Rule};
@@ -42,7 +44,7 @@ impl fmt::Display for FailureDomain {
 /// A set of voters that fail together.
 #[derive(Clone, Eq, PartialEq, Debug)]
 pub struct FailureUnit {
-    /// The name of the node or region, or `region/zone` for a zone that is not its region.
+    /// The name of the node or region. A zone is named `region/zone`, unless it has the same name as its region.
     pub name: String,
     /// The voters in it.
     pub members: NodeSet,
@@ -60,7 +62,7 @@ pub struct FaultTolerance {
 /// Maximum number of listed fatal sets.
 pub const MAX_FATAL_SETS: u64 = 4096;
 
-/// Returns the losses that a rule survives, if each of `units` is lost as a whole.
+/// Returns the fault tolerance of a rule, where each of `units` is a set of members that fail together.
 ///
 /// # Errors
 /// [`TooManySetsError`] if there are more combinations of quorums and units than the limit (2^20).
@@ -87,7 +89,8 @@ pub(crate) fn survives(rule: &Rule, units: &[NodeSet]) -> Result<u32, TooManySet
     Ok(smallest_fatal_size(&fatal_losses(rule, units), units)? - 1)
 }
 
-/// Returns the fatal sets of units, as a rule over indices in `units`.
+/// Returns a rule over the indices of `units` that is satisfied by exactly those sets of units whose loss leaves no
+/// quorum.
 fn fatal_losses(rule: &Rule, units: &[NodeSet]) -> Rule {
     assert!(
         units.len() <= NodeSet::CAPACITY,
@@ -192,8 +195,8 @@ impl Configuration {
         Ok(smallest.expect("a configuration has a quorum in each phase").len() as u32)
     }
 
-    /// Every disk, or otherwise every zone, that holds a phase 2 quorum alone (R7). Empty if there is no such risk. A
-    /// cluster of one node, or in one zone, always has one.
+    /// R7: returns every disk that alone contains a phase 2 quorum or, if there is none, every zone that does. The
+    /// result is empty if there is no such risk. A cluster of one node, or in one zone, always has this risk.
     #[must_use]
     pub fn hazards(&self) -> Vec<DurabilityHazard> {
         let disks = self.hazards_of(FailureDomain::Node);
@@ -204,16 +207,16 @@ impl Configuration {
         }
     }
 
-    /// Every unit of this kind that holds a phase 2 quorum alone.
+    /// Returns every unit of `domain` that alone contains a phase 2 quorum.
     #[must_use]
     pub fn hazards_of(&self, domain: FailureDomain) -> Vec<DurabilityHazard> {
         let units = self.units(domain).into_iter();
         units.filter_map(|unit| self.hazard(domain, unit)).collect()
     }
 
-    /// Returns the hazards of disks and zones or, if there are none, every region that holds a phase 2 quorum alone.
-    /// Nodes accept that risk, and commands warn about it. It is omitted for a cluster in a single region, which always
-    /// has it.
+    /// Returns the hazards of disks and zones or, if there are none, every region that alone contains a phase 2 quorum.
+    /// Nodes do not reject a configuration because of a region hazard, but commands warn about it. Region hazards are
+    /// omitted for a cluster in a single region, which cannot avoid them.
     #[must_use]
     pub fn hazards_with_regions(&self) -> Vec<DurabilityHazard> {
         let hazards = self.hazards();

@@ -1,9 +1,9 @@
 //! The common form of all quorum systems: a tree of thresholds over members.
 //!
-//! "Any of" is a threshold of 1, "all of" a threshold of `n`, a weighted vote a threshold with weights, and a joint
-//! configuration "all of" two trees. A tree of thresholds has an exact dual, which yields its fault tolerance and its
-//! intersection with other rules. Quorum sizes alone are not enough for that: grid quorums of the same sizes may or may
-//! not intersect.
+//! "Any of" is a threshold of 1, and "all of" a threshold of `n`. A weighted vote is a threshold with weights, and a
+//! joint configuration is "all of" two trees. Every such tree has an exact *dual*: the rule satisfied by the sets that
+//! intersect all its quorums. Fault tolerance and quorum intersection are computed from the dual. Quorum sizes alone
+//! are not enough for that: grid quorums of the same sizes may or may not intersect.
 
 use crate::NodeSet;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ pub enum Rule {
     Threshold {
         /// The required sum of weights, from 1 to the sum of all weights.
         k: u32,
-        /// Each child with its weight, from 1. A member may occur below several children.
+        /// The children, each with its weight, which is at least 1. A member may occur in several children.
         of: Vec<(u32, Rule)>,
     },
 }
@@ -102,7 +102,8 @@ impl Rule {
         }
     }
 
-    /// Returns whether every member occurs once. The exact closed formulas are valid only for such rules.
+    /// Returns whether every member occurs only once. The exact formulas for counting and sizing quorums are valid only
+    /// for such rules.
     #[must_use]
     pub fn is_read_once(&self) -> bool {
         self.occurrences() == self.leaves().len()
@@ -190,8 +191,8 @@ impl Rule {
         }
     }
 
-    /// Returns the rule with every member renamed. Two members may get the same name, so that units that fail together
-    /// become one member.
+    /// Returns the rule with every member index mapped through `name`. Several members may map to the same index, which
+    /// merges members that fail together into one.
     #[must_use]
     pub fn renamed(&self, name: &dyn Fn(u8) -> u8) -> Rule {
         match self {
@@ -203,8 +204,8 @@ impl Rule {
         }
     }
 
-    /// An equivalent rule with fewer repeated members: a subtree over one member is that member, and equal children are
-    /// one child with the sum of their weights. For rules that pass [`Rule::check`].
+    /// Returns an equivalent rule with fewer repeated members. A subtree that contains only one member is replaced by
+    /// that member, and equal children are merged by adding their weights. The rule must pass [`Rule::check`].
     #[must_use]
     pub fn simplified(&self) -> Rule {
         let Rule::Threshold { k, of } = self else {

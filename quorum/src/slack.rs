@@ -1,7 +1,8 @@
 //! Slack: the fault tolerance that remains while some members are down.
 //!
-//! A health check is not enough, because a cluster that cannot survive another failure works as well as one without any
-//! failure. The slack is the fault tolerance of the rule without the members that are down.
+//! A health check is not enough, because a cluster that cannot survive another failure looks just as healthy as one
+//! without any failure. The slack is the fault tolerance of the quorum rule after the members that are down are removed
+//! from it.
 
 use crate::minimal::TooManySetsError;
 use crate::resilience::{FailureDomain, survives};

@@ -6,34 +6,36 @@ use alloc::vec::Vec;
 
 /// The quorum system of a configuration.
 ///
-/// As text (`FromStr`, `Display`, serde in every format): `majority`, `counts 4/2`, `zones 2x1/2x2`,
-/// `grid 3x3 columns/rows`, `grid regions each-row/rows`, `grid [1 2 3 | 4 5 6 | 7 - 9] columns/rows`; the part before
-/// the `/` is for phase 1. All other systems are [`Clause`]s over nodes, regions and zones: `2 of (any@us, any@eu,
-/// any@ap)`, `all@us / any@us`, `weighted 4/3 of (1=2, 2, 3, 4=2)`; without a rule for phase 1, it is the loosest safe
-/// one. TOML and JSON may also hold a table, as in `{ grid = { rows = [["a", "b"], ["c", ""]], phase1 = "column", phase2
-/// = "row" } }`. Cells may contain names of members in a [`Proposal`](crate::Proposal), which has the members.
+/// `FromStr`, `Display` and every serde format use a text form: `majority`, `counts 4/2`, `zones 2x1/2x2`,
+/// `grid 3x3 columns/rows`, `grid regions each-row/rows`, `grid [1 2 3 | 4 5 6 | 7 - 9] columns/rows`. The part before
+/// the `/` is for phase 1. All other systems are [`Clause`]s over nodes, regions and zones:
+/// `2 of (any@us, any@eu, any@ap)`, `all@us / any@us`, `weighted 4/3 of (1=2, 2, 3, 4=2)`. If the rule for phase 1 is
+/// omitted, it is the loosest safe one. TOML and JSON also accept a table, as in
+/// `{ grid = { rows = [["a", "b"], ["c", ""]], phase1 = "column", phase2 = "row" } }`. Cells may contain member names
+/// only within a [`Proposal`](crate::Proposal), which lists the members.
 #[derive(Clone, Eq, PartialEq, Hash, Debug)]
 pub enum SystemSpec {
     /// More than half of the voters, in both phases.
     Majority,
-    /// A number of any voters.
+    /// Any set of enough voters is a quorum.
     Counts {
         /// Voters in a phase 1 quorum.
         phase1: u32,
         /// Voters in a phase 2 quorum.
         phase2: u32,
     },
-    /// Lines of a grid with explicit cells.
+    /// Quorums based on the rows and columns of a grid whose cells are listed explicitly.
     Grid {
-        /// Rows of cells. `None` is a dead cell: a hole in the grid, not a node that is down. A row may be shorter than
-        /// others, which is a hole in the columns only.
+        /// The rows of cells. `None` is a dead cell: a hole in the grid, not a node that is down. A row may be shorter
+        /// than the others. It still counts as a full row, but the columns that it does not reach have a hole.
         cells: Vec<Vec<Option<NodeId>>>,
         /// The phase 1 quorums.
         phase1: GridQuorum,
         /// The phase 2 quorums.
         phase2: GridQuorum,
     },
-    /// Lines of a grid that the voters fill row by row in the order of their node numbers.
+    /// Quorums based on the rows and columns of a grid, which the voters fill row by row in the order of their node
+    /// numbers.
     GridOf {
         /// How the voters are laid out.
         layout: GridLayout,
@@ -81,8 +83,7 @@ impl SystemSpec {
 pub enum GridQuorum {
     /// Every cell of one row; rows with a dead cell do not qualify.
     Row,
-    /// One cell of every row, all in one column; columns with a dead cell, or that end before the last row, do not
-    /// qualify.
+    /// Every cell of one column. A column does not qualify if it has a dead cell, or if a row is too short to reach it.
     Column,
     /// Any live cell of each row: the minimal rule that intersects every full row.
     EachRow,

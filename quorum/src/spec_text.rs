@@ -78,7 +78,8 @@ impl UnresolvedCell {
     }
 }
 
-/// Returns whether a text is a node number: names must not be numbers, because the text of a grid would be ambiguous.
+/// Returns whether a text consists only of digits, like a node number. Member names must not, because the text of a
+/// grid would be ambiguous.
 pub(crate) fn is_number(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }
@@ -268,7 +269,7 @@ impl SystemSpec {
 impl FromStr for SystemSpec {
     type Err = SpecError;
 
-    /// Reads a system in which grids hold node numbers; names need a proposal, which has the members.
+    /// Parses a system that refers to members by node number. Member names can be resolved only within a proposal.
     fn from_str(text: &str) -> Result<SystemSpec, SpecError> {
         UnresolvedSpec::parse(text)?.resolve(&[])
     }

@@ -11,17 +11,18 @@ impl Configuration {
         self.spec() == other.spec() && self.members() == other.members()
     }
 
-    /// Returns the lowest incarnation that a node may have in the next configuration. That is its current incarnation
-    /// or, for a new node, the next epoch, which no earlier configuration has assigned (R9).
+    /// Returns the lowest incarnation that a node may have in the next configuration. For a member, that is its current
+    /// incarnation. For a new node, it is the number of the next epoch, which no earlier configuration has used as an
+    /// incarnation (R9).
     #[must_use]
     pub fn least_incarnation(&self, node: NodeId) -> Incarnation {
         let present = self.member(node).map(|present| present.incarnation);
         present.unwrap_or(Incarnation(self.epoch().0 + 1))
     }
 
-    /// Returns the incarnation for a new disk of this node in the next configuration. It is the next epoch, unless the
-    /// current incarnation is already ahead of that, as when a keyspace starts in epoch 1 with the incarnations of its
-    /// cluster.
+    /// Returns the incarnation for a new disk of this node in the next configuration. It is the number of the next
+    /// epoch, or the current incarnation plus one if that is higher. The latter happens when a keyspace starts in epoch
+    /// 1 with the incarnations of its cluster.
     #[must_use]
     pub fn next_incarnation(&self, node: NodeId) -> Incarnation {
         let present = self.member(node).map_or(0, |present| present.incarnation.0);
@@ -44,8 +45,11 @@ impl Configuration {
         Configuration::new(proposal)
     }
 
-    /// Returns the next configuration on the way to `goal`: voters of new nodes join as learners first (R5). The other
-    /// new voters of the result ([`Configuration::new_voters`]) must have caught up before it is proposed. # Errors
+    /// Returns the next configuration on the way to `goal`. New nodes that are to become voters join as learners first
+    /// (R5). If the result has new voters ([`Configuration::new_voters`]), they must have caught up before it is
+    /// proposed.
+    ///
+    /// # Errors
     /// [`ConfigurationErrors`] if the result is not a valid configuration.
     pub fn next_step_towards(&self, goal: &Configuration) -> Result<Configuration, ConfigurationErrors> {
         // A learner with a new disk has an empty log, just like a new node.

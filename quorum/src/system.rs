@@ -48,26 +48,26 @@ pub enum VoteResult {
     Pending,
 }
 
-/// Which sets of members may decide.
+/// Defines which sets of members are quorums in each phase.
 ///
 /// An implementation must be monotone (a quorum stays one with more members), must never accept the empty set, and must ignore members outside
 /// its universe. All other methods follow from `is_quorum`, so do not override the provided ones.
 pub trait QuorumSystem: Send + Sync + fmt::Debug {
-    /// Returns the members that count.
+    /// Returns the members that count in quorums.
     fn universe(&self) -> NodeSet;
 
-    /// Returns whether `acks` holds a quorum of `phase`.
+    /// Returns whether `acks` contains a quorum of `phase`.
     fn is_quorum(&self, phase: Phase, acks: NodeSet) -> bool;
 
     /// Returns the quorums of `phase` as a tree of thresholds, for analysis and for display.
     fn rule(&self, phase: Phase) -> Cow<'_, Rule>;
 
-    /// Returns whether `acks` holds a phase 1 quorum.
+    /// Returns whether `acks` contains a phase 1 quorum.
     fn is_phase1_quorum(&self, acks: NodeSet) -> bool {
         self.is_quorum(Phase::One, acks)
     }
 
-    /// Returns whether `acks` holds a phase 2 quorum.
+    /// Returns whether `acks` contains a phase 2 quorum.
     fn is_phase2_quorum(&self, acks: NodeSet) -> bool {
         self.is_quorum(Phase::Two, acks)
     }
@@ -84,9 +84,10 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
         }
     }
 
-    /// Returns the largest `v` such that the members whose index is at least `v` hold a quorum; 0 if there is none.
+    /// Returns the highest log index that a quorum has reached: the largest `v` such that the members with
+    /// `indexes[i] >= v` contain a quorum. Returns 0 if there is none.
     ///
-    /// `indexes[i]` belongs to member `i`; members beyond the slice have 0. Allocates nothing.
+    /// `indexes[i]` is the log index of member `i`, and is 0 for members beyond the slice. Allocates nothing.
     fn committed_index(&self, phase: Phase, indexes: &[u64]) -> u64 {
         let mut order = [(0, 0); NodeSet::CAPACITY];
         let order = sorted_members(indexes, &mut order);
@@ -100,8 +101,8 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
         0
     }
 
-    /// A minimal quorum with the lowest possible maximum cost of a member. With equal costs the lower index is
-    /// preferred, so the answer is deterministic.
+    /// Returns a minimal quorum whose most expensive member is as cheap as possible. With equal costs the lower index
+    /// is preferred, so the result is deterministic.
     ///
     /// `cost[i]` belongs to member `i`, in any unit. `u64::MAX`, or no entry, excludes a member. `None` if there is no
     /// quorum without excluded members. Allocates nothing.
@@ -128,7 +129,7 @@ pub trait QuorumSystem: Send + Sync + fmt::Debug {
     }
 }
 
-/// Returns the values with their members, ascending, with lower members first for equal values.
+/// Returns pairs of a value and its member index, sorted by value and then by index.
 fn sorted_members<'a>(values: &[u64], order: &'a mut [(u64, u8); NodeSet::CAPACITY]) -> &'a mut [(u64, u8)] {
     let count = values.len().min(NodeSet::CAPACITY);
     for (member, (slot, value)) in order.iter_mut().zip(values).enumerate() {

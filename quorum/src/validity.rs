@@ -80,8 +80,9 @@ impl Default for ProofLimits {
 
 /// Returns whether every quorum of `first` intersects every quorum of `second`, with the default [`ProofLimits`].
 ///
-/// Both rules must pass [`Rule::check`] for `universe`. A counterexample has the smallest possible total size if it comes from enumeration and
-/// the other side can be listed or has no repeated member; otherwise both of its sides are only minimal.
+/// Both rules must pass [`Rule::check`] for `universe`. The two quorums of a counterexample are always minimal. Their
+/// total size is also the smallest possible if enumeration found them, and the rule that was not enumerated either can
+/// be listed too or has no repeated member.
 #[must_use]
 pub fn intersection(universe: NodeSet, first: &Rule, second: &Rule) -> Intersection {
     intersection_within(universe, first, second, ProofLimits::default())
@@ -104,7 +105,8 @@ pub fn intersection_within(universe: NodeSet, first: &Rule, second: &Rule, limit
             other => other,
         })
     };
-    // If members repeat, the counts are upper bounds, so the other side may be shorter.
+    // Enumerate the rule with fewer quorums first. If members repeat, the counts are only upper bounds, so try the
+    // other rule if that fails.
     let answer = if count_minimal_quorums(first) <= count_minimal_quorums(second) {
         ours().or_else(theirs)
     } else {
@@ -127,7 +129,8 @@ fn is_dual(first: &Rule, second: &Rule) -> bool {
     }
 }
 
-/// A sound structural proof that every quorum of `a` intersects every quorum of `b`. `budget` bounds the comparisons.
+/// Tries to prove from the structure of the rules that every quorum of `a` intersects every quorum of `b`. `false` only
+/// means that no proof was found. `budget` bounds the number of comparisons.
 fn always_intersect(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
     if *budget == 0 {
         return false;
@@ -156,7 +159,7 @@ fn alternatives(rule: &Rule) -> Option<&[(u32, Rule)]> {
     }
 }
 
-/// Returns the children without which the threshold is out of reach.
+/// Returns the children that every quorum must satisfy, because the others cannot reach the threshold.
 fn indispensable(rule: &Rule) -> impl Iterator<Item = &Rule> {
     let (k, of) = match rule {
         Rule::Threshold { k, of } => (u64::from(*k), of.as_slice()),
@@ -168,12 +171,12 @@ fn indispensable(rule: &Rule) -> impl Iterator<Item = &Rule> {
         .map(|(_, child)| child)
 }
 
-/// Returns whether two thresholds must both satisfy one of their common children, for which the two rules always
-/// intersect.
+/// Tries to prove that two threshold rules intersect by the pigeonhole principle: both must satisfy the same pair of
+/// corresponding children, and the quorums of those children always intersect.
 ///
-/// Children correspond if they have the same members and the same weight. Let `C` be the weight of the common ones. Each
-/// side needs at least its threshold minus the weight of its other children from them; if these two needs add up to more
-/// than `C`, both sides are satisfied in the same child.
+/// Children correspond if they have the same members and the same weight. Let `C` be the total weight of the
+/// corresponding children. From these, each rule needs at least its threshold minus the weight of its other children.
+/// If the two needs add up to more than `C`, both rules must satisfy the same child.
 fn overlap(a: &Rule, b: &Rule, budget: &mut u32) -> bool {
     let (Rule::Threshold { k: ka, of: a }, Rule::Threshold { k: kb, of: b }) = (a, b) else {
         return false;
@@ -229,11 +232,11 @@ fn enumerate(universe: NodeSet, listed: &Rule, other: &Rule, cap: u64) -> Option
     })
 }
 
-/// Finds the smallest quorum of the other side among the remaining members.
+/// Finds a smallest quorum of a rule within a given set of members.
 enum QuorumFinder<'a> {
-    /// A read-once rule, which has a closed form.
+    /// No member repeats in the rule, so a smallest quorum is computed directly.
     ReadOnce(&'a Rule),
-    /// From the list of all minimal quorums, smallest first if members repeat.
+    /// All minimal quorums of the rule, smallest first.
     Listed(Vec<NodeSet>),
     /// A rule with too many quorums to list, for which any minimal quorum is used.
     Shrunk(&'a Rule),
@@ -260,7 +263,7 @@ impl QuorumFinder<'_> {
     }
 }
 
-/// Assigns the members to both sides, depth first.
+/// Searches depth first for two disjoint quorums, by assigning each member to one rule or the other.
 fn search(universe: NodeSet, first: &Rule, second: &Rule, cap: u64) -> Intersection {
     let mut search = DisjointSearch {
         first: CompiledRule::new(first),
@@ -277,7 +280,8 @@ fn search(universe: NodeSet, first: &Rule, second: &Rule, cap: u64) -> Intersect
                 Ok(Some(quorum)) => quorum,
                 _ => shrink(rule, within),
             };
-            // Each side in turn takes its smallest quorum from the members that the other side does not use.
+            // Shrink the counterexample: each rule in turn takes its smallest quorum from the members that the other
+            // does not use.
             let ours = smallest(first, universe.minus(smallest(second, theirs)));
             let theirs = smallest(second, universe.minus(ours));
             Intersection::Disjoint {
@@ -301,7 +305,8 @@ struct DisjointSearch {
 struct BudgetExhausted;
 
 impl DisjointSearch {
-    /// Two disjoint sets that satisfy both sides, if some assignment of the members in `free` gives them.
+    /// Tries to distribute the members in `free` so that `ours` satisfies the first rule and `theirs` the second.
+    /// Returns the two disjoint sets if that is possible.
     fn assign(
         &mut self,
         ours: NodeSet,

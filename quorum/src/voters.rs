@@ -9,13 +9,15 @@ use crate::minimal::TooManySetsError;
 use crate::resilience::FailureDomain;
 use crate::{Configuration, Member, NodeId, NodeSet, Phase, QuorumSystem};
 
-/// The members that can vote now, in each configuration of a log that is not retired. The log needs the quorums of all of them.
+/// The members that can vote now, for each of a log's configurations that is not retired. The log needs a quorum in
+/// every one of these configurations.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Voters(Vec<(Configuration, NodeSet)>);
 
 impl Voters {
-    /// Creates the set from `votes`, which returns whether a node's process would vote now. That process is the node's
-    /// newest incarnation, so it does not count for an earlier incarnation in an older configuration.
+    /// Creates the set from `votes`, which returns whether a node's process would vote now. A running process is always
+    /// the node's newest incarnation. So if an older configuration lists an earlier incarnation of the node, that
+    /// member counts as unavailable.
     #[must_use]
     pub fn new(configurations: &[Configuration], votes: impl Fn(NodeId) -> bool) -> Voters {
         let is_replaced = |member: &Member| {
@@ -31,7 +33,7 @@ impl Voters {
         Voters(configurations.iter().map(voting).collect())
     }
 
-    /// Returns the voters if no member is unavailable.
+    /// Returns the voters under the assumption that every member is available.
     #[must_use]
     pub fn all(configurations: &[Configuration]) -> Voters {
         let all = |configuration: &Configuration| (configuration.clone(), configuration.universe());
@@ -106,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    /// A member for each incarnation.
+    /// Builds a configuration with one member for each of the given incarnations.
     fn configuration(system: &str, incarnations: &[u64]) -> Configuration {
         let mut text = format!("system = \"{system}\"\n");
         for (node, incarnation) in (1..).zip(incarnations) {

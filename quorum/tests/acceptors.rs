@@ -9,7 +9,7 @@ use quorum::{Configuration, ConfigurationError, NodeSet, Phase, Proposal, Quorum
 
 const REGIONS: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 
-/// Voters whose bits are set in `acceptors` never lead.
+/// Builds a configuration in which the members whose bits are set in `acceptors` are acceptors.
 fn with_acceptors(system: &str, acceptors: u64) -> Configuration {
     let mut proposal = proposal(&REGIONS, system);
     for (index, member) in proposal.members.iter_mut().enumerate() {

@@ -160,11 +160,12 @@ fn stale_repeated_and_backward_changes_are_rejected() {
     assert_eq!(texts.len(), 3, "{texts:?}");
 }
 
-/// us - eu 80 ms, us - ap 200 ms, eu - ap 120 ms, neighbours 1 ms.
+/// Returns round trips of 80 ms between us and eu, 200 ms between us and ap, 120 ms between eu and ap, and 1 ms within
+/// a region.
 fn round_trips(configuration: &Configuration) -> RoundTrips {
     let mut round_trips = RoundTrips::default();
     let members = configuration.members();
-    // Only one side of each pair has measured it, as when nodes do not answer.
+    // Record each round trip in one direction only, as happens when some nodes do not report their measurements.
     for (position, from) in members.iter().enumerate() {
         for to in &members[position + 1..] {
             let millis = match (from.region.as_str(), to.region.as_str()) {

@@ -295,13 +295,14 @@ fn oversized_texts_are_rejected() {
     ] {
         assert!(text.parse::<SystemSpec>().is_err(), "{}", &text[..20]);
     }
-    // Short texts with very many members.
+    // A short text can expand to too many terms once its regions are resolved to members.
     let all = vec!["any@r"; 900].join(" or ");
     let refused = try_spec(&["r"; 64], all.parse().expect("a system")).expect_err("too large");
     assert!(refused.to_string().contains("more than 4096 terms"), "{refused}");
 }
 
-/// Maekawa's grid: a quorum is the row and the column of one cell, written out. The dual has 5^9 products.
+/// Returns the text of Maekawa's grid, in which a quorum is a cross: one row together with one column. For a side of 3,
+/// expanding the dual gives 5^9 combinations.
 fn crosses(side: usize) -> String {
     let cell = |row: usize, column: usize| (row * side + column + 1).to_string();
     let cross = |at: usize| {
@@ -317,7 +318,7 @@ fn crosses(side: usize) -> String {
 fn a_node_may_occur_many_times() {
     let spec = crosses(3);
     let grid = configuration(&["r"; 9], &spec);
-    // A set intersects every cross unless some cross avoids it, and it takes three cells to intersect them all.
+    // A phase 1 quorum must intersect every cross, which takes three cells.
     assert_eq!(grid.smallest_quorum(Phase::One), Ok(3));
     assert_eq!(grid.smallest_quorum(Phase::Two), Ok(5));
     let crosses_meet = configuration(&["r"; 9], &format!("{spec} / {spec}"));

@@ -360,7 +360,8 @@ fn fingerprints_tell_configurations_apart() {
     );
 }
 
-/// From release b2ec926, whose nodes compare fingerprints with this build and read its configurations.
+/// The expected values come from release b2ec926, whose nodes compare fingerprints with this build and read its
+/// configurations.
 #[test]
 fn released_systems_keep_their_text_encoding_and_fingerprint() {
     let regions = ["us", "us", "eu", "eu", "ap", "ap"];

@@ -9,7 +9,8 @@ use quorum::planner::plan_for_home;
 use quorum::resilience::FailureDomain;
 use quorum::{Configuration, Phase};
 
-/// Regions are places on a line, `apart` microseconds from one letter to the next. Each measurement is up to 3 ms too long.
+/// Returns simulated measurements. The regions lie on a line in alphabetical order, with a round trip of `apart`
+/// microseconds between neighbours. Each measurement has up to 3 ms of noise added.
 fn measured(cluster: &Configuration, apart: u64, mut seed: u64) -> RoundTrips {
     let mut trips = RoundTrips::default();
     for from in cluster.members() {

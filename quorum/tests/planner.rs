@@ -58,7 +58,7 @@ fn load_needs_no_list_of_quorums() {
     ];
     for (n, spec, expected) in [
         (36, "grid 6x6 columns/rows", 6.0),
-        // One of each row: 6^6 quorums of six, spread evenly.
+        // A quorum has one node of each row. There are 6^6 such quorums, and the load spreads evenly over them.
         (36, "grid 6x6 rows/each-row", 6.0),
         // 2.5e14 quorums.
         (51, "majority", 51.0 / 26.0),
@@ -75,7 +75,7 @@ fn load_needs_no_list_of_quorums() {
     }
 }
 
-/// Microseconds between the regions of a shipped table.
+/// Parses a bundled CSV table into the round-trip time between each pair of regions, in microseconds.
 fn table(csv: &str) -> BTreeMap<(&str, &str), u64> {
     let line = |line| {
         let [from, to, ms] = str::split(line, ',').collect::<Vec<_>>()[..] else {
@@ -105,7 +105,7 @@ fn request(provider: &str, sizes: [usize; 3], electing: FailureCounts, committin
     request_among(regions, sizes, electing, committing)
 }
 
-/// Nodes in any regions of a shipped table.
+/// Builds a request with `sizes[i]` nodes in `regions[i]`, using the round trips from a bundled table.
 fn request_among(
     regions: [&str; 3],
     sizes: [usize; 3],
@@ -139,7 +139,7 @@ fn request_among(
     }
 }
 
-/// A second, naive computation of all compared values; less is better.
+/// Computes the latencies by which systems are compared, naively and independently of the planner. Lower is better.
 fn columns(request: &PlanRequest, system: &Configuration, leader: u8) -> Vec<u64> {
     let region = |member: u8| {
         let name = &system.members()[usize::from(member)].region;
@@ -205,7 +205,8 @@ const LINES: [GridQuorum; 4] = [
     GridQuorum::EachColumn,
 ];
 
-/// Every counts, zones and grid system over these members; of explicit grids, one for each layout of regions.
+/// Returns every safe system of counts, zones or grids over these members. Explicit grids that differ only in the order
+/// of the nodes within a region are included once.
 fn plain_systems(request: &PlanRequest) -> Vec<Configuration> {
     let n = request.members.len() as u32;
     let mut specs = vec![SystemSpec::Majority];
@@ -255,7 +256,8 @@ fn plain_systems(request: &PlanRequest) -> Vec<Configuration> {
         .collect()
 }
 
-/// Grids of two by three and three by two, with a hole if there are five members, in every order of regions.
+/// Returns every way to arrange the members' regions in a grid of two by three or three by two. With five members, one
+/// cell is a hole.
 fn layouts(request: &PlanRequest) -> Vec<Vec<Vec<Option<NodeId>>>> {
     let mut orders = BTreeSet::from([vec![]]);
     for _ in 0..6 {
@@ -381,7 +383,7 @@ fn client_latency_matches_the_reference_values() {
                 .collect(),
             ..request("aws", [1, 1, 1], losses(0, 0), losses(0, 0))
         };
-        // Every quorum of the file, one by one.
+        // Write each phase as an explicit list of the quorums in the reference file.
         let rule = |key: &str| {
             let quorum = |quorum: &Value| {
                 let nodes = quorum.as_array().expect("a quorum").iter();
@@ -454,7 +456,8 @@ fn an_outage_reports_which_operations_still_work() {
         ["eu-west-1", "ap-northeast-1"]
     );
     assert_eq!(region.committing, Some(losses(0, 0)));
-    // Two commit and four elect: without a region writes work as long as the leader does not fail.
+    // Commits need two nodes and elections need four. After the loss of a region, writes work only as long as the
+    // leader survives.
     assert_eq!(ever(&without("counts 4/2", &[3, 4])), (true, false, Some(1)));
     assert_eq!(ever(&without("counts 4/2", &[1, 2])), (false, false, None));
     let alone = without("counts 4/2", &[2, 3, 4, 5]);
@@ -503,7 +506,8 @@ fn an_impossible_request_is_explained() {
         "to survive the loss of 1 region while electing, commits must leave the region: 70.5 ms at least, with the leader in eu-west-1; \
          the limit is 10.0 ms"
     );
-    // The loss of a region allows quick commits from us-east-1, and the loss of two nodes from ap-northeast-1.
+    // Each requirement alone allows fast commits: tolerating the loss of a region with the leader in us-east-1, and
+    // tolerating the loss of two nodes with the leader in ap-northeast-1. Together they do not.
     let mut torn = request("aws", [1, 1, 3], losses(2, 1), losses(0, 0));
     torn.round_trips = vec![
         vec![300, 10_000, 70_000],
@@ -625,7 +629,8 @@ fn failure_counts_round_trip_through_text() {
     }
 }
 
-/// Duration for a large grid: `cargo test --release -p quorum --test planner -- --ignored --nocapture`.
+/// Prints the timings for a large grid. Run it with
+/// `cargo test --release -p quorum --test planner -- --ignored --nocapture`.
 #[test]
 #[ignore = "only prints timings"]
 fn how_long_a_wide_grid_takes() {

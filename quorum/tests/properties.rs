@@ -1,4 +1,4 @@
-//! Random rules and random systems against an oracle that enumerates every subset.
+//! Checks random rules and random systems against an oracle that enumerates every subset.
 
 mod common;
 
@@ -429,7 +429,7 @@ fn check_intersection(n: u8, a: &Rule, b: &Rule) -> Result<(), TestCaseError> {
         intersection_within(universe, a, b, none),
         Intersection::Unproven { examined: 0 }
     );
-    // With a lower limit the search gives up; with exactly this limit it gives the same answer.
+    // With a limit one below the number of examined cases, the search gives up. With exactly that number, it succeeds.
     let search = |search| intersection_within(universe, a, b, ProofLimits { search, ..none });
     if let Intersection::Always(ProofMethod::Search { examined }) = search(u64::MAX) {
         prop_assert_eq!(search(examined - 1), Intersection::Unproven { examined: examined - 1 });

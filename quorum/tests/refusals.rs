@@ -22,7 +22,8 @@ fn disjoint_quorums_are_named_with_their_regions() {
         "phase 1 quorum {a (us-east-1), b (us-east-1)} and phase 2 quorum {c (eu-west-1), d (ap)} are disjoint: a leader \
          elected by the first can miss a value chosen by the second"
     );
-    // Six nodes in two rows: the sizes 2 and 3 are those of a column and a row, which meet; as counts they do not.
+    // With six nodes in two rows, a column has 2 nodes and a row has 3. Every column intersects every row, but
+    // arbitrary sets of 2 and 3 nodes can be disjoint.
     configuration(&["r"; 6], "grid 2x3 columns/rows");
     assert!(error_message(proposal(&["r"; 6], "counts 2/3")).contains("are disjoint"));
     assert!(
@@ -76,7 +77,7 @@ fn all_errors_are_reported_with_their_locations() {
 
 #[test]
 fn members_share_no_number_name_or_address() {
-    // The grid is not checked: with two nodes 1 its cells are ambiguous.
+    // The grid is not validated, because two members have node ID 1, which makes its cells ambiguous.
     let mut wrong = proposal(&["x", "y", "z"], "grid [1 2 3] rows/columns");
     wrong.members[2].node = NodeId(1);
     wrong.members[1].name = "c".into();

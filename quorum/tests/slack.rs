@@ -9,7 +9,8 @@ use quorum::{Configuration, NodeSet, Phase, QuorumSystem as _};
 const FIVE: [&str; 5] = ["us", "us", "eu", "eu", "ap"];
 const NINE: [&str; 9] = ["us", "us", "us", "eu", "eu", "eu", "ap", "ap", "ap"];
 
-/// One less than the smallest number of units whose loss leaves no quorum of the answering members; `None` if there is none now.
+/// Computes the slack by brute force: finds the fewest units whose failure leaves no quorum among the `alive` members,
+/// and subtracts one. Returns `None` if `alive` is not a quorum to begin with.
 fn by_counting(configuration: &Configuration, phase: Phase, units: &[NodeSet], alive: NodeSet) -> Option<u32> {
     let quorum = |set: NodeSet| configuration.is_quorum(phase, set);
     quorum(alive).then(|| {

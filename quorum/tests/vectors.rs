@@ -138,7 +138,8 @@ fn intersection_checks_agree_with_their_smallest_counterexample() {
     }
 }
 
-/// Regions of the members, the system as an administrator writes it, and the name of the same system in the file.
+/// The test cases. Each has the members' regions, a quorum system as an administrator writes it, and the name of that
+/// system in the reference file.
 const EXPRESSIBLE: [(&[&str], &str, &str); 23] = [
     (&["r"], "majority", "single"),
     (&["r"; 2], "counts 2/1", "majority2"),
@@ -302,7 +303,7 @@ fn every_system_of_the_file_can_be_written_and_left_to_its_dual() {
     }
 }
 
-/// Microseconds between regions.
+/// Parses a CSV table into the round-trip time between each pair of regions, in microseconds.
 fn round_trips(csv: &str) -> BTreeMap<(&str, &str), u64> {
     csv.lines()
         .skip(1)

@@ -26,9 +26,9 @@ pub enum Invariant {
     NoVoteBelow,
     /// A disk changes its chosen prefix.
     ChosenStays,
-    /// A node votes that was never a member (A8).
+    /// A node votes although it was never a member (A8).
     Membership,
-    /// A state is not made of the chosen values, in order and once each (C2).
+    /// A state machine has not applied exactly the chosen values, in order and once each (C2).
     Applied,
     /// An acknowledged command is not chosen.
     Acknowledged,
@@ -64,7 +64,8 @@ impl VoteTally {
 /// Checks the invariants with a global view that no single node has.
 #[derive(Debug)]
 pub struct InvariantChecker {
-    /// Every configuration that ever took effect, with the slot that it was chosen in and the first that it governs.
+    /// Every configuration that ever took effect, as (slot in which it was chosen, first slot that it governs,
+    /// configuration).
     configurations: Vec<(Slot, Slot, Configuration)>,
     /// Every slot up to here is chosen.
     prefix: Slot,
@@ -73,7 +74,8 @@ pub struct InvariantChecker {
     applied: BTreeMap<Slot, (NodeId, Value)>,
     command_slots: BTreeMap<CommandId, Slot>,
     refused: BTreeSet<CommandId>,
-    /// Whether a command that is chosen twice is executed twice. Without that mutant, the second time is a no-op (X1).
+    /// Whether the mutant that executes a command each time it is chosen is enabled. Normally the repeat is a no-op
+    /// (X1).
     repeats: bool,
     /// Acknowledged commands.
     done: BTreeMap<Slot, Value>,
@@ -254,7 +256,8 @@ impl InvariantChecker {
         }
     }
 
-    /// R1, R2: a naive second implementation of which changes take effect.
+    /// Extends the chosen prefix, and applies the configuration changes in it. This is a simple, independent
+    /// implementation of R1 and R2.
     fn advance_prefix(&mut self) {
         while let Some(value) = self.chosen.get(&self.prefix.next()) {
             self.prefix = self.prefix.next();
@@ -375,7 +378,8 @@ impl InvariantChecker {
         self.observed
     }
 
-    /// Checks a read that must see `shown` and is served from the state after `slot`.
+    /// Checks that a read which was served from the state after `slot` includes slot `observed`, which a client had
+    /// already seen.
     pub(crate) fn on_read(&mut self, node: NodeId, observed: Slot, slot: Slot) {
         if slot < observed {
             let detail = format!(

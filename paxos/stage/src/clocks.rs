@@ -17,7 +17,7 @@ const MAX_TIMERS: usize = 1000;
 const TICK_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Cluster {
-    /// Returns the next timer of a node, if it runs and has one.
+    /// Returns a node's next timer, or `None` if the node is down or has no timer.
     pub(crate) fn deadline(&mut self, name: u64) -> Option<(Time, WakeReason)> {
         let deadline = self.node(name).replica.as_ref().map(Replica::deadline);
         deadline.filter(|(_, wake)| *wake != WakeReason::Never)
@@ -27,7 +27,7 @@ impl Cluster {
         self.deadline(name).is_some_and(|(at, _)| at <= self.node(name).now)
     }
 
-    /// Moves the clock of a node without waking it.
+    /// Advances a node's clock without firing its timers.
     pub(crate) fn advance_clock(&mut self, name: u64, span: Duration) {
         let node = self.node(name);
         node.now = node.now + span;
@@ -41,8 +41,8 @@ impl Cluster {
         }
     }
 
-    /// Advances all clocks by `span`, that of node `odd` at `rate` thousandths of the true rate. Only the steps that
-    /// report clock drift are kept.
+    /// Advances all clocks by `span`, except that the clock of node `odd` runs at `rate` thousandths of the true rate.
+    /// Only the steps that report clock drift are kept.
     pub(crate) fn run_with_rate(&mut self, span: Duration, odd: u64, rate: u32) {
         let shown = self.steps.len();
         for _ in 0..span.as_millis() / TICK_INTERVAL.as_millis() {

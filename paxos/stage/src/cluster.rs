@@ -170,7 +170,7 @@ impl Cluster {
         self.join(name, incarnation, None);
     }
 
-    /// Starts a node that is down from its disk.
+    /// Restarts a stopped node from the content of its disk.
     pub fn restart(&mut self, name: u64) {
         self.start(name, true);
     }

@@ -303,7 +303,8 @@ impl Cluster {
         self.record(name, Step::Said(format!("{chosen} more slots are chosen")));
     }
 
-    /// Requests the configuration after the newest one that the node knows.
+    /// Requests a change to the `wanted` configuration, as the successor of the newest configuration that the node
+    /// knows.
     fn change_to(&mut self, name: u64, wanted: &[&str], forced: bool) -> Result<(), ParseError> {
         let of = wanted
             .iter()

@@ -18,7 +18,7 @@ pub struct Disk {
     pub log: BTreeMap<Slot, JournalEntry>,
     /// The journal's other records.
     pub(crate) metadata: RecoveredState,
-    /// The configurations that the journal alone knows.
+    /// The configurations as recorded in the journal, which remain if the state is lost.
     journal: Option<Configurations>,
     pub(crate) state: StateMachine,
 }

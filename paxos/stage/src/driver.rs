@@ -67,7 +67,8 @@ impl Cluster {
         }
     }
 
-    /// Performs all outputs of a replica, in order. Its disk and its state machine follow at once, unless they are held back.
+    /// Performs all outputs of a replica, in order. Writes complete and entries are applied immediately, unless the
+    /// disk or the state machine is paused.
     pub(crate) fn drain(&mut self, name: u64) {
         for _ in 0..MAX_CONSECUTIVE_OUTPUTS {
             let node = self.node(name);
@@ -93,7 +94,8 @@ impl Cluster {
             }
             Output::Write(write) => self.queue(name, write),
             Output::Apply(entry) => self.node(name).to_apply.push_back(entry),
-            // Events report the same, and also cover automatic transfers.
+            // Ignore the results of transfer requests. Events report the same results, and also cover automatic
+            // transfers.
             Output::Answer(_, Outcome::HandedOver(_) | Outcome::Stays(_)) => {}
             Output::Answer(id, outcome) => self.answer(name, id, outcome),
             Output::Question(_) => unreachable!("no command sends a query"),
@@ -164,7 +166,7 @@ impl Cluster {
         if self.mutant != Some(DriverMutant::SkipEntry) || node.starts == 1 {
             node.machine.values.push(value.clone());
         }
-        // The checker has seen each value, so only their number can be wrong.
+        // The checker has already verified each value, so the state can be wrong only in the number of values.
         if node.machine.values.len() as u64 != slot.0 {
             self.checker.on_state(node.id.node, &node.machine);
         }

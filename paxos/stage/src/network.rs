@@ -35,7 +35,8 @@ impl Cluster {
         }
     }
 
-    /// Delivers one message. A message for an earlier incarnation arrives at the present one (A8).
+    /// Delivers one message. A message addressed to an earlier incarnation of a node is delivered to its current
+    /// incarnation, which must ignore it (A8).
     pub fn deliver(&mut self, envelope: Envelope) {
         let name = envelope.to.node.0;
         if self.nodes.get(&name).is_none_or(|node| node.replica.is_none()) {

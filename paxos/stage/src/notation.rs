@@ -29,7 +29,7 @@ impl Notation {
         ..Notation::NUMBERS
     };
 
-    /// A ballot: its round and its leader.
+    /// Formats a ballot as its round and its leader.
     #[must_use]
     pub fn ballot(self, ballot: Ballot) -> String {
         if ballot == Ballot::ZERO {
@@ -38,7 +38,7 @@ impl Notation {
         format!("{}.{}", ballot.round, (self.node)(ballot.leader))
     }
 
-    /// Returns the value of a slot.
+    /// Formats the value of a slot.
     #[must_use]
     pub fn value(self, value: &Value) -> String {
         match value {
@@ -52,13 +52,14 @@ impl Notation {
         commands.iter().map(self.command).collect::<Vec<_>>().join(" ")
     }
 
-    /// A vote: x at 1.2 in slot 3.
+    /// Formats a vote, for example as `x at 1.2 in slot 3`.
     #[must_use]
     pub fn vote(self, slot: Slot, ballot: Ballot, value: &Value) -> String {
         format!("{} at {} in slot {slot}", self.value(value), self.ballot(ballot))
     }
 
-    /// A message. The first word is its kind; a part that has its usual value, such as an empty chosen prefix, is left out.
+    /// Formats a message. The first word is its kind. Fields that have their usual value, such as an empty chosen
+    /// prefix, are omitted.
     #[must_use]
     pub fn message(self, message: &Message) -> String {
         let b = |ballot: Ballot| self.ballot(ballot);
@@ -160,7 +161,8 @@ impl Notation {
         )
     }
 
-    /// The sender's chosen prefix usually ends with the last value.
+    /// Formats a `Chosen` message. The sender's chosen prefix is omitted in the usual case that it ends with the last
+    /// value.
     fn chosen(self, message::Chosen { from, values, chosen }: &message::Chosen) -> String {
         let said: Vec<String> = values.iter().map(|value| self.value(value)).collect();
         let said = if said.is_empty() {

@@ -10,7 +10,8 @@ use crate::error::ParseError;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(1);
 
-/// A cluster before it starts, parsed from the words after `cluster`. A change of an option reaches a node at its next start.
+/// The settings of a cluster, parsed from the arguments of the `cluster` command. A changed option takes effect when a
+/// node next starts.
 #[derive(Clone, Debug)]
 pub struct ClusterSetup {
     pub(crate) genesis: Configuration,

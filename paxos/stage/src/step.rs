@@ -14,7 +14,7 @@ pub enum Step {
     Abstained(bool),
     /// The node submitted a write. The flag is whether the disk is paused.
     Wrote(Write, bool),
-    /// A record became durable, on a disk that had promised this ballot.
+    /// A record became durable. The ballot is the promise that the disk contained before that.
     Kept(Record, Ballot),
     /// The node's vote completed a quorum, which only the checker can see. Holds the checker's description.
     Chose(String),
@@ -42,7 +42,8 @@ pub enum Step {
     Restarted(Ballot, Vec<(Slot, JournalEntry)>),
     /// The node got an empty disk. The flag is whether it has a new incarnation.
     Wiped(bool),
-    /// The node exited because its disk has the first watermark, but this peer remembers the second (A10).
+    /// The node exited because its disk is stale (A10). The fields are the disk's watermark, the peer that reported the
+    /// problem, and the watermark that the peer remembers.
     Condemned(DiskWatermark, NodeId, DiskWatermark),
     /// A whole line for the transcript.
     Said(String),

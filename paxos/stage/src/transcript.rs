@@ -68,7 +68,7 @@ fn line(name: u64, step: &Step) -> Option<String> {
     Some(format!("{name} {words}"))
 }
 
-/// Messages with their receivers; equal ones to several receivers share a line.
+/// Formats messages with their receivers. Consecutive equal messages to several receivers share a line.
 pub(crate) fn envelopes<'a>(envelopes: impl IntoIterator<Item = &'a Envelope>) -> Vec<String> {
     let said = |each: &Envelope| (Notation::NUMBERS.message(&each.message), each.to.node.to_string());
     let said: Vec<(String, String)> = envelopes.into_iter().map(said).collect();
@@ -101,7 +101,7 @@ fn record(record: &Record) -> Option<String> {
     })
 }
 
-/// Brackets keep the commands of a slot together, where a line has several slots.
+/// Formats a value. Commands are put in brackets, which shows where each slot ends in a line with several slots.
 fn value(value: &Value) -> String {
     match value {
         Value::Commands(_) => format!("[{}]", Notation::NUMBERS.value(value)),

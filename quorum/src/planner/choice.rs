@@ -72,10 +72,11 @@ pub struct PlanChoice {
     pub electing: FailureCounts,
     /// The failures after which the current leader can still commit.
     pub committing: FailureCounts,
-    /// The capacity of the quorums in commits a second, as a multiple of one node's, with the best distribution of work. `None` if
-    /// there are too many quorums.
+    /// The throughput of the quorum system in commits per second, as a multiple of one node's, if the work is
+    /// distributed optimally. `None` if there are too many quorums to compute it.
     pub capacity: Option<f64>,
-    /// Single disks, zones or regions that can lose acknowledged writes, because they hold a phase 2 quorum.
+    /// The disks, zones or regions that contain a whole phase 2 quorum, so that losing one of them can lose
+    /// acknowledged writes.
     pub hazards: Vec<String>,
     /// The smallest such domain: `one-disk`, `one-zone` or `one-region`, as on the command line.
     pub risk: Option<String>,

@@ -12,7 +12,8 @@ use core::iter::once;
 
 /// Maximum number of combinations of weights or counts for one family.
 const MAX_COMBINATIONS: usize = 512;
-/// Maximum number of combinations of weights with counts: enough for every cluster in seven regions.
+/// The maximum number of pairs of a weight combination and a count combination. It is enough for any cluster in seven
+/// regions.
 const MAX_WEIGHT_COUNT_PAIRS: usize = 1 << 16;
 const LINES: [GridQuorum; 4] = [
     GridQuorum::Row,
@@ -93,7 +94,7 @@ fn region_columns(members: &Configuration) -> Vec<Vec<Option<NodeId>>> {
         .collect()
 }
 
-/// Returns the weighted systems with a weight of 1 to 3 for each region, shared by all its nodes.
+/// Returns the weighted systems in which all nodes of a region have the same weight, from 1 to 3.
 fn weights(members: &Configuration) -> Vec<SystemSpec> {
     let regions = members.units(FailureDomain::Region);
     let mut specs = Vec::new();
@@ -165,7 +166,7 @@ fn nested(members: &Configuration) -> impl Iterator<Item = SystemSpec> + use<> {
     })
 }
 
-/// All combinations of numbers from 1 to each of `most`; none if there are too many.
+/// Returns all lists whose element `i` is between 1 and `most[i]`. The result is empty if there would be too many.
 fn combinations(most: &[u32]) -> Vec<Vec<u32>> {
     let count = most
         .iter()

@@ -40,7 +40,7 @@ pub fn plan_for_home(cluster: &Configuration, home: &str, measured: &RoundTrips)
     if is_as_fast(&own) && own.electing.covers(usual.electing) && own.committing.covers(usual.committing) {
         return Ok(own.system);
     }
-    // The cluster tolerates only the failures that both phases tolerate.
+    // Compute the cluster's own fault tolerance. A failure is tolerated only if both phases tolerate it.
     let most = |domain| (own.electing.of(domain).min(own.committing.of(domain))).max(usual.electing.of(domain));
     let losses = FailureCounts {
         nodes: most(FailureDomain::Node),
@@ -100,7 +100,8 @@ fn distance(cluster: &Configuration, home: &str, region: &str, measured: &RoundT
     known.ok_or_else(|| PlanError(format!("the round trip between {home} and {region} is not known")))
 }
 
-/// For each distance, the number of noticeable steps that lead to it from 0.
+/// Quantizes the distances. Each distance becomes a step count, which starts at 0 and rises by one wherever the sorted
+/// distances become noticeably longer.
 fn steps(distances: &[u64]) -> Vec<u64> {
     let mut sorted = distances.to_vec();
     sorted.sort_unstable();

@@ -1,7 +1,8 @@
-//! The load of the busiest node of a quorum system, with the best choice of quorums.
+//! Computes the load on the busiest node of a quorum system, if requests are distributed optimally over the quorums.
 //!
-//! Quorums are not listed, because a grid of six by six has 46 656 of one kind. The linear program gets only useful ones
-//! (column generation): each is the cheapest quorum at the present prices of its nodes.
+//! This is a linear program with one variable per quorum. Listing all quorums is too expensive: a grid of six by six
+//! has 46 656 of one kind. So the solver uses column generation: in each step it adds only the quorum that is cheapest
+//! at the current dual prices of the nodes.
 
 use super::simplex::{Column, maximize};
 use crate::minimal::{TooManySetsError, minimal_quorums};
@@ -19,9 +20,9 @@ pub struct NodeCapacity {
     pub phase2: f64,
 }
 
-/// Returns the maximum number of requests a second; `phase1` is the share that uses phase 1 quorums (0 to 1), the rest
-/// uses phase 2 quorums. `capacity[i]` belongs to member `i`. Its inverse is the load of the busiest member under one
-/// request a second.
+/// Returns the maximum number of requests per second that the system can handle. The inverse of the result is the load
+/// on the busiest member at one request per second. `phase1` is the share of requests that use phase 1 quorums (0 to
+/// 1), and the rest use phase 2 quorums. `capacity[i]` is the capacity of member `i`.
 ///
 /// # Errors
 /// [`TooManySetsError`] if members repeat in a rule and its quorums cannot be listed.
@@ -39,7 +40,8 @@ pub fn capacity(system: &dyn QuorumSystem, capacity: &[NodeCapacity], phase1: f6
     let rules = Phase::BOTH.map(|phase| system.rule(phase));
     let quorums = [QuorumFinder::new(&rules[0])?, QuorumFinder::new(&rules[1])?];
     let share = [phase1, 1.0 - phase1];
-    // A row for each member, and one for each phase: each request uses one quorum.
+    // The program has one constraint per member for its capacity, and one per phase, which says that each request uses
+    // one quorum.
     let mut limits = vec![1.0; rows];
     limits.extend([0.0; 2]);
     let work = |index: usize, phase: usize| {
@@ -124,7 +126,8 @@ fn cheapest(rule: &Rule, cost: &[f64]) -> (f64, NodeSet) {
         children.sort_by(|a, b| a.0.total_cmp(&b.0));
         return children.into_iter().take(k).fold(nothing, join);
     }
-    // `best[s]`: the cheapest children so far whose weights add up to `s`, the last entry to `k` or more.
+    // `best[s]` is the cheapest selection of the children seen so far whose weights add up to `s`. The last entry
+    // covers all sums of `k` or more.
     let mut best: Vec<Option<(f64, NodeSet)>> = vec![None; k + 1];
     best[0] = Some(nothing);
     for (weight, child) in children {

@@ -1,13 +1,14 @@
 //! Finds the best quorum system and leader for given nodes, round trips, clients and required fault tolerance.
 //!
-//! A [`PlanRequest`] holds the nodes and the requirements, and a [`Plan`] the result and its cost. Both are plain data,
-//! for use in commands, web pages and files. [`plan`] compares the families of systems that have a short notation and,
-//! if there are not too many, all systems that treat the nodes of a region alike. Phase 1 is always the dual of phase
-//! 2, because a stricter phase 1 has only disadvantages.
+//! A [`PlanRequest`] contains the nodes and the requirements, and a [`Plan`] the result and its cost. Both are plain
+//! data, for use in commands, web pages and files. [`plan`] compares the families of systems that have a short
+//! notation. If there are not too many, it also compares all systems in which the nodes of a region are
+//! interchangeable. Phase 1 is always the dual of phase 2 (the loosest rule that is still safe), because a stricter
+//! phase 1 has only disadvantages.
 //!
-//! Systems are compared criterion by criterion: first rounded to two digits, so that a tenth of a millisecond does not
-//! outweigh a later criterion, and then exactly. So the result is Pareto-optimal among the compared systems. It depends
-//! only on the request.
+//! Systems are compared criterion by criterion, in two passes. The first pass uses values rounded to two digits, so
+//! that a tenth of a millisecond does not outweigh a later criterion. The second breaks ties with the exact values. So
+//! the result is Pareto-optimal among the compared systems. It depends only on the request.
 //!
 //! Costs are round trips, in microseconds: a commit waits for the nearest phase 2 quorum of its leader. Disks are not included.
 
@@ -147,8 +148,9 @@ fn build_configuration(wish: &PlanRequest, system: SystemSpec) -> Result<Configu
     Configuration::new(proposal).map_err(|faults| PlanError(faults.to_string()))
 }
 
-/// Explains why no system can tolerate the requested failures, if an election after one failure and a commit after
-/// another would have no node in common.
+/// Checks whether the requested fault tolerance is impossible, and if so returns an explanation. It is impossible if
+/// the survivors of one failure must be able to elect, the survivors of another must be able to commit, and the two
+/// groups have no node in common.
 fn find_conflict(wish: &PlanRequest, members: &Configuration) -> Option<String> {
     for domain in FailureDomain::ALL.into_iter().rev() {
         let (electing, committing) = (wish.electing.of(domain), wish.committing.of(domain));
@@ -195,7 +197,8 @@ fn find_conflict(wish: &PlanRequest, members: &Configuration) -> Option<String> 
     None
 }
 
-/// Returns every set of members that the failure of `count` units removes, or nothing if there are too many.
+/// Returns the set of lost members for each way in which `count` units of `domain` can fail. The result is empty if
+/// there are too many units.
 fn losses(members: &Configuration, domain: FailureDomain, count: u32) -> Vec<NodeSet> {
     let units = members.units(domain);
     if count == 0 || units.len() > 16 {
@@ -249,7 +252,7 @@ fn explain_latency_limit(
     )
 }
 
-/// The constraints under which one choice of a plan is the best.
+/// The constraints for one entry of a plan. The search finds the best system and leader that satisfy them.
 struct SearchGoal {
     reason: ChoiceReason,
     electing: FailureCounts,
@@ -286,7 +289,8 @@ struct PlanSearch<'a> {
     members: &'a Configuration,
     topology: &'a Topology,
     demand: Vec<(usize, u64)>,
-    /// The phase 2 cells of each system from a named family, so that it is not examined twice.
+    /// The phase 2 cells (see `RegionShape`) of each system from a named family, so that the exhaustive search skips
+    /// these systems.
     named: BTreeSet<u64>,
     goals: Vec<SearchGoal>,
     found: Vec<Option<BestCandidates>>,
@@ -483,8 +487,8 @@ impl<'a> PlanSearch<'a> {
     }
 }
 
-/// Returns the cells that hold a phase 2 quorum, if the system treats the nodes of a region alike and phase 1 is the
-/// dual.
+/// Returns a bit mask of the cells that contain a phase 2 quorum. Returns `None` unless the nodes of a region are
+/// interchangeable in this system and phase 1 is the dual of phase 2.
 fn cells(shape: &topology::RegionShape, configuration: &Configuration) -> Option<u64> {
     let alike = match configuration.spec() {
         SystemSpec::Majority | SystemSpec::Counts { .. } | SystemSpec::Rules { .. } | SystemSpec::Weighted { .. } => {
@@ -510,7 +514,7 @@ fn cells(shape: &topology::RegionShape, configuration: &Configuration) -> Option
     (alike && shapes::with_dual(shape, cells[1]) == cells).then_some(cells[1])
 }
 
-/// Truncated to two digits, so that nearly equal values count as equal at first.
+/// Truncates a value to two significant digits, so that nearly equal values compare as equal in the first pass.
 fn rounded(micros: u64) -> u64 {
     let mut unit = 1;
     while micros / unit >= 100 {

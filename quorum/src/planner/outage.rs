@@ -31,7 +31,8 @@ pub struct OutageReport {
     pub electing: Option<FailureCounts>,
     /// The further failures after which the current leader can still commit.
     pub committing: Option<FailureCounts>,
-    /// Single disks, zones or regions that can lose acknowledged writes, because they hold a phase 2 quorum.
+    /// The disks, zones or regions that contain a whole phase 2 quorum, so that losing one of them can lose
+    /// acknowledged writes.
     pub hazards: Vec<String>,
 }
 

@@ -18,9 +18,10 @@ pub struct PlanRequest {
     pub members: Vec<Member>,
     /// Every region that has members or clients.
     pub regions: Vec<String>,
-    /// The round trip between two regions, in the order of `regions`; within one, between two of its nodes.
+    /// The round trips between all pairs of regions, indexed in the order of `regions`. The diagonal has the round trip
+    /// between two nodes of the same region.
     pub round_trips: Vec<Vec<u64>>,
-    /// The clients' regions. Empty: equal shares in all regions with voters.
+    /// The regions of the clients. If empty, the clients are spread evenly over all regions with voters.
     #[serde(default)]
     pub clients: Vec<ClientShare>,
     /// Percentage of reads among the requests.
@@ -51,7 +52,7 @@ pub struct ClientShare {
     pub share: u32,
 }
 
-/// Numbers of arbitrary nodes, zones or regions that fail.
+/// How many nodes, zones or regions may fail, whichever ones they are.
 #[derive(Copy, Clone, Eq, PartialEq, Ord, PartialOrd, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FailureCounts {
@@ -64,7 +65,8 @@ pub struct FailureCounts {
 }
 
 impl FailureCounts {
-    /// Returns the failures to tolerate by default: one node given three voters, and one region given three regions.
+    /// Returns the failures to tolerate by default: one node if there are at least three voters, and one region if the
+    /// voters are in at least three regions.
     #[must_use]
     pub fn default_for(members: &[Member]) -> FailureCounts {
         let voters: Vec<&Member> = members.iter().filter(|member| member.role.votes()).collect();
@@ -103,7 +105,7 @@ pub(super) fn counted(count: u32, domain: FailureDomain) -> String {
 }
 
 impl fmt::Display for FailureCounts {
-    /// `1 region and 2 nodes`.
+    /// Formats the counts, for example as `1 region and 2 nodes`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let there = FailureDomain::ALL
             .into_iter()

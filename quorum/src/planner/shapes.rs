@@ -1,6 +1,7 @@
-//! Enumerates every quorum system that treats the nodes of a region alike. A system is a `u64` in which bit `c` is set
-//! if cell `c` of the shape holds a phase 2 quorum. Phase 1 is the dual. Three regions of three nodes have 232 846 such
-//! systems.
+//! Enumerates every quorum system in which the nodes of a region are interchangeable. In such a system, only the number
+//! of nodes from each region matters, and each combination of these numbers is a *cell* (see `RegionShape`). A system
+//! is a `u64` in which bit `c` is set if cell `c` contains a phase 2 quorum. Phase 1 is the dual. Three regions of
+//! three nodes have 232 846 such systems.
 
 use super::request::FailureCounts;
 use super::topology::RegionShape;
@@ -10,12 +11,13 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// Maximum number of systems to enumerate; for shapes with more, only the families are searched.
+/// The maximum number of systems to enumerate. If a cluster has more, only the named families are searched.
 const MAX_SYSTEMS: usize = 300_000;
-/// Maximum number of units for which all losses are enumerated.
+/// The maximum number of nodes, zones or regions for which all combinations of failures are enumerated.
 const MAX_UNITS: usize = 12;
 
-/// For each failure domain and each number of failed units, the cells that the surviving members can form.
+/// A table indexed by failure domain and by the number of failed units. Each entry is a bit mask of the cells that can
+/// describe the surviving members.
 pub(super) struct SurvivingCells([Vec<u64>; 3]);
 
 impl SurvivingCells {
@@ -40,7 +42,7 @@ impl SurvivingCells {
         Some(SurvivingCells([node?, zone?, region?]))
     }
 
-    /// Returns the losses that a phase survives if these cells are its quorums.
+    /// Returns the failures that a phase tolerates, given the bit mask of the cells that contain one of its quorums.
     pub(super) fn tolerated_failures(&self, cells: u64) -> FailureCounts {
         let [nodes, zones, regions] = [0, 1, 2].map(|domain: usize| {
             let whole = self.0[domain].iter().take_while(|left| *left & !cells == 0);
@@ -50,18 +52,19 @@ impl SurvivingCells {
     }
 }
 
-/// Both phases of the system whose phase 2 quorums are these cells.
+/// Returns the cell masks of both phases, where phase 1 is the dual of `phase2`.
 pub(super) fn with_dual(shape: &RegionShape, phase2: u64) -> [u64; 2] {
-    // The complement of a cell is the cell counted from the other end.
+    // The complement of cell `c` is cell `cells - 1 - c`, so reversing the bits maps each cell to its complement.
     let cells = shape.cells() as u32;
     let all = u64::MAX >> (64 - cells);
     [!(phase2.reverse_bits() >> (64 - cells)) & all, phase2]
 }
 
-/// Calls `visit` with every system of the shape in which each phase has a quorum and none is empty. `false` if there are too many.
+/// Calls `visit` with every system of the shape in which each phase has a quorum and no quorum is empty. Returns
+/// `false`, without any call, if there are too many systems.
 pub(super) fn for_each_system(shape: &RegionShape, visit: &mut dyn FnMut(u64)) -> bool {
     let cells = shape.cells();
-    // The cells with one more member, which hold a quorum if this one does.
+    // For each cell, find the cells that have one more member. If a cell contains a quorum, so do those.
     let mut steps = vec![1; shape.regions.len()];
     for region in (1..steps.len()).rev() {
         steps[region - 1] = steps[region] * (shape.regions[region].len() + 1);
@@ -82,8 +85,8 @@ pub(super) fn for_each_system(shape: &RegionShape, visit: &mut dyn FnMut(u64)) -
     complete
 }
 
-/// Decides the cells below `cell` in descending order. A cell may hold a quorum only if every cell with one more member
-/// does.
+/// Enumerates the systems recursively, by deciding for each cell below `cell`, in descending order, whether it contains
+/// a quorum. A cell may contain a quorum only if every cell with one more member does.
 fn grow(above: &[u64], cell: usize, chosen: u64, found: &mut Vec<u64>) -> bool {
     if cell <= 1 {
         found.push(chosen);
@@ -94,7 +97,7 @@ fn grow(above: &[u64], cell: usize, chosen: u64, found: &mut Vec<u64>) -> bool {
     grow(above, next, chosen, found) && (!may || grow(above, next, chosen | 1 << next, found))
 }
 
-/// Returns the system as a clause: any of its minimal cells.
+/// Converts a cell mask to a clause, which has one alternative for each minimal cell that contains a quorum.
 pub(super) fn spec(shape: &RegionShape, names: &[String], phase2: u64) -> SystemSpec {
     let holds = |cell: usize| phase2 >> cell & 1 == 1;
     let counts: Vec<Vec<usize>> = (0..shape.cells())

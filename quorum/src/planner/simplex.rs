@@ -1,4 +1,4 @@
-//! A small linear program with columns generated on demand: maximises `c·x` with `A·x ≤ b` and `x ≥ 0`.
+//! A small simplex solver with column generation. It maximises `c·x` subject to `A·x ≤ b` and `x ≥ 0`.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ const EPSILON: f64 = 1e-10;
 /// Maximum number of changes of the basis. The largest cluster needs a few thousand.
 const MAX_PIVOTS: usize = 100_000;
 
-/// One variable: its gain per unit, and its use of each row.
+/// One variable of the program: its objective coefficient, and its coefficient in each constraint.
 #[derive(Clone, Debug)]
 pub(super) struct Column {
     pub(super) gain: f64,
@@ -27,11 +27,12 @@ impl Column {
     }
 }
 
-/// Returns the maximum gain within `limits`, none of which is negative. `offer` returns the most valuable column at
-/// given prices of the rows. `None` if rounding errors prevent a result.
+/// Returns the maximum of the objective, or `None` if rounding errors prevent a result. `limits` are the right-hand
+/// sides of the constraints, and must not be negative. `offer` returns the most profitable column for the given dual
+/// prices.
 pub(super) fn maximize(limits: &[f64], offer: &mut dyn FnMut(&[f64]) -> Option<Column>) -> Option<f64> {
     let rows = limits.len();
-    // The limits differ slightly, so that no two rows are exhausted at once and the search cannot cycle.
+    // Perturb the limits slightly, so that no two constraints become tight at once and the search cannot cycle.
     let mut amount: Vec<f64> = limits
         .iter()
         .zip(1..)

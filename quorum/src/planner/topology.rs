@@ -5,8 +5,8 @@ use crate::resilience::FailureDomain;
 use crate::{Configuration, NodeSet, Phase, QuorumSystem};
 use alloc::vec::Vec;
 
-/// The voters grouped by region. If the nodes of each region are interchangeable, a set of nodes is described by its
-/// count in each region, called its *cell*.
+/// The voters grouped by region. If the nodes of each region are interchangeable, a set of nodes is fully described by
+/// how many nodes it has in each region. Each such combination of counts is called a *cell*, and has an index.
 #[derive(Clone, Debug)]
 pub(super) struct RegionShape {
     /// The voters of each region.
@@ -30,7 +30,7 @@ impl RegionShape {
         self.regions.iter().map(|region| region.len() + 1).product()
     }
 
-    /// Returns the cell of a set: its members counted by region.
+    /// Returns the index of the cell that describes `set`.
     pub(super) fn cell(&self, set: NodeSet) -> usize {
         let count = |cell, region: &NodeSet| cell * (region.len() + 1) + (*region & set).len();
         self.regions.iter().fold(0, count)
@@ -82,7 +82,8 @@ pub(super) struct LeaderCandidate {
     pub(super) leader: u8,
     /// The index of the leader's region in the request.
     pub(super) region: usize,
-    /// Whether this candidate represents its region when the nodes of a region are interchangeable.
+    /// Whether this is the first candidate of its region. If the nodes of a region are interchangeable, the others are
+    /// skipped.
     pub(super) is_representative: bool,
     steps: Vec<ResponseStep>,
 }
@@ -91,7 +92,8 @@ pub(super) struct LeaderCandidate {
 #[derive(Clone, Debug)]
 struct FailureScenario {
     lost: NodeSet,
-    /// Whether this scenario represents equivalent ones when the nodes of a region are interchangeable.
+    /// Whether this scenario is evaluated even if the nodes of a region are interchangeable. Equivalent scenarios are
+    /// then skipped.
     is_representative: bool,
     survivors: ResponseStep,
     candidates: Vec<LeaderCandidate>,
@@ -166,7 +168,8 @@ impl Topology {
         }
     }
 
-    /// Returns the minimum commit latency under this leader if no phase 2 quorum may lie within any set of `fatal`.
+    /// Returns the lowest possible commit latency under this leader, given that every phase 2 quorum must have a member
+    /// outside each of the sets in `fatal`.
     pub(super) fn min_commit_latency(seat: &LeaderCandidate, fatal: &[NodeSet]) -> Option<u64> {
         let outside = |step: &&ResponseStep| !fatal.iter().any(|lost| step.set.is_subset(*lost));
         seat.steps.iter().find(outside).map(|step| step.time)

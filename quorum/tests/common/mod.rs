@@ -49,7 +49,7 @@ pub(crate) fn try_spec(regions: &[&str], system: SystemSpec) -> Result<Configura
     })
 }
 
-/// `abc` is the set of members 0, 1 and 2.
+/// Parses letters as a set of members. For example, `abc` is the set of members 0, 1 and 2.
 pub(crate) fn set(letters: &str) -> NodeSet {
     letters.bytes().map(|letter| letter - b'a').collect()
 }
@@ -58,14 +58,15 @@ pub(crate) fn letters(set: NodeSet) -> String {
     set.iter().map(|index| char::from(b'a' + index)).collect()
 }
 
-/// Quorums as sorted words.
+/// Formats each set as a string of member letters, and sorts the strings.
 pub(crate) fn words(sets: impl IntoIterator<Item = NodeSet>) -> Vec<String> {
     let mut words: Vec<String> = sets.into_iter().map(letters).collect();
     words.sort();
     words
 }
 
-/// `a*b + choose(2, c, d, e)`: `*` is both, `+` is either, a letter is a member.
+/// Parses an expression such as `a*b + choose(2, c, d, e)`, in which `*` means and, `+` means or, and a letter is a
+/// member.
 pub(crate) fn expression(text: &str) -> Rule {
     let tokens: Vec<char> = text.chars().filter(|c| !c.is_whitespace()).collect();
     let mut parser = Parser { tokens: &tokens, at: 0 };
@@ -189,7 +190,8 @@ impl Oracle {
             .collect()
     }
 
-    /// Returns the least total size of a quorum of this and a quorum of `other` without a common member.
+    /// Returns the smallest total size of two disjoint quorums, one of `self` and one of `other`, or `None` if all
+    /// quorums intersect.
     pub(crate) fn least_disjoint(&self, other: &Oracle) -> Option<u32> {
         let theirs = other.minimal();
         let pairs = self
