@@ -1,8 +1,8 @@
 //! Checks the disk space of all members before bulk writes through the log: restores, migrations and new keyspaces.
 //!
-//! Every member writes every chosen entry, and a member that reaches its disk reserve stops in all keyspaces. So the
-//! proposing node checks the headroom that each member has announced. That figure is a few seconds old, so the node
-//! also subtracts its own recent bulk writes.
+//! Every member writes every chosen entry, and a member whose free space falls to its disk reserve stops writing in all
+//! keyspaces. So the proposing node checks the headroom (the free space above the reserve) that each member has
+//! announced. That figure is a few seconds old, so the node also subtracts its own recent bulk writes.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -18,11 +18,12 @@ pub const KEYSPACE_BYTES: u64 = 13 << 20;
 /// The number of times that each byte of a bulk write is stored: once in the journal and once in the state.
 const WRITE_AMPLIFICATION: u64 = 2;
 
-/// The upper bound on the temporary space for flushes and compactions, which otherwise need up to half the size of the
-/// store.
+/// The upper bound on the temporary space that is set aside for flushes and compactions. Below this bound, half the
+/// size of the store is set aside.
 const MAX_COMPACTION_BYTES: u64 = 256 << 20;
 
-/// The minimum time for which a write is assumed to be missing from the announced headroom.
+/// How long a write may take to show in the headroom that members announce. A write is subtracted from the announced
+/// headroom for at least this long.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_secs(4);
 
 /// The recent bulk writes of this process, in all keyspaces.
@@ -66,8 +67,8 @@ pub enum CapacityError {
 }
 
 impl LogCapacity {
-    /// Computes the capacity from a log's status. A member with a full disk is ignored unless the quorum needs it,
-    /// because it writes nothing.
+    /// Computes the capacity from a log's status. A member with a full disk writes nothing, so it is ignored, unless no
+    /// commit quorum can be formed without it.
     #[must_use]
     pub fn of(status: &NodeStatus) -> LogCapacity {
         let uses_full_disks = needs_full_disks(status, Phase::Two);
@@ -129,19 +130,20 @@ impl RecentWrites {
     }
 }
 
-/// Checks that the next `bytes` of a bulk write fit into the log with this status, and records them.
+/// Checks that the next `bytes` of a bulk write fit into the log that `status` describes, and adds them to the recent
+/// writes.
 ///
 /// # Errors
 /// Returns [`CapacityError::Space`] or [`CapacityError::Quota`] if they do not fit. After
 /// [`CapacityError::Unmeasured`], the same write may succeed within seconds.
 pub fn admit_bulk_write(status: &NodeStatus, bytes: u64) -> Result<(), CapacityError> {
-    // The numbers stay valid after a panic.
+    // Poisoning is ignored, because the counters stay valid after a panic.
     let mut recent = RECENT_WRITES.lock().unwrap_or_else(PoisonError::into_inner);
     recent.admit(status, bytes, Instant::now())
 }
 
-/// Checks that the members with space for a new keyspace form its quorums. The other members join when they have space.
-/// `status` is the status of `default`.
+/// Checks that the members that have space for a new keyspace form both an election quorum and a commit quorum. The
+/// other members join the keyspace when they have space. `status` is the status of the keyspace `default`.
 ///
 /// # Errors
 /// Returns [`CapacityError::Space`] for a member that lacks the space.
@@ -169,7 +171,8 @@ pub fn needs_full_disks(status: &NodeStatus, phase: Phase) -> bool {
     }
     let reason = |member: &Member| status.abstention(member.node.0);
     let is_full = |member: &Member| reason(member) == Some(Abstention::DiskFull);
-    // A node that has just started votes as soon as a peer has confirmed its disk.
+    // Count a node that has just started as available: it votes as soon as a peer has confirmed that its disk is not
+    // outdated.
     let answers = |member: &Member| {
         status.votes(member.node.0) || is_full(member) || reason(member) == Some(Abstention::Untrusted)
     };

@@ -30,7 +30,7 @@ struct StateCell {
     generation: u64,
     /// Whether the node is stopping, so that no further state will be opened.
     ended: bool,
-    /// This field and the next three hold the last values of the previous state.
+    /// This field and the next three cache the last values of the previous state, for use while no state is open.
     revision: i64,
     applied: Slot,
     auth: Arc<AuthState>,
@@ -49,19 +49,21 @@ pub enum NoStateError {
 }
 
 impl CurrentState {
-    /// Sets a newly opened state. `chosen` is the chosen prefix of its journal.
+    /// Makes a newly opened state available to readers. `chosen` is the last slot of the journal's chosen prefix.
     pub fn set(&self, reader: Reader<RocksTables>, chosen: Slot) {
         let mut now = self.write();
         now.visible_slot = match now.generation {
             0 => chosen,
-            // Reads on this node have seen only applied slots, so the chosen prefix does not matter.
+            // The state is being replaced within the same process. Clients of this node have seen only the slots that
+            // were applied, so the chosen prefix does not matter.
             _ => now.visible_slot.max(now.applied),
         };
         now.reader = Some(reader);
         now.generation += 1;
     }
 
-    /// Withdraws the state so that it can be closed. Long reads are interrupted, and continue on the next state.
+    /// Takes the state away from readers so that it can be closed. Long reads are interrupted, and continue on the next
+    /// state.
     pub fn withdraw(&self) {
         let mut now = self.write();
         let Some(reader) = now.reader.take() else { return };
@@ -73,7 +75,7 @@ impl CurrentState {
         reader.interrupt();
     }
 
-    /// Withdraws the state permanently.
+    /// Takes the state away from readers permanently, because the node is stopping.
     pub fn close(&self) {
         self.write().ended = true;
         self.withdraw();
@@ -148,8 +150,8 @@ impl CurrentState {
         }
     }
 
-    /// Returns the progress of a restore or migration into this state; `None` if there never was one, or no state is
-    /// open.
+    /// Returns the progress of a restore or migration into this state. Returns `None` if there never was such an
+    /// import, or if no state is open.
     #[must_use]
     pub fn import_progress(&self) -> Option<Arc<CopyProgress>> {
         self.read().reader.as_ref().and_then(Reader::copy_progress)
@@ -167,8 +169,8 @@ impl CurrentState {
         self.read().reader.as_ref().map(Reader::maintenance_permits)
     }
 
-    /// Returns whether the state includes everything that clients have read here before, and every slot up to
-    /// `required`.
+    /// Returns whether the state has applied every slot up to `required`, and every slot that clients may already have
+    /// seen on this node.
     #[must_use]
     pub fn is_caught_up(&self, required: Slot) -> bool {
         let now = self.read();

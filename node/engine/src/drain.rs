@@ -109,7 +109,8 @@ impl DrainHandle {
     }
 }
 
-/// E4: transfers leadership if this node leads and another node can. Clients see a pause of about two round trips.
+/// E4: transfers leadership if this node is the leader and another node is able to take over. Clients see a pause of
+/// about two round trips.
 pub async fn give_up_leadership(requests: &RequestHandle) {
     if requests.status().role != Role::Leader {
         return;

@@ -5,8 +5,8 @@
 //! promises and votes. This applies whether the scrub, a client's read or the applier found the damage. Without the
 //! mark, the node would restart and fail at the same block forever.
 //!
-//! The journal holds the node's own promises, so no peer can replace it. A damaged journal is condemned permanently,
-//! because a later start might not read the damaged block and accept the journal (A6).
+//! The journal contains the node's own promises, so it cannot be fetched from a peer. A damaged journal is condemned
+//! permanently. Otherwise a later start that happens not to read the damaged block would accept the journal (A6).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -52,7 +52,8 @@ impl StateErrorHandler {
         StateErrorHandler { is_keyspace, ..self }
     }
 
-    /// Reports that the operation `what` failed with `error`. The node exits with the reason and the next steps.
+    /// Reports that the operation `what` failed with `error`. The node exits with a message that gives the reason and
+    /// recovery instructions.
     pub fn report(&self, what: &str, error: &TablesError) {
         let sentence = self.condemn_if_damaged(what, error);
         error!(reason = sentence, "fatal state error");
@@ -143,8 +144,8 @@ impl JournalErrorHandler {
         ));
     }
 
-    /// A10: reports that a peer remembers a higher watermark than this journal has. The node exits, and no later start
-    /// opens the journal.
+    /// A10: reports that this journal has lost data: a peer remembers that it had reached a higher ballot or slot than
+    /// it contains now. The node exits, and no later start opens the journal.
     pub fn report_outdated(&self, peer: NodeId, remembered: DiskWatermark, held: DiskWatermark) {
         let dir = self.dir.display();
         let found = format!(

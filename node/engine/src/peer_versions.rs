@@ -1,8 +1,8 @@
 //! Tracks the wire versions of a node's peers.
 //!
-//! A member stops when it meets a log entry that its build cannot read. So a new kind of entry is rejected until every
-//! member is known to support it ([`check`]). For a member that is down, the version of its last connection counts,
-//! even across restarts of this node ([`PeerVersions`]).
+//! A member exits when it encounters a log entry that its build cannot read. So a new kind of entry is rejected until
+//! every member is known to support it ([`check`]). For a member that is down, the version of its last connection is
+//! used, and is remembered across restarts of this node ([`PeerVersions`]).
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -71,7 +71,8 @@ async fn persist(data_dir: PathBuf, mut changes: watch::Receiver<VersionMap>) {
     }
 }
 
-/// The reason why a new kind of log entry cannot be written yet. Another node may know more, and so may this node later.
+/// The reason why a new kind of log entry cannot be written yet. The check uses only this node's knowledge, so it may
+/// succeed on another node, or on this node later.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VersionError {
     /// This node does not know the members yet.
@@ -105,8 +106,8 @@ pub enum VersionError {
     },
 }
 
-/// Checks that every member of a log supports wire version `since`. `feature` names the new entries for the error message, as
-/// in "keyspaces". A caller can skip the check if the log already contains such entries.
+/// Checks that every member of a log supports wire version `since`. `feature` names the feature in the error message,
+/// for example "keyspaces". A caller can skip the check if the log already contains entries of that feature.
 ///
 /// # Errors
 /// Returns [`VersionError::Outdated`] if a member is too old, and another variant if this node cannot tell.

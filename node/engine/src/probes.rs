@@ -31,7 +31,7 @@ pub enum ProbeError {
     /// The node is still reading its disk.
     #[error("recovering from disk")]
     Recovering,
-    /// The node has joined with an empty disk and has not applied its own admission yet.
+    /// The node has joined with an empty disk, and has not yet applied the configuration change that added it.
     #[error("this node has a new disk, and has not received the log from its peers yet")]
     Joining,
     /// The node is fetching a snapshot, and has received this percentage.
@@ -64,9 +64,9 @@ pub enum ProbeError {
     /// Some keyspaces are still being opened.
     #[error("{first} {} being opened", if *.more == 0 { "is".to_owned() } else { format!("and {more} more are") })]
     KeyspacesOpening {
-        /// The name of the first one.
+        /// The name of the first keyspace that is being opened.
         first: String,
-        /// The number of further ones.
+        /// The number of other keyspaces that are being opened.
         more: usize,
     },
     /// The alarm `CORRUPT` is raised.
@@ -158,7 +158,7 @@ pub fn live_checks(status: &NodeStatus) -> Vec<CheckResult> {
     vec![("driver", turning)]
 }
 
-/// Runs the checks that readiness adds to those of liveness.
+/// Runs the readiness checks, excluding those that readiness shares with liveness.
 pub fn ready_checks(status: &NodeStatus, ready_lag: u64) -> Vec<CheckResult> {
     let disk = status.disk;
     let space = if disk.enough {

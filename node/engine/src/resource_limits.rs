@@ -1,8 +1,8 @@
 //! The operating system's limits on open files and threads for this process.
 //!
-//! If a database cannot open a file or start a thread, the whole node exits, with all its keyspaces. Keyspaces and
-//! client connections are unbounded in number, so they are checked here first and must leave a reserve for storage and
-//! peers. At the limit a keyspace is not opened, and a connection waits.
+//! If a database cannot open a file or start a thread, the whole node exits, with all its keyspaces. Nothing else
+//! limits the number of keyspaces and client connections, so each new one is checked here, and must leave a reserve for
+//! storage and peers. At the limit, a new keyspace is not opened, and a new connection waits.
 
 use std::fs;
 use std::path::Path;
@@ -94,7 +94,7 @@ pub enum ResourceLimitError {
 /// Returns [`ResourceLimitError::OpenFiles`] or [`ResourceLimitError::Threads`] for the limit that is too low.
 pub fn check_keyspace_limits(keyspaces: usize, files: usize) -> Result<(), ResourceLimitError> {
     let present = FileUsage::counted_within(Duration::ZERO);
-    // The reserve counts twice, so that the same number of files is left for client connections.
+    // Require twice the reserve: once for storage, and the same number of files again for client connections.
     if present.free() < keyspaces * KEYSPACE_FILES + files + 2 * present.reserve() {
         let FileUsage { limit, open } = present;
         return Err(ResourceLimitError::OpenFiles { limit, open });
@@ -160,8 +160,8 @@ fn limit_of(resource: Resource) -> Option<usize> {
     getrlimit(resource).current.and_then(|limit| limit.try_into().ok())
 }
 
-/// Returns how many more threads the lowest limit allows, or `None` without a limit. The per-user limit also counts
-/// other processes, which are not visible here.
+/// Returns how many more threads the process can start under its lowest limit, or `None` if there is no limit. The
+/// result may be too high, because the per-user limit also counts other processes, which are not visible here.
 fn free_threads() -> Option<usize> {
     let of_user = limit_of(Resource::Nproc).filter(|_| !getuid().is_root());
     let of_user = of_user.map(|limit| limit.saturating_sub(count_entries(Path::new("/proc/self/task"))));

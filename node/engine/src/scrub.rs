@@ -3,10 +3,10 @@
 //! One thread reads the journal's entries and then the state's rows, bypassing the caches, at a low rate and with a
 //! pause between passes. Every checksum is verified. The node's reaction depends on the kind of damage:
 //!
-//! * **The journal is damaged**: the node stops, and no later start opens the journal. Promises may be lost, so the
-//!   node must not vote (A6), and a start might not read the damaged block. This also applies to slots that all members
-//!   have applied and nobody will read again: RocksDB's next compaction would fail at the same block and stop all
-//!   writes. It is better to stop now, with an explanation.
+//! * **The journal is damaged**: the node stops, and no later start opens the journal, because a start might not notice
+//!   the damaged block. Promises may be lost, so the node must not vote (A6). This also applies to slots that all
+//!   members have applied and nobody will read again: RocksDB's next compaction would fail at the same block and stop
+//!   all writes. It is better to stop now, with an explanation.
 //! * **The state is damaged**: it is marked as unusable, and the node stops. At the next start the node moves the state
 //!   aside and fetches a snapshot. Promises and votes are in the journal, so the node continues to vote. A node without
 //!   peers keeps its state.
@@ -36,7 +36,7 @@ const STEP_BYTES: u64 = 256 << 10;
 /// The delay before the first pass, because a starting node has more urgent reads.
 const STARTUP_DELAY: Duration = Duration::from_secs(60);
 
-/// How often the scrub checks for the next state while the state is being replaced.
+/// While the state is being replaced, how often the scrub checks whether the new state is open.
 const STATE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Everything that the scrub reads from and reports to.
@@ -260,7 +260,8 @@ mod tests {
 
     const SLOTS: u64 = 200;
 
-    /// A node's disk, with all slots applied and the state flushed, and the parts for a scrub.
+    /// Creates a store in which all slots are applied and flushed. Returns a scrub context for the store, and the
+    /// channel that receives fatal errors.
     fn node(dir: &Path, has_peers: bool) -> (ScrubContext, mpsc::Receiver<String>) {
         let identity = Identity {
             cluster: "test".to_owned(),
@@ -329,7 +330,7 @@ mod tests {
         (parts, failures)
     }
 
-    /// Runs `scrub` with a scrub thread's state, without starting a thread.
+    /// Calls `scrub` with a `ScrubThread` on the current thread.
     fn scrubbing<R>(parts: ScrubContext, scrub: impl FnOnce(ScrubThread<'_>) -> R) -> R {
         let (_stop, stopped) = sync_channel(1);
         scrub(ScrubThread {

@@ -1,7 +1,8 @@
 //! Logs a warning about a slow request, with a breakdown of its time.
 //!
-//! A request measures its own stages. Commits, fsyncs and applies serve whole batches, so the driver records the slow
-//! ones per log, and the warning shows the longest of each kind that finished during the request.
+//! A request measures its own stages. Commits, fsyncs and applies are shared by a whole batch of requests, so the
+//! driver records the slow ones for each log. The warning shows the longest commit, fsync and apply that finished
+//! during the request.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -18,19 +19,19 @@ use crate::requests::RequestHandle;
 /// The minimum time between two warnings of one keyspace.
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A step is recorded if it takes at least the threshold divided by this number.
+/// A step is recorded if it takes at least `threshold / RECORD_DIVISOR`.
 const RECORD_DIVISOR: u32 = 10;
 
 /// The number of slow steps that are kept.
 const MAX_STEPS: usize = 256;
 
-/// The maximum number of unfinished writes, and of unapplied slots, whose start times are kept.
+/// The maximum number of start times that are kept, separately for unfinished journal writes and for unapplied slots.
 const MAX_PENDING: usize = 4096;
 
 /// A step of the log that requests wait for.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 enum LogStep {
-    /// From proposing a slot until the vote that completed its quorum, which came from the given node.
+    /// The time from proposing a slot until its quorum is complete. The given node cast the last vote.
     Quorum(NodeId),
     /// From submitting a write to the journal until its fsync.
     Fsync,
@@ -71,7 +72,8 @@ impl SlowRequestLog {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records that a slot was chosen `took` after its proposal, by the vote of `last`.
+    /// Records the commit of a slot. `took` is the time since its proposal, and `last` is the node whose vote completed
+    /// the quorum.
     pub(crate) fn record_quorum(&self, took: Duration, last: NodeId) {
         self.record(LogStep::Quorum(last), took);
     }
@@ -157,7 +159,7 @@ fn finish<T: Ord + Copy>(pending: &mut VecDeque<(T, Instant)>, last: T) -> Optio
 pub enum RequestStage {
     /// The request waits for the write rate limit or for throttling.
     Queue,
-    /// A write is committed and applied, or the state is confirmed for a linearizable read.
+    /// The request waits for its write to be committed and applied, or for the read barrier of a linearizable read.
     Consensus,
     /// The state is read.
     Read,
@@ -193,7 +195,7 @@ impl<'r> RequestTimer<'r> {
         }
     }
 
-    /// The request enters a stage.
+    /// Records that the request enters `stage`.
     pub fn enter(&mut self, stage: RequestStage) {
         match stage {
             RequestStage::Queue => {}
@@ -204,7 +206,8 @@ impl<'r> RequestTimer<'r> {
 
     fn warn(&self, slow: &SlowRequestLog, now: Instant) {
         let status = self.requests.status();
-        // With local reads, an administrator has allowed writes to be delayed by `write_within`.
+        // With local reads, writes may be delayed on purpose by up to `write_within`, so that time does not count as
+        // slow.
         if now - self.begun < slow.threshold + Duration::from_millis(status.reads.write_within_ms) {
             return;
         }

@@ -45,8 +45,8 @@ pub(crate) async fn run(
             };
             let answer = tokio::select! {
                 biased;
-                // Cancel the work: the joining node may already be calling another peer, whose membership change must
-                // be the last one.
+                // The caller has disconnected, so cancel the work. A joining node may already be calling another peer,
+                // and a late membership change from this node must not override that peer's change.
                 () = call.response.closed() => return,
                 answer = answering => answer,
             };
@@ -56,7 +56,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Responds whether an initial member is known to have run, or no longer has its first identity.
+/// Tells an initial member with an empty disk whether it has run before. The answer is also yes if the member was
+/// removed, or no longer has its initial incarnation.
 fn has_run(status: &NodeStatus, node: NodeId) -> CallResponse {
     if status.members.is_empty() || status.is_joining() {
         return CallResponse::Later("that node is starting and does not know the members yet".to_owned());

@@ -15,21 +15,21 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use transport::{Credentials, PeerAddress, Transport, TransportError, call};
 
-/// The timeout for a response. It is longer than any node works on a request.
+/// The timeout for a response. It exceeds the longest time that any node spends on a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The request of a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CallRequest {
-    /// Has the caller run before? Sent by an initial member with an empty disk.
+    /// Asks whether the caller has ever been started before. Sent by an initial member with an empty disk.
     HasRun,
     /// Requests a new identity. Fields other than the number, name and region are used only if the node is not a member
     /// yet.
     Admit(Member),
-    /// Who can vote in these keyspaces? Sent by a node that does not serve them.
+    /// Asks which members can vote in these keyspaces. Sent by a node that does not serve the keyspaces.
     Voters(Vec<String>),
-    /// Has a later incarnation than this one started? Sent by a running node.
+    /// Asks whether an incarnation of the caller that is newer than the given one has started. Sent by a running node.
     IsSuperseded(u64),
 }
 
@@ -37,15 +37,16 @@ pub(crate) enum CallRequest {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum CallResponse {
-    /// Whether the responder knows that the caller has run.
+    /// Whether the responder knows that the caller has been started before.
     HasRun(bool),
     /// The caller has a new identity.
     Admitted(Box<JoinGrant>),
-    /// The voters of those keyspaces that the responder serves, and whose leaders have responded.
+    /// The voters of each requested keyspace. A keyspace is omitted if the responder does not serve it, or if its
+    /// leader did not respond.
     Voters(BTreeMap<String, KeyspaceVoters>),
     /// Whether the responder knows that a later incarnation of the caller has started.
     IsSuperseded(bool),
-    /// The request cannot be served now, for this reason. This node or another may serve it later.
+    /// The request cannot be served now, for the given reason. A retry at the same node or at another node may succeed.
     Later(String),
     /// The caller is not admitted, for this reason. An administrator must act.
     Never(String),
@@ -64,12 +65,12 @@ pub(crate) struct JoinGrant {
     pub(crate) is_new: Option<bool>,
 }
 
-/// Who can vote in a keyspace.
+/// The members that can currently vote in a keyspace.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KeyspaceVoters {
     /// The keyspace's configurations that are not retired.
     pub(crate) configurations: Vec<Proposal>,
-    /// The nodes whose votes the keyspace's leader would get.
+    /// The nodes that can vote now, according to the keyspace's leader.
     pub(crate) voting: BTreeSet<NodeId>,
 }
 

@@ -1,9 +1,9 @@
 //! A running node: starts and stops all its parts.
 //!
-//! At the start, the node opens its disk, recovers, binds every port, and then runs the group. It promises nothing
-//! until every step that can fail has succeeded. At shutdown, it transfers leadership, finishes the requests of current
-//! clients without accepting new ones, stops the group, and closes the disk. A failure of the journal or the state
-//! machine makes the node exit at once with an error (A5).
+//! At the start, the node opens its disk, recovers, binds every port, and then runs the group. It makes no Paxos
+//! promise until every startup step that can fail has succeeded. At shutdown, it transfers leadership, finishes the
+//! requests of current clients without accepting new ones, stops the group, and closes the disk. A failure of the
+//! journal or the state machine makes the node exit at once with an error (A5).
 //!
 //! This module has the parts that exist once per node. Each log has a [`Group`], which also installs snapshots (C3). A
 //! [`KeyspaceSupervisor`] runs the keyspaces other than `default`.
@@ -49,7 +49,7 @@ pub use base::failure::FatalError;
 /// How long a stopping node waits for its clients after the leadership transfer, and then for the tasks of its runtime.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long clients get to read the error that the node is stopping.
+/// How long clients have to receive the "node is stopping" error before they are disconnected.
 const CLIENT_LINGER: Duration = Duration::from_millis(500);
 
 /// The options of `synod start` that are not settings.
@@ -184,8 +184,8 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     let left = async {
         let reason = stop_signal.wait().await;
         info!(reason, "stopping node");
-        // All other parts are still running, so requests in flight complete, through the next leader if this node was
-        // the leader.
+        // All other parts are still running, so requests in flight can complete. If this node was the leader, they go
+        // through the new leader.
         let timeouts = DrainTimeouts {
             linger: Duration::ZERO,
             timeout: TRANSFER_TIMEOUT + SHUTDOWN_TIMEOUT,
@@ -202,7 +202,7 @@ async fn serve(settings: Arc<Settings>, start: StartOptions, stop_signal: stop::
     requests.close();
     halt.send_replace(true);
     if ended.is_ok() {
-        // A failed node does not close its connections cleanly (A5).
+        // Wait for clients only on a clean stop. A failed node exits without closing its connections cleanly (A5).
         let _ = tokio::time::timeout(CLIENT_LINGER, edges).await;
         // Each keyspace has its own timeout for closing.
         let _ = others.await;

@@ -139,10 +139,10 @@ impl ServiceBuilder {
         let pages = tokio::spawn(http::serve(pages, catalogue, leaves, operators, stopping.clone()));
         async move {
             if let Err(panic) = clients.await {
-                error!(%panic, "client API task panicked");
+                error!(error = %panic, "client API task panicked");
             }
             if let Err(panic) = pages.await {
-                error!(%panic, "admin HTTP task panicked");
+                error!(error = %panic, "admin HTTP task panicked");
             }
         }
     }

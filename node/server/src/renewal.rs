@@ -34,7 +34,8 @@ enum ReloadError {
     Invalid(#[from] TransportError),
 }
 
-/// Watches the files until `stop` becomes true. `seen` is their content from before the current certificate was loaded.
+/// Watches the files until `stop` becomes true. `seen` is the content that the files had just before the current
+/// certificate was loaded.
 pub(super) async fn run(
     files: PeerCertificateFiles,
     seen: CertificateContents,

@@ -14,8 +14,8 @@ pub(super) struct StopSignal {
     is_graceful: Arc<AtomicBool>,
 }
 
-/// Listens for signals on a separate thread, so that none is missed while the node starts. A starting node may wait
-/// long for its disk and has promised nothing, so a signal at that stage exits the process at once.
+/// Listens for signals on a separate thread, so that none is missed while the node starts. A signal during startup
+/// exits the process at once, because a starting node may wait a long time for its disk and has made no promises yet.
 pub(super) fn listen(with_stdin: bool) -> std::io::Result<StopSignal> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (sender, reason) = watch::channel(None);
@@ -43,7 +43,7 @@ impl StopSignal {
     pub(super) async fn wait(mut self) -> &'static str {
         match self.reason.wait_for(Option::is_some).await.map(|reason| *reason) {
             Ok(Some(reason)) => reason,
-            // Without a listener, a signal terminates the process.
+            // The listener is gone. Wait forever, because a signal now terminates the process by default.
             _ => std::future::pending().await,
         }
     }
@@ -62,7 +62,7 @@ async fn signalled(kind: SignalKind) {
         Ok(mut signals) => {
             signals.recv().await;
         }
-        // Without a handler, the signal terminates the process.
+        // No handler could be installed. Wait forever, because the signal terminates the process by default.
         Err(_) => std::future::pending().await,
     }
 }

@@ -1,7 +1,8 @@
-//! Disconnects a process from its peers if its node runs elsewhere under a later identity.
+//! Disconnects this process from its peers if a newer incarnation of the same node is running elsewhere.
 //!
-//! This happens when a frozen machine wakes after its node was replaced. Peers keep one connection for each node, so the two processes would
-//! displace each other for as long as both run. The old one does not exit, because its supervisor would start it again and again.
+//! This happens when a frozen machine wakes up after its node was replaced. Peers keep one connection for each node, so
+//! the two processes would keep taking that connection from each other. The old process does not exit, because its
+//! supervisor would keep restarting it.
 //!
 //! A node that was only removed, or whose successor has not started, stays connected: a keyspace may still need its vote.
 
@@ -17,8 +18,8 @@ use transport::Transport;
 
 use crate::calls::{CallClient, CallRequest, CallResponse};
 
-/// A node without a leader checks after this time, and again at this interval. A node that learns of its removal checks
-/// at once.
+/// How long a node must be without a leader before it checks whether it is superseded, and the interval of further
+/// checks. A node that learns of its removal checks at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Checks repeatedly whether this process is superseded, and returns after disconnecting it. `default` is the log with
@@ -32,7 +33,7 @@ pub(crate) async fn disconnect_when_superseded(
 ) {
     let is_dismissed = |status: &NodeStatus| status.may_stop.is_some();
     loop {
-        // While the leader talks to this process, it is the current member.
+        // A process that is in contact with the leader is the current incarnation, so wait until that changes.
         default
             .wait_for_status(|status| status.leader.is_none() || is_dismissed(status))
             .await;

@@ -1,9 +1,9 @@
 //! The initial configuration, which an initial member records in its data directory.
 //!
 //! Until the first change is chosen, this configuration governs every slot, but it is not in the log (R2). If it were
-//! read from the settings at every start, an edited file could give one node different quorums from the rest, and
-//! acknowledged writes could be lost. The first start therefore records it in the data directory. After that, only the
-//! names and addresses of members are read from the settings; everything else changes through the log.
+//! read from the settings at every start, an edited file could give one node different quorums from the other nodes,
+//! and acknowledged writes could be lost. The first start therefore records it in the data directory. After that, only
+//! the names and addresses of members are read from the settings; everything else changes through the log.
 
 use std::fs;
 use std::path::Path;
@@ -44,7 +44,7 @@ pub(super) fn load(data_dir: &Path) -> Result<Option<Configuration>, FileError> 
         .map_err(|faults| changed(&faults))
 }
 
-/// Returns the message for an unreadable file of the data directory, with the next step.
+/// Returns the error message for an unreadable file in the data directory, including a suggested fix.
 pub(super) fn unreadable_message(path: &Path, error: &std::io::Error) -> String {
     let shown = path.display();
     if error.kind() == std::io::ErrorKind::NotADirectory {

@@ -45,7 +45,7 @@ impl CompactionSettings {
             Some("age") => keys
                 .or("compaction.keep", Duration::from_secs(3600), units::duration)
                 .map(Retention::Age),
-            // The key is accepted but unused, because it has a meaning only in the other modes.
+            // With compaction off, `compaction.keep` is accepted but ignored.
             _ => keys
                 .or("compaction.keep", (), |_| Ok(()))
                 .map(|()| Retention::Everything),

@@ -7,7 +7,8 @@ use super::{Settings, SettingsLayers, document, genesis};
 
 const FIXTURE: &str = include_str!("../testdata/settings-0.2.0.txt");
 
-/// Completes a fragment from the docs, with the node and region names that the fragments use.
+/// Turns a settings fragment from the docs into a complete file, by adding a cluster name and the members that the
+/// fragments refer to.
 fn complete(fragment: &str) -> String {
     let members = (1..)
         .zip(["us-1", "us-2", "eu-1", "eu-2", "ap-1"])
@@ -35,7 +36,8 @@ fn with_deployment_environment(layers: SettingsLayers, dir: &Path) -> SettingsLa
 fn every_published_settings_file_loads() {
     let dir = tempfile::tempdir().expect("a directory");
     fs::write(dir.path().join("operators.token"), "0123456789abcdef").expect("written");
-    // The sample with every key names `join.toml`. An empty directory there means that the node has no join document.
+    // The sample that sets every key refers to `join.toml`. Create an empty directory of that name, which means that
+    // the node has no join document.
     fs::create_dir(dir.path().join("join.toml")).expect("created");
     let entries: Vec<&str> = FIXTURE.split("\n=== ").skip(1).collect();
     assert_eq!(entries.len(), 11);

@@ -1,14 +1,14 @@
 //! Finds readable copies of files that the node has no permission to read.
 //!
-//! Private keys are often readable only by root, and the node does not run as root. systemd can provide copies
-//! (`LoadCredential=`): a single file under its given name, and each file of a directory as `DIRECTORY_FILE`, with `_`
-//! for every `/`.
+//! Private keys are often readable only by root, and the node does not run as root. systemd can provide readable copies
+//! (`LoadCredential=`). The copy of a single file has the name given in the unit. The copy of a file in a directory is
+//! named `DIRECTORY_FILE`, with `_` in place of every `/`.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path, PathBuf};
 
-/// A directory that a setting names. Its files are read directly or through their copies.
+/// A directory that is named in a setting. If the node may not read its files, it reads systemd's copies of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialDirectory {
     /// The path as given in the setting.
@@ -34,7 +34,7 @@ impl CredentialDirectory {
                 .map(|(name, file)| (name, readable_path(file, copies)))
                 .collect()),
             (Err(error), Some(copies)) if error.kind() == ErrorKind::PermissionDenied => {
-                // An empty directory has no copies, but neither has a misspelt one, so this is reported as an error.
+                // Finding no copies is an error, because an empty directory cannot be told from a misspelt path.
                 let advice = "give the node read access, or move it below the directory that the systemd unit copies and make sure that it is not empty";
                 find_directory_copies(&self.path, copies).ok_or_else(|| io::Error::other(format!("{error}; {advice}")))
             }

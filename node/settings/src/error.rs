@@ -35,7 +35,7 @@ pub enum FileError {
         path: PathBuf,
         /// The parser's message.
         reason: String,
-        /// The next step for the administrator.
+        /// The suggested fix for the administrator.
         remedy: &'static str,
     },
     /// A join document cannot be read or is invalid.

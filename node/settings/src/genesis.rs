@@ -48,15 +48,15 @@ impl InitialConfiguration {
     }
 }
 
-/// Reads the first configuration of the log from the join document, the record in the data directory or the settings,
-/// in this order of precedence. Returns `None` after recording errors in `keys`.
+/// Reads the first configuration of the log from the first source that exists: the join document, the record in the
+/// data directory, or the settings. Returns `None` after recording errors in `keys`.
 pub(super) fn read(
     keys: &mut SettingsReader,
     join: Option<&ValidatedJoin>,
     data_dir: Option<&Path>,
 ) -> Option<InitialConfiguration> {
     let values = take_values(keys);
-    // A journal means that the node has run before.
+    // If a journal exists, the node has been started before.
     let has_run = data_dir.is_some_and(|dir| dir.join("journal").exists());
     if let Some(join) = join {
         let mut genesis = InitialConfiguration::new(join.genesis.clone());
@@ -67,7 +67,7 @@ pub(super) fn read(
             && ![written.clone().ok(), literal].into_iter().flatten().any(is_first)
         {
             match written {
-                // As on an initial member, later edits of the file have no effect.
+                // The node has been started before, so edits of the file have no effect, as on an initial member.
                 Ok(written) if has_run => genesis.overridden = Some(written),
                 _ => {
                     let reason = "tables differ from the cluster's initial members in the join document; remove them";
@@ -86,11 +86,12 @@ pub(super) fn read(
     };
     let is_restored = data_dir.is_some_and(|dir| dir.join(restored::FILE_NAME).exists());
     let checked = match &founded {
-        // An early build bootstrapped this cluster without trimming whitespace, and the other nodes still use the
-        // untrimmed values.
+        // A journal without a record means that an early build bootstrapped this cluster. Such builds did not trim
+        // whitespace, and the other nodes still use the untrimmed values.
         None if has_run && !is_restored => check_untrimmed(&values),
         None => check(&values),
-        // The quorum system of such a cluster may depend on whitespace in region names.
+        // Fall back to the untrimmed values, because the quorum system of a cluster from an early build may depend on
+        // whitespace in region names.
         Some(_) => check(&values).or_else(|faults| check_untrimmed(&values).map_err(|_| faults)),
     };
     match (checked, founded) {
@@ -124,8 +125,8 @@ fn take_values(keys: &mut SettingsReader) -> Map<String, Value> {
     there.collect()
 }
 
-/// Validates `epoch`, `alpha`, `system` and `member`. Whitespace around the members' values and the schemes of their
-/// addresses are removed.
+/// Validates `epoch`, `alpha`, `system` and `member`. Trims whitespace around the members' values, and strips URL
+/// schemes from their addresses.
 ///
 /// # Errors
 /// Returns every validation error, each with its line number.
@@ -194,8 +195,8 @@ fn check_as(values: &Map<String, Value>, read: fn(&mut Member)) -> Result<Config
             .into_iter()
             .find(|key| error.to_string().contains(key))
             .unwrap_or("system");
-        // The message for an invalid quorum system spans several lines to mark the position, so it is not joined into
-        // one.
+        // Keep the line breaks, because the message for an invalid quorum system uses them to mark the position of the
+        // error.
         vec![SettingError::new(
             &origin(key),
             key,
@@ -332,7 +333,7 @@ fn origin_in(entry: &Value, key: &str) -> String {
     inner.or(entry.origin()).unwrap_or("").to_owned()
 }
 
-/// Returns the origin of the key that serde's message mentions, if any.
+/// Returns where the key that serde's error message mentions was set, if the message mentions a key.
 fn origin_of_message(entry: &Value, message: &str) -> Option<String> {
     let key = MEMBER_KEYS.iter().find(|key| message.contains(*key))?;
     Some(origin_in(entry, key))

@@ -114,7 +114,8 @@ impl JoinDocument {
 }
 
 impl ValidatedJoin {
-    /// Returns the node's incarnation and the document's epoch, which order documents from oldest to newest.
+    /// Returns the node's incarnation and the document's epoch. Comparing these pairs orders documents from oldest to
+    /// newest.
     fn version(&self) -> (Incarnation, Epoch) {
         let incarnation = self.introduced.member(self.node).map(|member| member.incarnation);
         (incarnation.unwrap_or(Incarnation(0)), self.introduced.epoch())
@@ -150,8 +151,8 @@ pub fn write_atomically(data_dir: &Path, name: &str, text: &str) -> std::io::Res
 }
 
 /// Selects the join document: the one named in the settings, or the copy in the data directory. If both exist, the
-/// higher incarnation wins, and then the higher epoch. A document that does not match the data is rejected later, when
-/// the store is opened. Returns `None` after recording an error in `keys`.
+/// higher incarnation wins, and then the higher epoch. A document that does not match the data directory is rejected
+/// later, when the store is opened. Returns `None` after recording an error in `keys`.
 pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option<Option<JoinSource>> {
     let named = keys
         .optional_directory("join")
@@ -179,8 +180,8 @@ pub(super) fn read(keys: &mut SettingsReader, data_dir: Option<&Path>) -> Option
     Some(latest.map(|joining| JoinSource { joining, given }))
 }
 
-/// Resolves the `join` setting. A file is the document itself. In a directory, the document is `NODE.toml`, named after
-/// the `node` setting; the result is `None` if there is no such file.
+/// Resolves the `join` setting to a file. If the setting names a directory, the file is `NODE.toml` in it, where `NODE`
+/// is the value of the `node` setting. Returns `None` if the directory has no such file.
 fn resolve_path(named: CredentialDirectory, node: Option<String>) -> Result<Option<PathBuf>, String> {
     let Ok(files) = named.files() else {
         return Ok(Some(credentials::readable_path(named.path, named.copies.as_deref())));

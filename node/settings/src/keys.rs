@@ -90,7 +90,8 @@ pub(super) const SCALAR_KEYS: [&str; 73] = [
     "clock_rate_ppm",
 ];
 
-/// The keys of the initial configuration, and `dial`. Their values are read as a whole.
+/// The keys of the initial configuration, and `dial`. Their values may be tables or arrays, and are not split into
+/// dotted keys.
 pub(super) const CONFIGURATION_KEYS: [&str; 5] = ["epoch", "alpha", "system", "member", "dial"];
 
 /// Returns the keys that an environment variable can set, under their current and old names.
@@ -106,14 +107,15 @@ pub(super) fn key_for_variable(name: &str) -> Option<String> {
         .map(str::to_owned)
 }
 
-/// Returns the variable that an unknown one probably means: the name has a typo, or lacks its section.
+/// Suggests the intended variable for an unknown one whose name has a typo or lacks its section.
 pub(super) fn suggest_variable(name: &str) -> Option<String> {
     let name = name.strip_prefix("SYNOD_")?.to_lowercase();
     let distance = |key: &str| {
         let full = strsim::damerau_levenshtein(&name, &key.replace('.', "_"));
         let last = key.rsplit('.').next().unwrap_or_default();
-        // Short endings such as "node" and "mode" are too common. The endings of new names are skipped because a match stops the
-        // node from starting, and earlier releases ignore variables such as `SYNOD_CA_FILE`.
+        // Also compare the name with the last part of the key, with two exceptions. Short parts such as "node" and
+        // "mode" are too common. Renamed keys are skipped because a match stops the node from starting, and earlier
+        // releases ignored variables such as `SYNOD_CA_FILE`.
         if last.len() > 6 && old_name(key).is_none() {
             full.min(strsim::damerau_levenshtein(&name, last))
         } else {
@@ -222,7 +224,8 @@ impl SettingsReader {
         }
     }
 
-    /// Takes the `credentials` setting. Files that are taken afterwards may resolve to a copy in that directory.
+    /// Takes the `credentials` setting. File settings that are read after this call may resolve to a copy in that
+    /// directory.
     pub(super) fn read_credentials_directory(&mut self) {
         self.copies = self.optional_path("credentials");
     }
@@ -309,7 +312,8 @@ pub(super) fn unknown_keys(values: Map<String, Value>) -> Vec<SettingError> {
     flat.into_iter().map(fault).collect()
 }
 
-/// Returns the message for an unknown key. A misspelt old name gets the current name as its suggestion.
+/// Returns the message for an unknown key. If the key resembles the old name of a setting, the message suggests the
+/// current name.
 fn unknown_key(key: &str, known: impl Iterator<Item = &'static str>) -> String {
     let candidates: Vec<&str> = known.chain(ALIASES.map(|(old, _)| old)).collect();
     unknown("key", nearest(key, &candidates).map(current_name))

@@ -1,7 +1,7 @@
 //! The settings of a keyspace other than `default`: those of its node, plus a few values of its own.
 //!
 //! A record file next to each keyspace's directory identifies the keyspace. The node can therefore serve its keyspaces
-//! even while the log of `default`, which holds the catalogue, is unreadable.
+//! even while the log of `default`, which contains the catalogue, is unreadable.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -21,7 +21,7 @@ use super::keys::socket;
 /// The keyspace that every cluster has. It receives the requests that name no keyspace.
 pub const DEFAULT: &str = "default";
 
-/// The subdirectory of the data directory that holds the directories and records of keyspaces.
+/// The subdirectory of the data directory that contains the directories and records of keyspaces.
 pub const KEYSPACES_DIR: &str = "keyspaces";
 
 /// The reluctance that is added for nodes outside the home region.
@@ -32,9 +32,9 @@ const REMOTE_RELUCTANCE: u32 = 4;
 pub struct KeyspaceIdentity {
     /// The name of the keyspace.
     pub name: String,
-    /// The ID of its log on the wire.
+    /// The ID of the keyspace's log in messages between peers.
     pub log: ClusterId,
-    /// Its home region at the time when this node became a member.
+    /// The keyspace's home region at the time when this node became a member.
     pub home: String,
 }
 
@@ -48,7 +48,7 @@ pub struct KeyspaceRecord {
     log: String,
     home: String,
     genesis: Proposal,
-    /// The configuration with which this node became a member, if it is not the first.
+    /// The configuration that made this node a member; `None` if the node is an initial member of the keyspace.
     introduced: Option<Proposal>,
 }
 
@@ -290,8 +290,8 @@ impl Settings {
         of_node.unwrap_or(&self.data_dir)
     }
 
-    /// Returns the home region of the keyspace: `moved`, which is the value in its state, or else the initial one. An
-    /// empty string means that the keyspace has no home region.
+    /// Returns the home region of the keyspace. `moved` is the home region recorded in the keyspace's state; if it is
+    /// empty, the initial home region applies. An empty result means that the keyspace has no home region.
     #[must_use]
     pub fn home<'h>(&'h self, moved: &'h str) -> &'h str {
         let first = self.keyspace.as_ref().map_or("", |keyspace| keyspace.home.as_str());
@@ -323,7 +323,8 @@ impl Settings {
         self.reluctance_in(self.member().map_or("", |member| &member.region), home)
     }
 
-    /// Returns the reluctance of this node if it is in `region`, which may have changed since the node became a member.
+    /// Returns this node's reluctance, given that it is in `region`. The region is a parameter because it may have
+    /// changed since the node became a member.
     #[must_use]
     pub fn reluctance_in(&self, region: &str, home: &str) -> u32 {
         if home.is_empty() {

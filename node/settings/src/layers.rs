@@ -142,7 +142,7 @@ impl SettingsLayers {
 pub(super) struct MergedLayers {
     pub(super) values: Map<String, Value>,
     pub(super) errors: Vec<SettingError>,
-    /// The origin and the old name of each value that was given under an old name.
+    /// For each setting that was given under its old name: where it was set, and that old name.
     pub(super) old_names: Vec<(String, &'static str)>,
 }
 

@@ -103,7 +103,7 @@ pub struct Settings {
     pub cluster: String,
     /// This node's number.
     pub node: NodeId,
-    /// The data directory, which holds the journal and the state.
+    /// The data directory, which contains the journal and the state.
     pub data_dir: PathBuf,
     /// Where the node listens.
     pub listen: ListenAddresses,
@@ -123,8 +123,8 @@ pub struct Settings {
     pub http_tls: Option<PortTlsSettings>,
     /// The members and the quorum system of the first slot.
     pub genesis: Configuration,
-    /// The members and quorum system in the settings, if they differ from those recorded at the first start and so have
-    /// no effect.
+    /// The members and quorum system in the settings file, if they differ from those recorded at the first start. They
+    /// have no effect, and are kept only for a warning.
     overridden: Option<Configuration>,
     /// The unknown environment variables that begin with `SYNOD_`.
     ignored_variables: Vec<String>,
@@ -142,14 +142,14 @@ pub struct Settings {
     pub timing: TimingSettings,
     /// The inverse leader priority: a node with a higher value waits longer before it campaigns.
     pub reluctance: u32,
-    /// How long a node with a lower reluctance must be able to lead before this node transfers leadership to it; `None`
-    /// means never.
+    /// How long a node with a lower reluctance must have been available before this node transfers leadership to it.
+    /// `None` disables this failback.
     pub failback_delay: Option<Duration>,
     /// The options of read leases. Without leases, a quorum round trip confirms each read.
     pub lease: Option<LeaseOptions>,
     /// The maximum clock drift, in parts per million.
     pub clock_drift_ppm: u32,
-    /// The maximum round trip from the leader to a node that serves local reads.
+    /// The maximum round-trip time to the leader at which a node may still serve local reads.
     pub max_reader_round_trip: Duration,
     /// Congestion control for connections to peers.
     pub congestion: CongestionControl,
@@ -167,7 +167,7 @@ pub struct Settings {
     pub quota_bytes: u64,
     /// The interval of test writes that change nothing; zero disables them.
     pub canary: Duration,
-    /// The log settings.
+    /// The logging settings.
     pub log: LogSettings,
     /// For tests: a delay for every sync of the journal, to simulate a slow disk.
     pub sync_delay: Duration,
@@ -204,10 +204,10 @@ pub struct CatchUpSettings {
     pub rate_limit: RateLimit,
 }
 
-/// The default of `log.slow_request`. It exceeds the latency of a write between two continents.
+/// The default of `log.slow_request`. It is longer than a normal write takes between two continents.
 const DEFAULT_SLOW_REQUEST_THRESHOLD: Duration = Duration::from_millis(500);
 
-/// The log settings.
+/// The logging settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogSettings {
     /// The format of lines.
@@ -244,7 +244,7 @@ impl Settings {
                 Ok(settings)
             }
             _ => {
-                // An error names the key as it was written.
+                // Report each error under the name that the user wrote, even if it is an old name.
                 for (origin, old) in old_names {
                     let is_renamed =
                         |fault: &&mut SettingError| fault.origin == origin && fault.key == aliases::current_name(old);
@@ -402,8 +402,8 @@ impl Settings {
         restored::cluster_id(&self.cluster, self.genesis.epoch())
     }
 
-    /// Replaces the initial configuration by the one recorded in the data directory `dir`, because the settings on this
-    /// machine may differ from it.
+    /// Replaces the initial configuration with the one recorded in the data directory `dir`, because the settings on
+    /// this machine may differ from the recorded one.
     pub fn load_initial_configuration(&mut self, dir: &Path) -> Result<(), FileError> {
         self.genesis = match (join::load_saved(dir)?, bootstrap::load(dir)?) {
             (Some(join), _) => join.genesis,
@@ -482,7 +482,7 @@ impl PeerCertificateFiles {
 impl CatchUpSettings {
     fn read(keys: &mut SettingsReader) -> Option<CatchUpSettings> {
         let max_bytes_per_second = keys.or("catch_up.max_bytes_per_second", 32 << 20, |text| {
-            // A snapshot piece is about 1 MiB, and its receiver times out after a few seconds.
+            // A snapshot piece is about 1 MiB, and the receiver times out if none arrives for a few seconds.
             units::bytes(text).and_then(|bytes| match bytes {
                 0..0x10_0000 => Err("is below 1MiB: snapshot transfers would time out".to_owned()),
                 _ => Ok(bytes),

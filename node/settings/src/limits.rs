@@ -18,7 +18,7 @@ pub struct Limits {
     pub max_batch_bytes: usize,
     /// Maximum size of all proposed and not yet chosen commands.
     pub max_inflight_bytes: usize,
-    /// While at most this many slots are in flight, a leader does not wait for a batch to fill.
+    /// A leader proposes at once, without waiting for a batch to fill, while at most this many slots are in flight.
     pub eager_slots: usize,
     /// Maximum number of commands that wait to be proposed or forwarded.
     pub max_queued: usize,
@@ -28,13 +28,13 @@ pub struct Limits {
     pub cache_bytes: usize,
     /// Applied slots kept in the journal for peers that are slightly behind.
     pub keep_slots: u64,
-    /// Maximum total size of the values in those slots.
+    /// Maximum total size of the values in the slots that `keep_slots` retains.
     pub keep_bytes: usize,
     /// The journal size above which it is trimmed even if a member still needs the entries.
     pub max_log_bytes: usize,
     /// The number of slots above which the journal is trimmed even if a member still needs them.
     pub max_log_slots: u64,
-    /// Maximum lag in slots of a node that is ready for clients.
+    /// The maximum number of slots by which a node may lag and still be ready for clients.
     pub ready_lag: u64,
     /// Whether a busy keyspace is throttled in favour of quiet ones.
     pub fair_scheduling: bool,
@@ -104,7 +104,8 @@ impl Limits {
             ("limits.max_inflight_bytes", limits.max_inflight_bytes),
             ("limits.max_queued_bytes", limits.max_queued_bytes),
         ] {
-            // Encoding a request as a command adds a header and key lengths, which take at most a quarter more.
+            // Encoding a request as a command adds a header and key lengths, which increase its size by at most a
+            // quarter.
             let least = limits.max_request_bytes + limits.max_request_bytes / 4;
             if value < least {
                 keys.add_error(

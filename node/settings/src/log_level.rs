@@ -18,8 +18,9 @@ const LEVELS: [&str; 6] = ["error", "warn", "info", "debug", "trace", "off"];
 /// with its target.
 const CRATE_PREFIX: &str = "node";
 
-/// Maps short module paths in directives, such as `synod::driver` and `synod::api::watch`, to the real ones. Each entry
-/// holds the parent as written, the real parent, and the modules below it.
+/// Maps short module paths in directives, such as `synod::driver` and `synod::api::watch`, to the real paths. Each
+/// entry has the parent path as the user writes it, the real parent path, and the names of the modules below that
+/// parent.
 const MODULE_ALIASES: [(&str, &str, &str); 6] = [
     ("", "base::", "clock renewed worker"),
     (

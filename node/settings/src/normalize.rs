@@ -1,7 +1,7 @@
 //! Normalises strings that were typed, or pasted from a table, a web page or another tool's settings.
 //!
-//! With a trailing space, a region name would denote a different region, and three nodes in one region would look safe.
-//! Surrounding whitespace is therefore removed. An address may be written as a URL, as in etcd.
+//! With a trailing space, a region name would denote a different region, so three nodes in one region could appear to
+//! be spread over several. Surrounding whitespace is therefore removed. An address may be written as a URL, as in etcd.
 
 use quorum::Member;
 

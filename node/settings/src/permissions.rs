@@ -33,8 +33,8 @@ const NODE_FILES: [&str; 10] = [
     "restored.toml",
 ];
 
-/// Restricts the permissions of the data directory `dir` and its content, where this user owns them, and sets the umask
-/// accordingly. Must be called before any other thread starts.
+/// Restricts the permissions of the data directory `dir` and its content, skipping files that this user does not own.
+/// Also sets the umask accordingly. Must be called before any other thread starts.
 pub fn restrict(dir: &Path) {
     extend_umask(restrict_directory(dir));
 }
@@ -45,7 +45,7 @@ fn restrict_directory(dir: &Path) -> u32 {
         return forbidden_bits_at(dir);
     };
     let forbidden = if is_shared(&metadata) { OTHERS } else { GROUP | OTHERS };
-    // The node will refuse a directory with unrelated content, so its permissions must stay unchanged.
+    // Leave a directory with unrelated content unchanged. The node will refuse to use it anyway.
     if Store::directory_status(dir) != DirectoryStatus::Strangers {
         remove_bits(dir, &metadata, forbidden);
         for name in NODE_FILES {
@@ -60,7 +60,8 @@ pub fn restrict_new_files(place: &Path) {
     extend_umask(forbidden_bits_at(place));
 }
 
-/// Creates or truncates a file that only its owner may read, and its group if the directory allows that.
+/// Creates or truncates a file that only its owner may read. If the directory is deliberately shared with its group,
+/// the group may read the file too.
 pub fn create(path: &Path) -> std::io::Result<File> {
     let forbidden = forbidden_bits_at(path);
     let mut options = File::options();

@@ -74,7 +74,8 @@ fn parse_sample() -> Vec<Section> {
                 });
             }
         } else if let Some((name, value)) = text.split_once(" = ").filter(|(name, _)| is_key(name)) {
-            // The keys of an array of tables have no variables, and the description of the section covers them.
+            // Skip the keys of an array of tables: they have no environment variables, and the section's description
+            // covers them.
             if section.header.starts_with("[[") {
                 continue;
             }

@@ -14,8 +14,8 @@ use super::{DEFAULT_RESERVE_BYTES, parse_bytes};
 /// The environment variable for `storage.reserve_bytes`.
 pub const VARIABLE: &str = "SYNOD_STORAGE_RESERVE_BYTES";
 
-/// Returns the reserve for `dir`: the value of [`VARIABLE`] if it is set, the default if a running node has its data on
-/// that file system, and otherwise zero.
+/// Returns the reserve for `dir`. It is the value of [`VARIABLE`] if that is set. Otherwise it is the default reserve
+/// if a running node has its data on the same file system, and zero if not.
 ///
 /// An invalid value is treated as the default.
 #[must_use]
@@ -28,8 +28,8 @@ pub fn for_directory(dir: &Path) -> DiskReserve {
     DiskReserve::new(dir, bytes as u64)
 }
 
-/// Returns whether another process of this binary holds a lock on the file system of `dir`, as a node does on its
-/// databases.
+/// Returns whether a node is running on the file system of `dir`. A node is recognized by the locks on its databases:
+/// another process of this binary holds a lock on that file system.
 fn hosts_node(dir: &Path) -> bool {
     let (Ok(found), Ok(locks)) = (fs::metadata(nearest_existing(dir)), fs::read_to_string("/proc/locks")) else {
         return false;

@@ -1,10 +1,10 @@
 //! Ensures that all nodes of a restored cluster start from the same state.
 //!
-//! Each node is restored separately, from a file and with flags. If one node started with a different state, each node
-//! would treat its own state as chosen, and no check would detect that. The first epoch of a restored cluster is
-//! therefore computed from the restored state, and the cluster ID from the cluster's name and that epoch. Nodes with
-//! different initial states then reject each other, like nodes of different clusters. A node that joins later gets the
-//! epoch with the first configuration.
+//! Each node is restored separately, with its own backup file and flags. If one node started with a different state,
+//! each node would treat its own state as chosen, and no check would detect that. The first epoch of a restored cluster
+//! is therefore computed from the restored state, and the cluster ID from the cluster's name and that epoch. Nodes with
+//! different initial states then reject each other, like nodes of different clusters. A node that joins later learns
+//! the epoch as part of the first configuration.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -23,8 +23,8 @@ pub const FILE_NAME: &str = "restored.toml";
 /// epoch 1.
 const MIN_RESTORED_EPOCH: u64 = 1 << 20;
 
-/// The first epoch of a keyspace that was created for a restore. Every member knows it before the log begins, so
-/// clients are rejected from the start.
+/// The first epoch of a keyspace that was created for a restore. This special value tells every member about the
+/// restore before the log has any entry, so clients are rejected from the start.
 pub const RESTORE_EPOCH: Epoch = Epoch(MIN_RESTORED_EPOCH);
 
 #[derive(Serialize, Deserialize)]
@@ -59,8 +59,8 @@ pub fn to_text(epoch: Epoch) -> String {
     )
 }
 
-/// Returns the configuration `written` with the first epoch that is recorded in the data directory `dir`, if there is
-/// one.
+/// If the data directory `dir` records a restored cluster's first epoch, returns `written` with that epoch. Otherwise
+/// returns `written` unchanged.
 pub(super) fn apply_recorded_epoch(dir: &Path, written: Configuration) -> Result<Configuration, FileError> {
     let path = dir.join(FILE_NAME);
     let text = match fs::read_to_string(&path) {

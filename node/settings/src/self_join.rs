@@ -7,7 +7,7 @@ use super::PeerCertificateFiles;
 use super::keys::SettingsReader;
 use super::normalize::normalize_member;
 
-/// The settings of a node that joins by itself and admits other such nodes.
+/// The self-join settings. With them, a node can join without a join document, and admits other nodes that do so.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfJoinSettings {
     /// Whether a node that is not an initial member promotes itself to a voter once it has caught up.
@@ -40,8 +40,8 @@ impl SelfJoinSettings {
         }))
     }
 
-    /// Sets up this node as a joining node, and returns the node number from its certificate. Returns `None` if its
-    /// name or that number belongs to an initial member.
+    /// Builds the member entry for a node that is not an initial member, and returns the node number from its
+    /// certificate. Returns `None` if the node's name or number belongs to an initial member.
     pub(super) fn identify_new_node(
         &mut self,
         name: &str,

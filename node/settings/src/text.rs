@@ -34,7 +34,8 @@ pub fn read(path: &Path) -> Result<String, TextError> {
     decode_utf8(bytes)
 }
 
-/// Reads a table file. UTF-16 with a byte order mark is accepted too, because spreadsheets write it.
+/// Reads a file with tabular data. Besides UTF-8, accepts UTF-16 with a byte order mark, because spreadsheets write
+/// that.
 pub fn read_table(path: &Path) -> Result<String, TextError> {
     let bytes = std::fs::read(path).map_err(TextError::Io)?;
     match decode_utf16(&bytes) {
@@ -62,8 +63,8 @@ fn decode_utf8(bytes: Vec<u8>) -> Result<String, TextError> {
     }
 }
 
-/// Returns whether `bytes` look like UTF-16: they have a byte order mark, or every second one of the first bytes is
-/// zero.
+/// Returns whether `bytes` look like UTF-16: they start with a byte order mark, or with alternating zero and non-zero
+/// bytes.
 fn is_utf16(bytes: &[u8]) -> bool {
     matches!(
         bytes,

@@ -17,8 +17,8 @@ pub struct PortTlsSettings {
     pub key: PathBuf,
     /// How client certificates are verified; `None` if clients need no certificate.
     pub client_ca: Option<ClientCa>,
-    /// A directory of per-keyspace CA certificates, such as `orders.pem`. Clients of `orders` need a certificate issued
-    /// by that CA, which is valid for no other keyspace.
+    /// A directory of per-keyspace CA certificates, such as `orders.pem`. Clients of `orders` need a certificate from
+    /// that CA, and such a certificate is not valid for any other keyspace.
     pub keyspace_ca_dir: Option<CredentialDirectory>,
     /// The minimum TLS version.
     pub min_version: TlsVersion,
@@ -56,7 +56,7 @@ pub struct ClientCa {
     pub crl_file: Option<PathBuf>,
 }
 
-/// The names of the settings of one port.
+/// The names of the TLS settings of one port, as written in the settings file.
 struct TlsKeyNames {
     certificate: &'static str,
     key: &'static str,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 
-/// A string is not a valid duration or size. Each variant holds the string.
+/// A string is not a valid duration or size. Each variant contains the invalid string.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ParseUnitError {
     /// The duration is malformed.

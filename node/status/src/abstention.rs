@@ -1,7 +1,7 @@
 //! Members that are connected but do not vote.
 //!
-//! A connection shows that a process is running, not that it votes. Each node determines this for itself
-//! ([`Abstention::own`]) and sends it to its peers in the driver's vote status reports. Every health check uses
+//! A connection shows that a process is running, not that it votes. Each node determines whether it votes
+//! ([`Abstention::own`]), and tells its peers in the driver's vote status reports. Every health check uses
 //! [`NodeStatus::votes`].
 
 use std::fmt;
@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{DiskStatus, NodeStatus};
 
-/// An acceptor votes only in slots within this many windows of its chosen prefix (`MAX_WINDOWS_AHEAD` in `paxos`).
+/// An acceptor votes only in slots that are at most this many windows (of `alpha` slots each) ahead of its chosen
+/// prefix. Equals `MAX_WINDOWS_AHEAD` in `paxos`.
 pub const VOTING_WINDOWS: u64 = 2;
 
 /// The reason why a connected member does not count towards any quorum of a log.
@@ -22,7 +23,7 @@ pub enum Abstention {
     DiskFull,
     /// A disk write has not finished for several election timeouts (E5).
     DiskHangs,
-    /// No peer has confirmed yet that the member's disk is not an old copy (A10).
+    /// No peer has confirmed yet that the member's disk is up to date, rather than restored from an old copy (A10).
     Untrusted,
     /// The keyspace is not running on the member: it is being opened, has failed, or its directory is lost or damaged.
     Unserved,
@@ -32,8 +33,8 @@ pub enum Abstention {
     Silent,
     /// The member is too far behind to vote in new slots, or needs a snapshot to catch up (C3).
     CatchingUp,
-    /// The member has lost its state and waits for a snapshot (C3). It votes only until the entries that it cannot
-    /// apply fill its memory (E6), and it can neither lead nor serve as a replica of the data.
+    /// The member has lost its state and waits for a snapshot (C3). It keeps voting only until unapplied entries fill
+    /// its memory (E6). It cannot become leader, and does not count as a replica of the data.
     NoState,
     /// A reason that only a newer build knows.
     #[serde(other)]
@@ -63,8 +64,8 @@ impl Abstention {
         !matches!(self, Abstention::Unserved | Abstention::Replaced | Abstention::Silent)
     }
 
-    /// Returns whether a commit that needs this member is already blocked. If not, it is merely unsafe to rely on the
-    /// member.
+    /// Returns whether the member has actually stopped voting, which blocks any commit that needs it. If false, the
+    /// member still votes but may stop soon.
     #[must_use]
     pub fn blocks_commits(self) -> bool {
         self != Abstention::NoState
@@ -86,7 +87,7 @@ impl Abstention {
         }
     }
 
-    /// Returns the administrator's next step.
+    /// Returns the suggested fix for the administrator.
     #[must_use]
     pub fn remedy(self) -> &'static str {
         match self {

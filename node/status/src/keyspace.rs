@@ -18,7 +18,7 @@ pub struct KeyspaceStatus {
     pub led_from: Option<String>,
     /// The number of the leader, if this node knows one.
     pub leader: Option<u64>,
-    /// Whether that leader cannot commit, because it has no phase 2 quorum.
+    /// Whether the leader is unable to commit, because it has no phase 2 quorum.
     #[serde(default)]
     pub leader_lacks_quorum: bool,
     /// The keyspace's revision on this node.
@@ -50,14 +50,15 @@ pub struct KeyspaceStatus {
     /// The epoch of the keyspace's newest configuration, according to the catalogue in `default`.
     #[serde(default)]
     pub epoch: u64,
-    /// A description of the membership changes that are pending until the keyspace has the cluster's members; `None` if
-    /// there are none.
+    /// A description of the pending changes that will align the keyspace's members with the cluster's; `None` if there
+    /// are none.
     #[serde(default)]
     pub following: Option<String>,
-    /// Whether those changes are blocked until an administrator does what `following` says.
+    /// Whether the pending changes are blocked until an administrator acts. `following` then contains the instructions.
     #[serde(default)]
     pub blocked: bool,
-    /// The members that those changes may have to wait for: learners that must catch up, and voters with a new disk.
+    /// The members that the pending changes may have to wait for: learners that must catch up, and voters with a new
+    /// disk.
     #[serde(default)]
     pub awaited: Vec<u64>,
     /// The names of the keyspace's members that have left the cluster.

@@ -25,7 +25,7 @@ pub use summary::{LatencyQuantiles, RequestSummary};
 /// administrator.
 pub const NO_SPACE: &str = "NOSPACE";
 
-/// The alarm that blocks all writes, because members hold different data.
+/// The alarm that blocks all writes, because members have diverging data.
 pub const CORRUPT: &str = "CORRUPT";
 
 /// A node's view of itself and its cluster at one moment.
@@ -52,26 +52,27 @@ pub struct NodeStatus {
     pub reluctance: u32,
     /// The number of the leader, if this node knows one.
     pub leader: Option<u64>,
-    /// The leader's ballot, or without a leader the ballot that this node has promised, as `round.leader`.
+    /// A ballot, formatted as `round.leader`. It is the leader's ballot, or if there is no leader, the ballot that this
+    /// node has promised.
     pub ballot: String,
-    /// The round of that ballot.
+    /// The round of `ballot`.
     pub ballot_round: u64,
     /// Whether the leader has a phase 2 quorum, according to its last heartbeat. False without a leader.
     pub healthy: bool,
-    /// The members that are connected but do not vote, including this node, by number and with the reason.
+    /// The members that are connected but do not vote, as a map from node number to reason. It may include this node.
     #[serde(default)]
     pub abstaining: BTreeMap<u64, Abstention>,
-    /// Whether a commit would need votes from abstaining members, or the log is `stalled`. The leader may still be
+    /// Whether a commit quorum needs members that do not vote, or the log is `stalled`. The leader may still be
     /// `healthy`, because those members answer its heartbeats.
     #[serde(default)]
     pub short_of_votes: bool,
-    /// Whether the leader commits nothing although it may reach a phase 2 quorum. Either it waits for the promises of a
-    /// new configuration (R3), or its proposals have had too few votes for several election timeouts.
+    /// Whether the leader cannot commit, even if it is connected to a phase 2 quorum. Either it is waiting for promises
+    /// from a new configuration (R3), or its proposals have had too few votes for several election timeouts.
     #[serde(default)]
     pub stalled: bool,
-    /// The commit index: every slot up to this one is chosen, and this node has it.
+    /// The commit index: this node has the chosen value of every slot up to and including this slot.
     pub chosen: u64,
-    /// The highest slot that this node knows to be chosen; above `chosen` while it catches up.
+    /// The highest slot that this node knows to be chosen. It is above `chosen` while the node catches up.
     pub known_chosen: u64,
     /// The last slot applied to the state machine.
     pub applied: u64,
@@ -121,8 +122,8 @@ pub struct NodeStatus {
     pub uptime_seconds: u64,
     /// The members of the newest configuration, including this node.
     pub members: Vec<MemberStatus>,
-    /// The snapshot that this node is fetching, because its peers have trimmed the entries that it needs or it has lost
-    /// its state.
+    /// The progress of the snapshot that this node is fetching. A node fetches one if its peers have trimmed the
+    /// entries that it needs, or if it has lost its state.
     #[serde(default)]
     pub catching_up: Option<SnapshotTransferStatus>,
     /// The reason why a snapshot transfer that this node needs is not advancing.
@@ -163,21 +164,23 @@ pub struct NodeStatus {
     /// The disk usage. Older versions do not report it.
     #[serde(default)]
     pub disk: DiskStatus,
-    /// The alarms raised for the whole log, by etcd's names: [`NO_SPACE`], [`CORRUPT`]. For this node's own disk, see
-    /// `disk.enough`.
+    /// The alarms raised for the whole log, under etcd's names: [`NO_SPACE`], [`CORRUPT`]. For this node's own disk,
+    /// see `disk.enough`.
     #[serde(default)]
     pub alarms: Vec<String>,
     /// The home region of this node's keyspace; empty if it has none.
     #[serde(default)]
     pub home: String,
-    /// Whether the disk has passed the watermark check (A10).
+    /// Whether a peer has confirmed that this node's disk is not outdated (the watermark check, A10).
     #[serde(skip)]
     pub trusted: bool,
-    /// The slot in which this node was admitted. A member that joined with an empty disk can serve reads only once it
-    /// has applied this slot. The value is `u64::MAX` until the node knows the slot, and 0 for an initial member.
+    /// The slot of the configuration change that added this node. A member that joined with an empty disk can serve
+    /// reads only once it has applied this slot. The value is `u64::MAX` until the node knows the slot, and 0 for an
+    /// initial member.
     #[serde(skip)]
     pub admitted_in: u64,
-    /// At a leader with proposals in flight: since when `chosen` has not advanced.
+    /// The time since which the leader has been waiting for its next commit. `None` unless this node is the leader and
+    /// has proposals in flight.
     #[serde(skip)]
     pub waiting_since: Option<Instant>,
     /// When the driver published this status; `None` before the first publication.
@@ -235,7 +238,8 @@ pub struct MemberStatus {
     pub voter: bool,
     /// Whether this node has a connection to the member; true for the node itself.
     pub connected: bool,
-    /// Whether this node knows that a process of this incarnation has ever run. Older versions do not report it.
+    /// Whether this node knows that this incarnation of the member has ever been started. Older versions do not report
+    /// it.
     #[serde(default)]
     pub started: Option<bool>,
     /// Whether the member has a maintenance permit, and so may stop at any moment.
@@ -269,7 +273,8 @@ pub struct MemberStatus {
 /// A configuration and the first slot that it governs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfigurationStatus {
-    /// The first slot that the configuration governs. It is not in effect yet if `chosen` is more than one slot below.
+    /// The first slot that the configuration governs. The configuration is in effect once `chosen + 1` reaches this
+    /// slot.
     pub from_slot: u64,
     /// The members and the quorum system.
     pub configuration: Proposal,
@@ -318,7 +323,7 @@ pub struct QueueLengths {
     pub unwritten_bytes: u64,
 }
 
-/// The usage of the file system that holds a node's data directory.
+/// The usage of the file system that contains a node's data directory.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskStatus {
     /// The bytes that the node can still write.
@@ -327,7 +332,7 @@ pub struct DiskStatus {
     pub total_bytes: u64,
     /// Bytes that must be free for the node to accept writes.
     pub reserve_bytes: u64,
-    /// Whether the reserve is free. False corresponds to the alarm `NOSPACE`.
+    /// Whether the free space is at least the reserve. False corresponds to the alarm `NOSPACE`.
     pub enough: bool,
 }
 
@@ -350,7 +355,7 @@ impl NodeStatus {
         self.configurations.last()
     }
 
-    /// Returns the configurations that are not retired, validated.
+    /// Returns the configurations that are not retired, as validated `Configuration` values.
     #[must_use]
     pub fn active_configurations(&self) -> Vec<Configuration> {
         let proposals = self.configurations.iter().map(|known| known.configuration.clone());
@@ -407,7 +412,8 @@ impl NodeStatus {
         self.leader.is_some() && self.healthy
     }
 
-    /// Returns whether this node's state is up to date: it is a member, knows a leader, and lags by at most one window.
+    /// Returns whether this node's state is up to date: the node is a member, knows a leader, and lags by at most one
+    /// window of `alpha` slots.
     #[must_use]
     pub fn is_current(&self) -> bool {
         let window = self.newest().map_or(0, |newest| newest.configuration.alpha.into());

@@ -1,11 +1,11 @@
-//! The status of a migration: a keyspace replicates a live etcd until `synod migrate` switches over to it.
+//! The status of a migration, in which a keyspace replicates a live etcd until `synod migrate` performs the cutover.
 
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-/// The number of seconds without a step after which the migration command counts as stopped.
+/// After this many seconds without a migration step, `synod migrate` is assumed to have stopped.
 const STALL_SECONDS: u64 = 60;
 
 /// The progress of a migration. Times are Unix times in seconds, by the clock of the machine that runs the command.
@@ -23,9 +23,10 @@ pub struct MigrationStatus {
     pub keys: u64,
     /// The number of revisions by which the keyspace lagged at the command's last step.
     pub behind: u64,
-    /// The time of that step.
+    /// The time of the command's last step.
     pub seen: u64,
-    /// When the last comparison of all keys ended, if they were equal and no change was missed since.
+    /// The end time of the last comparison of all keys with the source. `None` unless that comparison found no
+    /// difference and no change was missed since.
     pub equal: Option<u64>,
 }
 

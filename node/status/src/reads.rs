@@ -24,9 +24,10 @@ pub struct ReadsStatus {
     /// At the leader: the duration of the read leases that it grants. A write may become visible up to this long after
     /// it was proposed.
     pub lent_ms: Option<u64>,
-    /// At another node: the remaining time of its read lease.
+    /// At a node other than the leader: the remaining time of its read lease.
     pub borrowed_ms: Option<u64>,
-    /// At the leader: the members that have no read lease and read through the leader, by number and with the reason.
+    /// At the leader: the members that have no read lease and so read through the leader, as a map from node number to
+    /// reason.
     pub asking: BTreeMap<u64, NoReadLeaseReason>,
 }
 

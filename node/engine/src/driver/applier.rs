@@ -31,7 +31,8 @@ pub struct Applier {
 pub enum ApplierError {
     /// The state machine failed.
     Failed(ApplyError),
-    /// X1: a command of this process took no effect, because the cluster has seen a later process of this node.
+    /// X1: a command of this process had no effect, because the log contains commands from a newer process with the
+    /// same node ID.
     Superseded,
 }
 
@@ -56,8 +57,8 @@ struct ApplierThread<T: Tables> {
 }
 
 impl Applier {
-    /// Starts the thread. `failed` is called once if the state machine can no longer be written, or must not be; the
-    /// node must then stop.
+    /// Starts the thread. `failed` is called once if a write to the state machine fails or a newer process has
+    /// superseded this one. The node must then stop.
     pub fn start<T: Tables>(
         (machine, mark): (StateMachine<T>, Option<AppliedMark>),
         me: MemberId,
@@ -115,7 +116,8 @@ impl<T: Tables> ApplierThread<T> {
             let Some(last) = batch.last().map(|entry| entry.slot) else {
                 continue;
             };
-            // A disk that fails this write also fails the journal. Until then the mark is still a valid lower bound.
+            // The error can be ignored: a disk that fails this write will also fail a journal write, which stops the
+            // node. Until then, the old mark is still a valid lower bound on the applied slot.
             let _ = self.mark.as_mut().map(|mark| mark.raise(last));
             let (node, boot, waiters) = (self.me.node, self.boot, &self.waiters);
             let mut late = Vec::new();
@@ -133,8 +135,8 @@ impl<T: Tables> ApplierThread<T> {
                 (self.failed)(ApplierError::Failed(error));
                 return;
             }
-            // X1: a late command has two possible causes. Either a newer process of this node exists, or the command
-            // waited until too many later ones were applied.
+            // X1: a command fails with `TooLate` for one of two reasons. Either a newer process of this node exists, or
+            // the command was delayed until too many later commands had been applied. Only the first reason is fatal.
             if !late.is_empty() && self.machine.newest_process(node) != boot {
                 (self.failed)(ApplierError::Superseded);
                 return;
@@ -166,8 +168,8 @@ mod tests {
 
     const BOOT: u64 = 5;
 
-    /// Returns the outcome of this process's first command, with a client waiting, after the log has applied the
-    /// `earlier` commands (process, sequence number).
+    /// Applies the `earlier` commands, given as (process number, sequence number), and then this process's first
+    /// command. Returns the response to that command's client, and the applier's error if it stopped.
     async fn first_after(
         earlier: impl Iterator<Item = (u64, u64)>,
     ) -> (Result<CommandResult, RequestError>, Option<ApplierError>) {

@@ -51,7 +51,7 @@ impl NodePeers {
     }
 }
 
-/// Returns each peer once, with its address from the log that started first.
+/// Merges the peer lists of all logs. If logs disagree on a peer's address, the log that started first wins.
 fn all(logs: &[(ClusterId, Vec<PeerAddress>)]) -> Vec<PeerAddress> {
     let mut all: Vec<PeerAddress> = Vec::new();
     for peer in logs.iter().flat_map(|(_, peers)| peers) {
@@ -114,7 +114,7 @@ impl LogPeers {
         }
     }
 
-    /// Reports to the peers whether this node votes, and whether it leads a stalled log.
+    /// Reports to the peers whether this node votes, and whether it is a leader that cannot commit (`stalled`).
     pub(super) fn report_vote_status(&self, abstention: Option<Abstention>, stalled: bool, transport: &Transport) {
         let attendance = VoteStatus {
             incarnation: self.me.incarnation,

@@ -12,8 +12,8 @@
 //!                                           └─▶ Answer, Load, Trim, InstallSnapshot (another run begins), Condemn (the node exits), Event
 //! ```
 //!
-//! The driver steps all available inputs before it drains any output. So commands, acknowledgements and reads that
-//! arrived together are sent together, and batches grow with the load.
+//! The driver passes all available inputs to the core before it executes any output. So commands, acknowledgements and
+//! reads that arrived together are sent together, and batches grow with the load.
 //!
 //! Syncing and applying block, so they run on their own threads. Retries and all protocol logic are in `paxos`.
 
@@ -63,13 +63,14 @@ use crate::slow_requests::{SlowRequestLog, StepTimer};
 use crate::snapshots::SnapshotManager;
 use crate::throttle::KeyspaceThrottle;
 
-/// The maximum number of inputs per channel that are stepped before the outputs are drained. It bounds the delay of
-/// outputs.
+/// The maximum number of inputs per channel that are passed to the core before its outputs are executed. This bounds
+/// the delay of outputs.
 const MAX_STEPS: usize = 2048;
 
 /// How often the driver passes round-trip times and losses to the core, and republishes the status.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
-/// The same interval for keyspaces other than `default`. It is longer because there may be many of them.
+/// Replaces `STATUS_INTERVAL` in keyspaces other than `default`. The interval is longer because there may be many
+/// keyspaces.
 const KEYSPACE_STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The task that runs the core of one log, and everything that it needs.
@@ -118,8 +119,8 @@ pub struct Driver {
     pub clock: Clock,
     /// Publishes [`Replica::clock_difference`].
     pub clock_difference: watch::Sender<Option<i64>>,
-    /// Serves and fetches snapshots. Must be dropped after `internal_inputs`, because its threads exit only when that
-    /// channel is closed.
+    /// Serves and fetches snapshots. Must be dropped after `internal_inputs`, because the snapshot threads exit only
+    /// when that channel is closed.
     pub snapshots: SnapshotManager,
 }
 
@@ -128,7 +129,8 @@ pub struct Driver {
 pub enum ExitReason {
     /// The node told the driver to stop.
     Stopped,
-    /// A peer's snapshot at this slot is staged. It replaces this node's state when the state is reopened.
+    /// A peer's snapshot at this slot has been received and stored. It replaces this node's state when the state is
+    /// reopened.
     Install(Slot),
 }
 
@@ -330,7 +332,7 @@ impl Driver {
         Ok(install)
     }
 
-    /// K2: answers a query that only the leader's node can answer.
+    /// K2: answers a query to the leader, which is either a lease query or a vote check.
     fn answer(&mut self, question: &LeaderQuery) {
         let inquirer = question.inquirer;
         if let Some(answer) = self.leases.answer(question) {
@@ -342,11 +344,13 @@ impl Driver {
 
     /// V3: answers those vote checks for which this leader has enough information.
     fn answer_vote_checks(&mut self, now: Time) {
-        // The core measures a member's silence up to its last step.
+        // Advance the core's clock first, because the core computes how long a member has been silent from the time of
+        // its last input.
         self.replica.step(now, Input::Tick);
         let (core, published) = (self.replica.status(), self.publisher.status.borrow().clone());
         let is_connected = |node: NodeId| node.0 == published.node || self.transport.is_connected(node);
-        // The vote checks detect silent members themselves, because the published status may be seconds old.
+        // Ignore `Silent` in the published status, which may be seconds old. The vote checks detect silent members
+        // themselves.
         let objects = |node: NodeId| {
             published
                 .abstention(node.0)
@@ -356,7 +360,7 @@ impl Driver {
             now,
             core: &core,
             is_willing: &|node| is_connected(node) && !objects(node),
-            // A keyspace may send only every second heartbeat.
+            // The gap is generous because a keyspace may skip every second heartbeat.
             heartbeat_gap: self.publisher.settings.timing.heartbeat_interval * 5,
         };
         for (inquirer, answer) in self.vote_checks.poll(&view) {
@@ -494,7 +498,7 @@ impl Driver {
                 info!(%epoch, %slot, %from, "configuration change committed, takes effect at a later slot");
             }
             Event::ChangeVoid { slot, objection } => {
-                warn!(%slot, %objection, "configuration change committed but invalid, ignoring it");
+                warn!(%slot, reason = %objection, "configuration change committed but invalid, ignoring it");
             }
             Event::ConfigurationOpened { epoch } => {
                 info!(%epoch, "phase 1 complete in the new configuration")
@@ -514,7 +518,7 @@ impl Driver {
     }
 }
 
-/// Moves all immediately available inputs to `to`, until it holds [`MAX_STEPS`].
+/// Moves the inputs that are available without waiting into `to`, until `to` contains [`MAX_STEPS`] inputs.
 fn receive_available<T>(from: &mut mpsc::Receiver<T>, to: &mut Vec<T>) {
     while to.len() < MAX_STEPS
         && let Ok(next) = from.try_recv()

@@ -1,4 +1,4 @@
-//! Reads slots that are no longer in the core's memory from the journal, for a peer that is behind.
+//! Reads old slots from the journal for a lagging peer, when the core no longer has them in memory.
 //!
 //! The core requests only slots that are chosen and not trimmed. So a missing slot was either trimmed in the meantime,
 //! or the journal is damaged. Damage has the same consequences here as when the scrub finds it (A6).

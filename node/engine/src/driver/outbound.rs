@@ -28,7 +28,7 @@ impl MessageSender {
             MessagePriority::Bulk => Class::Bulk,
         };
         let to = envelope.to.node;
-        // Skip a peer whose build does not know this message: it would only log an error.
+        // Do not send a message that the peer's build cannot decode, because the peer would only log an error.
         let since = envelope.message.since();
         if since > VERSIONS.oldest && self.transport.wire_version(to).is_some_and(|version| version < since) {
             return;
@@ -37,7 +37,8 @@ impl MessageSender {
         self.transport.send(to, class, Frame { before, last });
     }
 
-    /// Sends messages that were held back until their writes were durable. Messages to this node itself go to the core.
+    /// Sends messages that had to wait until their journal writes were durable. Messages addressed to this node go
+    /// directly to its core.
     pub fn release(&self, me: MemberId, envelopes: Vec<Envelope>, core: &CoreSender) {
         for envelope in envelopes {
             if envelope.to == me {

@@ -24,11 +24,11 @@ use crate::requests::PendingRequests;
 use crate::scrub::ScrubProgress;
 use crate::snapshots::SnapshotProgress;
 
-/// The number of election timeouts without a response after which the leader counts a member as not voting, whatever
-/// the member reports.
+/// After this many election timeouts without a response from a member, the leader treats the member as not voting, even
+/// if the member reports that it votes.
 const SILENT_TIMEOUTS: u32 = 3;
 
-/// The number of election timeouts without a chosen proposal after which a log counts as stalled.
+/// A log counts as stalled if proposals are in flight and none is chosen for this many election timeouts.
 const STALLED_TIMEOUTS: u32 = 3;
 
 /// Publishes [`NodeStatus`].
@@ -158,14 +158,14 @@ impl StatusPublisher {
     fn is_stalled(&self, status: &paxos::Status, waiting_since: Option<Instant>) -> bool {
         let next = status.configurations.of(status.chosen.next()).epoch();
         let awaits_promises = status.opened.is_some_and(|opened| opened < next);
-        // D15: a leader may hold writes back on purpose.
+        // D15: with local reads, a leader may delay writes on purpose, so allow for that delay.
         let held_back = status.lending.map_or(Duration::ZERO, |lending| lending.write_within);
         let limit = self.settings.timing.election_timeout * STALLED_TIMEOUTS + held_back;
         awaits_promises || waiting_since.is_some_and(|since| since.elapsed() > limit)
     }
 
-    /// Returns the slot of the change that admitted this node, or of the oldest known later change; see
-    /// [`NodeStatus::admitted_in`].
+    /// Returns the slot of the configuration change that added this node. If that change is no longer known, returns
+    /// the slot of the oldest later change. See [`NodeStatus::admitted_in`].
     fn admitted_in(&self, status: &paxos::Status) -> u64 {
         let Some(introduced) = &self.settings.introduced else {
             return 0;
@@ -261,8 +261,8 @@ impl StatusPublisher {
         members.collect()
     }
 
-    /// Returns the connected members that do not vote; `own` is this node's reason. For a node in several
-    /// configurations, its newest incarnation counts.
+    /// Returns the connected members that do not vote, each with its reason. `own` is this node's reason. If a node
+    /// appears in several configurations, its newest incarnation is used.
     fn abstaining(
         &self,
         status: &paxos::Status,
@@ -290,8 +290,8 @@ impl StatusPublisher {
             .collect()
     }
 
-    /// Returns whether the next slot, or the first slot of a pending configuration, needs votes from members that
-    /// abstain.
+    /// Returns whether a commit quorum can be formed only with members that currently do not vote. Checks the
+    /// configuration of the next slot and the newest configuration, which may still be pending.
     fn is_short_of_votes(
         &self,
         status: &paxos::Status,
@@ -311,7 +311,8 @@ impl StatusPublisher {
     }
 }
 
-/// At a leader with proposals in flight, returns since when the chosen prefix has not advanced.
+/// Returns the time since which the leader has been waiting for its next commit. Returns `None` if this node is not the
+/// leader or has no proposals in flight.
 fn waiting_since(status: &paxos::Status, previous: &NodeStatus) -> Option<Instant> {
     let is_waiting = status.standing == ReplicaRole::Leading && status.last > status.chosen;
     let unchanged = previous.waiting_since.filter(|_| previous.chosen == status.chosen.0);
@@ -335,7 +336,7 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the progress of a migration that has not been switched over yet.
+/// Returns the progress of a migration, or `None` if there is none or its cutover is done.
 fn take_over(copied: &CopyProgress) -> Option<MigrationStatus> {
     let mirror = copied.mirror.as_ref().filter(|_| !copied.open)?;
     Some(MigrationStatus {

@@ -1,9 +1,9 @@
 //! Vote checks: the leader's answer to the query "which of these members can vote now?" (V3, R5).
 //!
-//! The leader's usual information is not enough: a connection outlives its process by seconds, a new leader assumes
-//! that every member is alive, and a published status may be old. So the leader holds the query until each member has
-//! responded since the query arrived, and has caught up with the slots chosen by then. This also works for members
-//! whose builds do not report that they are catching up.
+//! The leader's usual information is not enough: a connection can look open for seconds after the peer's process has
+//! died, a new leader assumes that every member is alive, and a published status may be old. So the leader delays its
+//! answer until each member has sent a new response, and has caught up with the slots that were chosen when the query
+//! arrived. This also works for members whose builds do not report that they are catching up.
 
 use std::time::Duration;
 
@@ -45,8 +45,8 @@ pub(super) struct LeaderView<'a> {
     pub(super) core: &'a paxos::Status,
     /// Returns whether a node is connected and reports no reason for not voting.
     pub(super) is_willing: &'a dyn Fn(NodeId) -> bool,
-    /// After the timeout, a member counts if it responded within this time, because the heartbeat interval may be
-    /// longer than the timeout.
+    /// When the query times out, a member still counts as voting if its last response is more recent than this. This is
+    /// needed because the heartbeat interval may be longer than the query's timeout.
     pub(super) heartbeat_gap: Duration,
 }
 
@@ -135,7 +135,7 @@ struct MemberObservation {
     waited: Duration,
     /// The time since the member last responded.
     heard: Duration,
-    /// How many of the slots chosen before the query the member still lacks.
+    /// The number of slots by which the member lags behind the leader's chosen prefix at the time of the query.
     behind: u64,
 }
 

@@ -9,12 +9,13 @@
 //! entry  = log u64 | incarnation u64 | abstention u8
 //! ```
 //!
-//! A leader whose log is stalled sets the highest bit of the last byte. A build treats an unknown abstention number as
-//! a generic abstention. Log 0 does not exist: its entry carries the node's disk headroom in MiB in the incarnation
-//! field, and older builds ignore it.
+//! A leader whose log is stalled sets the highest bit of the `abstention` byte. A build treats an unknown abstention
+//! number as a generic abstention. No log has the ID 0, so the entry with that ID is used to carry the node's disk
+//! headroom, in MiB, in the `incarnation` field. Older builds ignore that entry.
 //!
-//! A report starts like a message for the log of `default`, so that log's driver receives it. The marker is at the
-//! position where a message has its sender's number.
+//! A report starts with the log ID of `default`, like a consensus message for that log, so the driver of `default`
+//! receives it. The marker `ROLLCALL` takes the place of the sender's node ID, which distinguishes a report from a
+//! consensus message.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,7 +40,7 @@ const HEADROOM_ENTRY: ClusterId = ClusterId(0);
 /// How often an unchanged report is resent, because frames may be lost and peers may restart.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The abstentions that a node reports about itself, indexed by their number on the wire.
+/// The reasons for not voting that a node can report about itself. A reason's index is its number on the wire.
 const REASONS: [Option<Abstention>; 6] = [
     None,
     Some(Abstention::DiskFull),
@@ -145,7 +146,8 @@ impl VoteReports {
         self.lock().sent = peers.map(|peer| (peer, None)).collect();
     }
 
-    /// Records this node's vote status in a log, and sends the report to each peer for which it is due.
+    /// Records this node's vote status in a log. Sends the report to every peer if it has changed, and otherwise to the
+    /// peers that have not received it within the resend interval.
     pub(super) fn set_own_status(&self, log: ClusterId, attendance: Option<VoteStatus>, transport: &Transport) {
         // The lock is held while sending, so that reports are sent in order.
         let mut lock = self.lock();

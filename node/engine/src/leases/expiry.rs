@@ -1,4 +1,5 @@
-//! The leader's task that proposes its lease term, and revokes expired leases.
+//! The leader's background task for leases: it proposes a lease term when this node becomes leader, and revokes expired
+//! leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,11 @@ use tracing::{info, warn};
 use super::LeaseTable;
 use crate::requests::RequestHandle;
 
-/// The maximum number of leases in one command. Each lease deletes its keys, and clients wait meanwhile.
+/// The maximum number of leases that one command revokes. Revoking a lease deletes its keys, and client writes wait
+/// meanwhile.
 const MAX_BATCH: usize = 200;
 
-/// The maximum number of commands in flight. Further expired leases wait, and continue to exist.
+/// The maximum number of commands in flight. Further expired leases stay valid until their turn comes.
 const MAX_IN_FLIGHT: usize = 4;
 
 /// The delay before retrying after the state machine has rejected an expiry.
@@ -41,8 +43,8 @@ pub async fn run(keeper: Arc<LeaseTable>, requests: RequestHandle, timeout: Dura
         {
             beginning.push(propose_term(term, requests.clone(), timeout));
         }
-        // Without a quorum no keep-alive can be confirmed either, so no lease may expire (K1). A keyspace whose
-        // migration was rolled back must stay equal to its backup.
+        // No lease may expire in two cases. Without a quorum, clients cannot renew their leases (K1). After a migration
+        // rollback, the keyspace must stay equal to its backup.
         if !status.healthy || status.handed_back {
             continue;
         }
@@ -75,7 +77,7 @@ async fn propose_term(ballot: Ballot, requests: RequestHandle, timeout: Duration
     let command = Command::LeaseTerm(term(ballot));
     match requests.propose(command.encode(), timeout).await {
         Ok(_) => info!(%ballot, "leader started tracking lease expiry"),
-        Err(failure) => warn!(%ballot, %failure, "failed to start tracking lease expiry, will retry"),
+        Err(failure) => warn!(%ballot, error = %failure, "failed to start tracking lease expiry, will retry"),
     }
 }
 
@@ -102,7 +104,7 @@ async fn propose_expiry(
             keeper.retry_expiry(&leases);
         }
         Err(failure) => {
-            warn!(leases = leases.len(), %failure, "failed to revoke expired leases, will retry");
+            warn!(leases = leases.len(), error = %failure, "failed to revoke expired leases, will retry");
             keeper.retry_expiry(&leases);
         }
     }

@@ -16,10 +16,11 @@ use crate::requests::RequestHandle;
 
 /// How often the leader checks for expired leases.
 const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// How often it checks while no lease exists.
+/// How often the leader checks for expired leases while no lease exists.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The lessor is always called more often than this, so a longer gap means that the process was paused.
+/// In normal operation the lessor is called at shorter intervals than this, so a longer gap means that the process was
+/// paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(1500);
 
 /// The lessor, shared between threads. The applier reports changes from the log, the driver answers queries at the
@@ -99,12 +100,12 @@ impl LeaseTable {
         }
     }
 
-    /// Answers a query for which the core has confirmed leadership. Returns `None` if the query is not about leases, or
-    /// is a renewal after a migration rollback.
+    /// Answers a lease query, after the core has confirmed that this node is the leader. Returns `None` if the query is
+    /// not about leases, or is a renewal after a migration rollback.
     pub fn answer(&self, question: &paxos::LeaderQuery) -> Option<Bytes> {
         let (ballot, arrived) = (question.ballot, question.arrived);
         match LeaseQuery::decode(&question.text)? {
-            // The lease is back in etcd now, and the requesting node may not know that yet.
+            // After a rollback, etcd owns the lease again, and the requesting node may not know that yet.
             LeaseQuery::Renew(_) if self.node.get().is_some_and(|node| node.status().handed_back) => None,
             LeaseQuery::Renew(leases) => {
                 let mut lessor = self.lessor();
@@ -126,7 +127,8 @@ impl LeaseTable {
         self.lessor().contains(id)
     }
 
-    /// Sets the ballot under which this node leads. Returns the lease term that must be proposed, if any.
+    /// Sets the ballot in which this node is the leader, or `None` if it is not the leader. Returns the lease term that
+    /// must be proposed, if any.
     pub(super) fn set_leader_ballot(&self, ballot: Option<Ballot>) -> Option<Ballot> {
         let mut lessor = self.lessor();
         lessor.lead(self.clock.now(), ballot);

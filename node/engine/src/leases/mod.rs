@@ -50,8 +50,8 @@ pub fn min_ttl(election_timeout: Duration) -> i64 {
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
 }
 
-/// Returns a member whose build would stop at the first lease in the log. No lease is granted until that member is
-/// upgraded.
+/// Returns a member whose build does not support leases and would exit when it applies the first one. No lease is
+/// granted until that member is upgraded.
 #[must_use]
 pub fn find_outdated_member(status: &NodeStatus) -> Option<&MemberStatus> {
     let old = |member: &&MemberStatus| member.spoke.is_some_and(|version| version < LEASES_SINCE);

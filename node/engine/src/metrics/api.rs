@@ -247,7 +247,8 @@ impl ApiMetrics {
         self.inner.logins[usize::from(busy)].inc();
     }
 
-    /// Counts and times one request. If the client disconnects, the request only leaves the in-flight gauge.
+    /// Counts and times one request. If the client disconnects first, the in-flight gauge is decremented and nothing
+    /// else is recorded.
     pub async fn request<T>(
         &self,
         operation: ClientOperation,
@@ -332,7 +333,7 @@ fn unregistered() -> Histogram {
     Histogram::with_opts(options.buckets(super::GEO_BUCKETS.to_vec())).expect("name and buckets are valid constants")
 }
 
-/// Cumulative counts per bucket over several histograms with [`super::GEO_BUCKETS`].
+/// Sums the cumulative bucket counts of several histograms, which must all use [`super::GEO_BUCKETS`].
 fn cumulative<'a>(histograms: impl Iterator<Item = &'a Histogram>) -> Vec<u64> {
     use prometheus::core::Metric;
     let mut counts = vec![0; super::GEO_BUCKETS.len() + 1];

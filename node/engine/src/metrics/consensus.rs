@@ -186,7 +186,7 @@ impl ConsensusMetrics {
     }
 
     fn ballots(&self) -> MutexGuard<'_, SeenBallots> {
-        // The two numbers stay valid after a panic.
+        // Poisoning is ignored, because the two ballots stay valid after a panic.
         self.ballots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,7 +1,7 @@
 //! The node's metrics under etcd's names, so that alerts, rules and dashboards made for etcd keep working.
 //!
-//! As in etcd, they are served on the client port, next to the node's own metrics, from which they are derived at each
-//! scrape.
+//! As in etcd, these metrics are served on the client port. They are derived from the node's own metrics at each
+//! scrape, and served together with them.
 
 use prometheus::proto::{LabelPair, MetricFamily, MetricType};
 
@@ -82,7 +82,8 @@ impl SourceLabels<'_> {
         ])
     }
 
-    /// A stream ends normally when its client disconnects.
+    /// Returns the labels for closed streams. Their code is always `OK`, because a disconnect by the client is the
+    /// normal end of a stream.
     fn ended_stream(&self) -> Option<Vec<(&'static str, String)>> {
         let mut labels = self.stream("closed")?;
         labels.insert(0, ("grpc_code", "OK".to_owned()));

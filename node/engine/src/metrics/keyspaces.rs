@@ -11,7 +11,8 @@ use super::sums::{family, gauge_of, sum_by_labels};
 /// The maximum number of keyspaces in the node's `/metrics`.
 pub const MAX_KEYSPACES: usize = 100;
 
-/// The families exported for each keyspace, and the labels over which their series are summed.
+/// The metric families that are exported for each keyspace. Each comes with the labels that are removed by summing its
+/// series.
 const FAMILIES: [(&str, &[&str]); 32] = [
     ("synod_applied_index", &[]),
     ("synod_client_requests_total", &["op"]),
@@ -47,8 +48,8 @@ const FAMILIES: [(&str, &[&str]); 32] = [
     ("synod_writes_over_limit_total", &[]),
 ];
 
-/// Adds the metrics of `keyspaces` to `page`, the metrics of `default`. A keyspace comes with `None` if this node
-/// should serve it but does not. `left_out` is the number of keyspaces beyond the limit.
+/// Adds the metrics of `keyspaces` to `page`, which contains the metrics of `default`. A keyspace's metrics are `None`
+/// if this node should serve the keyspace but does not. `left_out` is the number of keyspaces beyond the limit.
 pub fn add(
     page: &mut Vec<MetricFamily>,
     keyspaces: impl Iterator<Item = (String, Option<Vec<MetricFamily>>)>,

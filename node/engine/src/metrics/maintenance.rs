@@ -7,7 +7,8 @@ use storage::machine::{MaintenancePermits, PermitKind};
 
 use super::{gauge, gauges};
 
-/// The cluster's maintenance permits, and how long nodes have waited for one at this node.
+/// Gauges for the cluster's maintenance permits, and for the longest time that this node has kept a permit request
+/// waiting.
 pub struct MaintenanceMetrics {
     leaves: IntGaugeVec,
     wait: IntGauge,

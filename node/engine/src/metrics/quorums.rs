@@ -21,8 +21,8 @@ pub type RoundTripFn = Box<dyn Fn(NodeId) -> Option<Duration> + Send + Sync>;
 /// Both phases, each with its label.
 const PHASES: [(Phase, &str); 2] = [(Phase::One, "1"), (Phase::Two, "2")];
 
-/// How many more nodes, zones or regions can fail, in the worst case, before a phase has no quorum. -1 means that it
-/// has none now.
+/// How many more nodes, zones or regions can fail, in the worst case, before a phase has no quorum. -1 means that the
+/// phase already has no quorum.
 #[derive(Copy, Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct FaultTolerance {
     /// The number of further nodes that may fail; `None` if there are too many combinations to compute it.
@@ -51,7 +51,7 @@ impl FaultTolerance {
 /// The current health of the quorums of one phase.
 #[derive(Copy, Clone, Debug, PartialEq, Serialize)]
 pub struct PhaseHealth {
-    /// Whether the voting members that this node can reach, including itself, form a quorum.
+    /// Whether this node and the voting members that it can reach form a quorum.
     pub reachable: bool,
     /// The current fault tolerance.
     pub slack: FaultTolerance,
@@ -120,7 +120,7 @@ impl QuorumAnalyzer {
         nodes.sort_unstable();
         nodes.dedup();
         let basis = (status.configurations.clone(), nodes);
-        // After a panic, the next computation replaces the whole value.
+        // Poisoning is ignored, because the cached value is only ever replaced as a whole.
         let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
         if cache.as_ref().is_none_or(|cache| cache.basis != basis) {
             *cache = analyze(basis);
@@ -333,7 +333,8 @@ mod tests {
         }
     }
 
-    /// Returns an analyzer for which the peers with a bit set in `up` are reachable, node `n` in `10 n` milliseconds.
+    /// Returns an analyzer with simulated peers. Node `n` is reachable if bit `n` of `up` is set, and its round-trip
+    /// time is `10 * n` milliseconds.
     fn quorums(up: &Arc<AtomicU64>) -> Arc<QuorumAnalyzer> {
         let up = up.clone();
         Arc::new(QuorumAnalyzer::new(Box::new(move |node| {

@@ -1,4 +1,4 @@
-//! A summary of the last minute's requests for `/v1/status`, which needs no Prometheus.
+//! A summary of the last minute's requests for `/v1/status`, so that these figures are available without Prometheus.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -79,8 +79,9 @@ impl RecentStats {
     }
 }
 
-/// Returns the revisions per second. The baseline is the first sample of a store with data, because a starting node
-/// knows no revision until it has read its disk, and an empty store may jump to the revision of a backup.
+/// Returns the write rate in revisions per second. The baseline is the first sample in which the store has data.
+/// Earlier samples would inflate the rate: a starting node knows no revision until it has read its disk, and an empty
+/// store may jump to the revision of a backup.
 fn write_rate(samples: &VecDeque<(Instant, RequestTotals)>, revision: i64, now: Instant) -> f64 {
     let known = samples.iter().find(|(_, totals)| totals.revision > 1);
     known.map_or(0.0, |(at, totals)| {

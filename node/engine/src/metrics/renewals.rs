@@ -39,7 +39,7 @@ impl RenewalMetrics {
         }
     }
 
-    /// Counts a change of the peer certificate's files. `usable` is whether they could be loaded.
+    /// Counts a change to the files of the peer certificate. `usable` tells whether the new files could be loaded.
     pub fn changed(&self, usable: bool) {
         if usable { &self.ok } else { &self.failed }.inc();
         self.usable("node", usable);

@@ -16,7 +16,8 @@ pub struct ScrubMetrics {
 }
 
 impl ScrubMetrics {
-    /// Registers the metrics; counters start at 0, so that their first increase is visible.
+    /// Registers the metrics. The counters are exported with the value 0 from the start, so that Prometheus sees their
+    /// first increase.
     #[must_use]
     pub fn new(registry: &Registry) -> ScrubMetrics {
         let metrics = ScrubMetrics {

@@ -4,8 +4,8 @@ use prometheus::{Histogram, HistogramOpts, Registry, exponential_buckets};
 
 use super::registered;
 
-/// Registers the histogram of the time that the store takes to accept a batch of changes. It is under a millisecond
-/// unless the disk is too slow.
+/// Registers the histogram of how long the store takes to write a batch of changes. A write takes less than a
+/// millisecond unless the disk is too slow.
 #[must_use]
 pub fn store_writes(registry: &Registry) -> Histogram {
     let buckets = exponential_buckets(0.000_1, 2.0, 16).expect("a valid series");

@@ -1,8 +1,8 @@
 //! The keyspaces that a starting node must open before it is ready.
 //!
-//! A rolling restart stops the next node as soon as this one is ready, so by then this node must vote in its keyspaces.
-//! Once a keyspace is up to date or has failed, readiness never waits for it again: a later problem in one keyspace
-//! must not drive away the clients of all others.
+//! A rolling restart stops the next node as soon as this node is ready, so by then this node must vote in its
+//! keyspaces. Once a keyspace is up to date or has failed, readiness never waits for it again. Otherwise a later
+//! problem in one keyspace would make load balancers remove the node for the clients of all keyspaces.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -6,7 +6,7 @@ use status::NodeStatus;
 use super::RequestError;
 
 impl RequestError {
-    /// Returns the error message for a failed configuration change, followed by the next step.
+    /// Returns the error message for a failed configuration change, followed by a suggested fix.
     #[must_use]
     pub fn with_advice(self, status: &NodeStatus) -> String {
         let next = match self {

@@ -10,10 +10,11 @@ use quorum::NodeId;
 pub enum RequestError {
     /// The request was rejected, and certainly not executed.
     Refused(RejectionReason),
-    /// The change was not executed, because it depends on this member, which is behind, down or not voting.
+    /// The configuration change was not executed, because the new configuration needs the given member, which is
+    /// behind, down or not voting.
     MemberNotReady(NodeId),
-    /// The change was not executed, because the keyspace takes this node's membership from the cluster and would undo
-    /// it.
+    /// The configuration change was not executed, because it alters the given node's membership in one keyspace only. A
+    /// keyspace copies its members from the cluster, so the change would be undone at once.
     FollowsCluster(NodeId),
     /// The request may or may not have been executed.
     Unknown(UnknownOutcome),

@@ -44,7 +44,8 @@ pub use waiters::{CoreResponse, PendingRequests};
 use base::clock::Clock;
 use status::NodeStatus;
 
-/// How long a waiter waits beyond the core's deadline, because the core's own error is more precise than a timeout.
+/// How long a request keeps waiting after the core's deadline. This gives the core time to report its own error, which
+/// is more precise than a timeout.
 const DEADLINE_GRACE: Duration = Duration::from_millis(75);
 
 /// The handle through which the API submits requests to a log. Cheap to clone.
@@ -58,7 +59,7 @@ struct SharedState {
     /// The maximum number of requests that wait for the driver or for an inbox.
     capacity: usize,
     queue: Mutex<SubmitQueue>,
-    /// Notifies of every new inbox. The value is false once there will be no further inbox.
+    /// Signals each new inbox. The value becomes false when the node stops, so that no further inbox will be opened.
     open: watch::Sender<bool>,
     /// Permits for requests that wait for an inbox.
     early: Semaphore,
@@ -66,11 +67,12 @@ struct SharedState {
     change_filter: OnceLock<Box<ChangeFilter>>,
 }
 
-/// Given the newest and the proposed configuration of a keyspace, returns a node whose membership must not be changed
-/// this way.
+/// A check of a keyspace's configuration changes. It takes the newest and the proposed configuration, and rejects the
+/// change by returning a node whose membership must not be changed.
 type ChangeFilter = dyn Fn(&Configuration, &Configuration) -> Option<NodeId> + Send + Sync;
 
-/// The state for queueing inputs, under one lock so that they are queued in the order of their numbers.
+/// Everything that is needed to queue an input. One lock protects it all, so that inputs are queued in the order of
+/// their sequence numbers.
 struct SubmitQueue {
     numbers: SequenceNumbers,
     inputs: mpsc::Sender<Input>,
@@ -115,14 +117,14 @@ impl SequenceNumbers {
     }
 }
 
-/// The deadlines of a request, on the core's clock and on the waiter's clock.
+/// The deadline of a request, expressed both on the core's clock and on tokio's clock for the waiting client.
 #[derive(Copy, Clone)]
 struct RequestDeadlines {
     core: Time,
     client: Instant,
 }
 
-/// A configuration change that was chosen and takes effect.
+/// A configuration change that was chosen and is valid, so that it will take effect.
 #[derive(Copy, Clone, Debug, PartialEq, Eq)]
 pub struct ConfigChange {
     /// The epoch of the new configuration.
@@ -203,11 +205,11 @@ impl RequestHandle {
             .await
     }
 
-    /// Changes the configuration, and resolves when the change is chosen and takes effect. The new configuration must
+    /// Changes the configuration, and resolves when the change is chosen and found valid. The new configuration must
     /// not depend on members that are down, unless `waivers` accepts that risk.
     ///
     /// # Errors
-    /// As [`RequestHandle::propose`]. The request may be repeated, because the epoch names the configuration that it follows (R2).
+    /// As [`RequestHandle::propose`]. The request may be repeated, because its epoch identifies its predecessor (R2).
     pub async fn reconfigure(
         &self,
         configuration: Configuration,
@@ -230,7 +232,7 @@ impl RequestHandle {
     /// Installs a filter. A configuration change for which it returns a node fails with
     /// [`RequestError::FollowsCluster`].
     pub fn filter_changes(&self, filter: Box<ChangeFilter>) {
-        // A log gets one filter, when it is opened.
+        // The result can be ignored, because the filter is set only once, when the log is opened.
         let _ = self.shared.change_filter.set(filter);
     }
 
@@ -243,7 +245,7 @@ impl RequestHandle {
     /// Waits until the node's status satisfies `wanted`.
     pub async fn wait_for_status(&self, wanted: impl Fn(&NodeStatus) -> bool) {
         let mut status = self.shared.status.subscribe();
-        // The sender lives as long as `self`.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = status.wait_for(|status| wanted(status)).await;
     }
 
@@ -287,7 +289,7 @@ impl RequestHandle {
         }
     }
 
-    /// Queues a request for the core, waiting for a core if necessary.
+    /// Queues a request for the core. If the core is being replaced, waits for the new one.
     async fn submit<R: CoreRequest>(
         &self,
         request: R,

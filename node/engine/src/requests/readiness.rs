@@ -1,12 +1,12 @@
 //! Checks that the members on which a new configuration depends are running and voting.
 //!
-//! The core rejects a change only if nothing could be chosen after it (R5). That would let a learner that has never run
-//! become a voter, and the next node failure would stop the cluster. So, as in etcd, a learner must catch up before it
-//! is promoted, and a new node may be added directly as a voter only while all voters are voting. Only the leader has
-//! this information, so other nodes query it.
+//! The core rejects a change only if the new configuration could not commit anything (R5). That check alone would allow
+//! promoting a learner that has never started, and the next node failure would then stop the cluster. So, as in etcd, a
+//! learner must catch up before it is promoted, and a new node may be added directly as a voter only while all voters
+//! are voting. Only the leader has this information, so other nodes query the leader.
 //!
-//! The core also counts every member that responds. So this module rejects a change that depends on a member that
-//! abstains or is in maintenance (V6).
+//! The core also treats every member that responds as available. So this module additionally rejects a change that
+//! needs a member that is not voting or is in maintenance (V6).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,14 +18,14 @@ use status::{NodeStatus, short_of_votes};
 use super::{RequestError, RequestHandle};
 
 /// The tag byte of a vote check, distinct from the tags of lease queries. The query is a JSON list of node numbers. The
-/// response lists how many slots each is behind, or `null` if it would not vote.
+/// response has one entry per node: the number of slots that the node is behind, or `null` if the node would not vote.
 const VOTE_CHECK_TAG: &[u8] = b"m";
 
 /// How long to wait for the leader. A leader with an older build never responds.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl RequestHandle {
-    /// Checks every member on which `next` newly depends.
+    /// Checks that the members that the change to `next` relies on are running, voting and caught up.
     pub(super) async fn check_members_ready(
         &self,
         next: &Configuration,
@@ -68,7 +68,7 @@ impl RequestHandle {
         Ok(())
     }
 
-    /// Returns those `members` whose votes the leader would get, or `None` if no leader responds.
+    /// Asks the leader which of `members` can vote now. Returns `None` if no leader responds.
     pub async fn query_voters(&self, members: &[NodeId], timeout: Duration) -> Option<BTreeSet<NodeId>> {
         let told = members.iter().zip(self.send_vote_check(members, timeout).await?);
         Some(told.filter_map(|(node, behind)| behind.map(|_| *node)).collect())
@@ -94,8 +94,9 @@ impl RequestHandle {
     }
 }
 
-/// Returns a member that abstains or is in maintenance, if `next` depends on such members: to commit, or to elect a
-/// leader although `present` does not.
+/// Checks whether `next` needs a member that is not voting or is in maintenance, and returns such a member if so. That
+/// is the case if `next` cannot commit without these members, or if `next` cannot elect a leader without them although
+/// the current configuration, `present`, can.
 fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuration) -> Option<NodeId> {
     let stays = |member: &Member| {
         present
@@ -113,7 +114,8 @@ fn needed_abstainer(status: &NodeStatus, present: &Proposal, next: &Configuratio
         let stays = |node: NodeId| status.votes(node.0) && !status.is_in_maintenance(node.0);
         Voters::new(&[present], stays).has_quorum(Phase::One)
     };
-    // As in the core, a new disk counts for elections: it may start only after the change.
+    // As in the core, a new member or incarnation is assumed to be available for elections, because it cannot start
+    // before the change.
     let is_needed = short_of_votes(next, Phase::Two, answers, abstains)
         || short_of_votes(next, Phase::One, |member| answers(member) || !stays(member), abstains)
             && Configuration::new(present.clone()).is_ok_and(elects);

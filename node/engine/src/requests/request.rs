@@ -18,7 +18,7 @@ pub(super) trait CoreRequest: Sized {
     /// Converts the request into an input for the core.
     fn input(self, id: RequestId, deadline: Time) -> Input;
 
-    /// Extracts the typed response. Returns a response to another kind of request unchanged in `Err`.
+    /// Extracts the typed response. If the response belongs to another kind of request, returns it unchanged in `Err`.
     fn read(answer: CoreResponse) -> Result<Self::Answer, CoreResponse>;
 }
 
@@ -108,7 +108,7 @@ impl CoreRequest for ReconfigureRequest {
     }
 }
 
-/// A request to transfer leadership to this node, or by default to the best candidate.
+/// A request to transfer leadership to the given node, or to the best candidate if none is given.
 pub(super) struct TransferRequest(pub(super) Option<NodeId>);
 
 impl CoreRequest for TransferRequest {

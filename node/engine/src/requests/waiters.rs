@@ -35,7 +35,8 @@ impl PendingRequests {
     pub(super) fn register(waiters: &Arc<PendingRequests>, id: RequestId) -> PendingRequest {
         let (sender, receiver) = oneshot::channel();
         let mut shard = waiters.shard(id);
-        // Read under the shard's lock, which `close` takes after setting the flag, so no waiter is missed.
+        // Read the flag under the shard's lock. `close` sets the flag before it takes that lock, so either this code
+        // sees the flag or `close` sees the new entry.
         if !waiters.closed.load(Ordering::SeqCst) {
             let earlier = shard.insert(id, sender);
             assert!(earlier.is_none(), "request {} is registered twice", id.0);
@@ -104,7 +105,7 @@ fn lock(shard: &Mutex<RequestShard>) -> MutexGuard<'_, RequestShard> {
     shard.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The registration of one request, removed when this is dropped.
+/// A request's entry in the table of waiting requests. Dropping it removes the entry.
 pub(super) struct PendingRequest {
     id: RequestId,
     receiver: oneshot::Receiver<CoreResponse>,

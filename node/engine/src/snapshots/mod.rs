@@ -52,7 +52,7 @@ pub struct SnapshotContext {
     pub identity: Identity,
     /// The origin written into outgoing snapshots.
     pub origin: SnapshotOrigin,
-    /// The process number.
+    /// The number that distinguishes this process from earlier processes of the same node.
     pub boot: u64,
     /// The rate limit for sent snapshots.
     pub rate_limit: RateLimit,

@@ -16,7 +16,7 @@ pub(super) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The progress of the incoming snapshot. The receiving thread writes it, and other threads read it.
 #[derive(Default)]
 pub struct SnapshotProgress {
-    /// The node that most recently sent a first piece.
+    /// The sender of the most recently started snapshot.
     from: AtomicU64,
     fetching: Mutex<Option<IncomingTransfer>>,
     failures: Mutex<FailedAttempts>,
@@ -56,7 +56,7 @@ impl SnapshotProgress {
         self.failures().refusal = error.to_string();
     }
 
-    /// Records that the next piece would reach the disk reserve.
+    /// Records that storing the next piece would reduce the free space to the disk reserve.
     pub(super) fn record_no_space(&self, error: &NoSpaceError) {
         self.failures().lack = Some(error.clone());
     }

@@ -29,10 +29,11 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of requests that wait for one thread. The peer repeats dropped ones.
 const MAX_QUEUED_REQUESTS: usize = 4;
 
-/// A repeated first request reuses the peer's snapshot if at most this many of its pieces were requested.
+/// If a peer repeats its request for a new snapshot, its existing snapshot is reused, provided that at most this many
+/// pieces of it were requested.
 const MAX_REUSE_PIECES: u64 = 8;
 
-/// The maximum age of a snapshot that is reused in this way.
+/// The maximum age at which a snapshot is reused for a repeated request.
 const MAX_REUSE_AGE: Duration = Duration::from_secs(30);
 
 /// The largest piece that fits into a frame together with its envelope. Larger pieces are sent in slices.
@@ -42,7 +43,7 @@ const MAX_PIECE_BYTES: usize = MAX_FRAME - 4096;
 pub(super) struct SnapshotSenders {
     context: SenderContext,
     served: BTreeMap<u64, OutgoingSnapshot>,
-    /// Threads that may still run, also for closed snapshots.
+    /// The sending threads that may still be running, including those of closed snapshots.
     threads: Vec<JoinHandle<()>>,
     /// The serial number of the last snapshot.
     serial: u64,

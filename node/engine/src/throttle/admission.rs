@@ -17,18 +17,17 @@ use crate::requests::RequestError;
 
 /// The work units of a small write. A read costs one unit.
 pub(super) const WRITE_UNITS: u64 = 4;
-/// A write costs one more unit for each this many bytes.
+/// The number of bytes that add one work unit to the cost of a write.
 const UNIT_BYTES: usize = 2 << 10;
-/// A comparison costs one unit for each this many keys.
+/// The number of keys that a comparison checks for one work unit.
 const KEYS_PER_UNIT: u64 = 4;
 
-/// Delayed requests are released together at this interval, so that they share batches and the CPUs are idle in
-/// between.
+/// Delayed requests are resumed together at this interval, so that they share batches and the CPUs are idle in between.
 const RELEASE_INTERVAL: Duration = Duration::from_millis(20);
-/// The maximum delay of a request at each of the two stages. A request also never waits for more than half of its
-/// timeout.
+/// The maximum delay that the write rate limit and the throttling may each add to a request. A request also never waits
+/// for more than half of its timeout.
 const MAX_DELAY: Duration = Duration::from_secs(1);
-/// The burst size: a keyspace that was idle may write at once as much as its limit allows in this time.
+/// The burst size, as a duration: after an idle period, a keyspace may use this much of its write rate limit at once.
 const BURST_WINDOW: Duration = Duration::from_millis(100);
 
 /// The kind and size of a request, from which its CPU cost is estimated.
@@ -66,8 +65,8 @@ impl RequestCost {
 pub struct KeyspaceThrottle(Arc<ThrottleState>);
 
 pub(super) struct ThrottleState {
-    /// The work units of all waiting or running requests, each counted as at least one write. The next field is the
-    /// peak in this interval.
+    /// The work units of all waiting or running requests. Each request counts as at least one small write. The next
+    /// field is the peak of this value in the current measurement interval.
     concurrency: AtomicU64,
     peak_concurrency: AtomicU64,
     /// The work units admitted in this interval.
@@ -95,14 +94,14 @@ struct TokenBucket {
 }
 
 impl TokenBucket {
-    /// Returns when the next request may start, given that up to `saved` of idle time can be used as a burst.
+    /// Returns when the next request may start. Up to `saved` of past idle time is credited, which allows a burst.
     fn next_start(&self, now: Instant, saved: Duration) -> Instant {
         self.next.max(now.checked_sub(saved).unwrap_or(now))
     }
 }
 
-/// Returns the last release tick at or before `at`, or `None` if that has passed. Ticks are aligned to the wall clock,
-/// so that nodes with synchronized clocks release their requests together.
+/// Rounds `at` down to a multiple of `RELEASE_INTERVAL`. Returns `None` if that time has already passed. The multiples
+/// are aligned to the wall clock, so that nodes with synchronized clocks resume their delayed requests together.
 fn tick(at: Instant, now: Instant) -> Option<Instant> {
     let since = (unix_time() + at.saturating_duration_since(now)).as_nanos() % RELEASE_INTERVAL.as_nanos();
     at.checked_sub(Duration::from_nanos(since as u64))
@@ -140,7 +139,8 @@ impl KeyspaceThrottle {
         self.0.limit.store(limit.unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Counts the writes of a chosen slot that other nodes admitted, because the limit applies to the whole cluster.
+    /// Charges the writes that other nodes admitted in a chosen slot to the rate limit, because the limit applies to
+    /// the whole cluster.
     pub(crate) fn count_remote_writes(&self, value: &Value, me: NodeId) {
         if let (Some(limit), Value::Commands(batch)) = (self.0.limit(), value) {
             let foreign = batch.iter().filter(|command| command.id.origin != me);
@@ -149,8 +149,8 @@ impl KeyspaceThrottle {
         }
     }
 
-    /// Counts a write that must be neither delayed nor rejected, such as the release of a lock. The other nodes count
-    /// it when it is chosen.
+    /// Charges a write to the rate limit without delaying or rejecting it. This is for writes such as the release of a
+    /// lock. The other nodes charge the write when it is chosen.
     pub fn count_write(&self) {
         if let Some(limit) = self.0.limit() {
             self.0.spend(1.0 / limit, Instant::now());
@@ -211,7 +211,7 @@ impl ThrottleState {
     fn spend(&self, seconds: f64, now: Instant) {
         let mut writes = lock(&self.writes);
         let next = writes.next_start(now, BURST_WINDOW) + Duration::from_secs_f64(seconds);
-        // Cap the debt, because a node that catches up sees the writes of a long period at once.
+        // Cap the debt, because a node that is catching up applies the writes of a long period all at once.
         writes.next = next.min(now + 2 * MAX_DELAY).max(writes.next);
     }
 
@@ -223,7 +223,7 @@ impl ThrottleState {
         at.min(now + timeout)
     }
 
-    /// Waits for the release tick of `at`, and returns how long that took.
+    /// Sleeps until `at`, rounded down by `tick`, and returns the length of the delay.
     async fn delay_until(&self, why: DelayReason, at: Instant) -> Duration {
         let now = Instant::now();
         let Some(until) = tick(at, now) else {

@@ -2,10 +2,9 @@
 //! latency.
 //!
 //! Each keyspace has its own driver, journal and applier, but all of them share the CPUs. Whenever a quiet keyspace's
-//! request moves to another thread, it waits behind long batches of work that the busy keyspace has already had
-//! admitted. So requests must queue before admission: a busy keyspace is admitted at a rate ([`pace`]) that leaves the
-//! node's threads idle most of the time. Nothing is throttled while no quieter keyspace has clients, or while the CPUs
-//! have spare capacity.
+//! request moves to another thread, it waits for a CPU behind the busy keyspace's long batches. So the busy keyspace's
+//! requests must wait before they start: they are admitted at a rate ([`pace`]) that leaves the node's threads idle
+//! most of the time. Nothing is throttled while no quieter keyspace has clients, or while the CPUs have spare capacity.
 //!
 //! ```text
 //! request ─▶ KeyspaceThrottle: write rate limit, then throttling ─▶ proposals, reads
@@ -72,7 +71,8 @@ impl FairScheduler {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers a keyspace until its throttle is dropped. Must be called within the tokio runtime.
+    /// Registers a keyspace with the scheduler. It stays registered until its throttle is dropped. Must be called
+    /// within the tokio runtime.
     pub fn join(&self, log: ClusterId, share: &KeyspaceThrottle) {
         let mut lock = self.lock();
         let measured = KeyspaceLoad {
@@ -125,7 +125,7 @@ impl SchedulerState {
     }
 
     /// Measures the demand over the last interval, which lasted `took`. Returns the keyspaces to throttle, and the
-    /// minimum rate that they are owed.
+    /// minimum rate that they are guaranteed.
     fn measure(&mut self, now: Instant, took: Duration) -> (Vec<Arc<ThrottleState>>, f64) {
         self.logs.retain(|_, own| {
             let Some(account) = own.account.upgrade() else {
@@ -184,8 +184,8 @@ fn run_scheduler(shares: &Weak<Mutex<SchedulerState>>, runtime: &Handle) {
     }
 }
 
-/// Measures how long a new task waits for a runtime thread, and that thread for a CPU. Returns `None` if the runtime
-/// has shut down.
+/// Measures the scheduling delay: the time until a newly spawned task runs, including the wait for a runtime thread and
+/// for a CPU. Returns `None` if the runtime has shut down.
 fn probe(runtime: &Handle) -> Option<Duration> {
     let (done, lag) = sync_channel(1);
     let begun = Instant::now();

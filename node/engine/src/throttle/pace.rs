@@ -13,7 +13,7 @@ const BUSY_FACTOR: u64 = 4;
 /// The lower bound of the admission rate, because the CPUs may be busy for reasons other than this keyspace.
 const MIN_RATE: f64 = 1000.0 * WRITE_UNITS as f64;
 
-/// A probe that waits longer than this has found the node busy.
+/// A probe whose scheduling delay exceeds this is *late*, which indicates that the CPUs are busy.
 const LATE_PROBE_THRESHOLD: Duration = Duration::from_micros(200);
 /// The factors by which the rate changes after a late probe and after a timely one. The rate settles where a sixth of
 /// the probes are late.
@@ -36,8 +36,8 @@ impl KeyspaceDemand {
         self.rate += (units as f64 / took.as_secs_f64().max(1e-3) - self.rate) / 4.0;
     }
 
-    /// If this keyspace is busy compared with `others`, returns the minimum rate that it is owed: half the rate of the
-    /// quietest one.
+    /// Decides whether this keyspace must be throttled in favour of `others`. If so, returns its guaranteed minimum
+    /// rate, which is half the rate of the quietest other keyspace.
     pub(super) fn yields_to(self, others: impl Iterator<Item = KeyspaceDemand>) -> Option<f64> {
         let quietest = others.min_by_key(|other| other.concurrency)?;
         (self.concurrency >= MIN_BUSY_CONCURRENCY.max(BUSY_FACTOR * quietest.concurrency))
@@ -59,8 +59,8 @@ impl AdmissionRate {
         self.0
     }
 
-    /// Adjusts the rate after a probe has waited for `lag`. The rate stays at or above `least`, and otherwise at most
-    /// twice `most`, the busiest keyspace's rate.
+    /// Adjusts the rate after a probe has measured the scheduling delay `lag`. The rate is capped at twice `most`, the
+    /// busiest keyspace's rate, but never falls below `least`.
     pub(super) fn adjust(&mut self, lag: Duration, least: f64, most: f64) {
         let factor = if lag > LATE_PROBE_THRESHOLD {
             DECREASE_FACTOR

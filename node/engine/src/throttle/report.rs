@@ -4,7 +4,8 @@
 //! report = cluster u64 | "QUIETEST" | log u64 | concurrency u64 | rate u64
 //! ```
 //!
-//! Like a vote status report, it starts like a message for the log of `default`. Safety does not depend on it.
+//! Like a vote status report, a demand report starts with the log ID of `default`, so that log's driver receives it.
+//! Safety does not depend on these reports.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use paxos::ClusterId;

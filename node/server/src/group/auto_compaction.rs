@@ -1,7 +1,7 @@
 //! Automatic compaction: the leader proposes compactions according to the settings.
 //!
-//! Every node tracks the age of revisions, so that a new leader knows it too. If a client or an earlier leader has
-//! already compacted further, the state machine rejects the command, which is harmless.
+//! Every node tracks the age of revisions, so that a new leader already has this information. If a client or an earlier
+//! leader has already compacted further, the state machine rejects the command, which is harmless.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::{info, warn};
 
-/// The maximum number of samples, so that age-based retention is accurate to a thousandth of the age.
+/// The maximum number of samples. With this many, age-based retention is accurate to a thousandth of the configured
+/// age.
 const MAX_SAMPLES: u32 = 1000;
 
 /// Decides at which revision the store may be compacted.
@@ -45,7 +46,8 @@ impl CompactionSchedule {
                 self.add_sample(now, revision, age);
                 let old = |(at, _): &(Time, i64)| *at + age <= now;
                 let count = self.samples.iter().take_while(|moment| old(moment)).count();
-                // The newest of the old samples has the revision from `age` ago. Earlier samples are no longer needed.
+                // Of the samples that are at least `age` old, only the newest is needed: it gives the revision to
+                // compact at.
                 self.samples.drain(..count.saturating_sub(1));
                 self.samples
                     .front()
@@ -100,7 +102,7 @@ pub(super) async fn run(
             Ok(CommandResult {
                 result: Err(reason), ..
             }) => info!(revision, %reason, "automatic compaction skipped"),
-            Err(failure) => warn!(revision, %failure, "automatic compaction failed, will retry"),
+            Err(failure) => warn!(revision, error = %failure, "automatic compaction failed, will retry"),
         }
     }
 }

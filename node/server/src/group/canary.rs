@@ -1,8 +1,8 @@
 //! The canary: a periodic no-op write that takes the same path as a client's write.
 //!
-//! Without it, a cluster that no client writes to would not notice that it cannot write. The canary is an empty
-//! transaction: it is proposed, chosen, synced and applied, but changes neither the revision nor any key. It measures
-//! what this node's clients would see, so a node that is not ready skips it.
+//! Without the canary, an idle cluster would not notice that it cannot write. The canary is an empty transaction: it is
+//! proposed, chosen, synced and applied, but changes neither the revision nor any key. It measures what this node's
+//! clients would see, so a node that is not ready skips it.
 //!
 //! With local reads enabled, every write delays reads. In that case only the leader writes the canary, and only after a
 //! long time without writes.
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 use tracing::debug;
 
-/// How long a log with local reads must have had no write before the canary runs.
+/// With local reads enabled, the canary is written only after this long without a write.
 const MIN_IDLE_TIME: Duration = Duration::from_secs(30);
 
 /// Writes the canary at the interval `every` until `stop` becomes true. An interval of zero disables it.
@@ -55,7 +55,7 @@ pub(super) async fn run(
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => return,
             result = asked => if let Err(failure) = result {
-                debug!(%failure, "canary write failed");
+                debug!(error = %failure, "canary write failed");
             },
         }
     }

@@ -1,4 +1,5 @@
-//! Stores a proven difference between this node's clock and its leader's, so that a restart does not forget it (D8).
+//! Persists the measured drift between this node's clock and the leader's clock, so that the node still knows it after
+//! a restart (D8).
 
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -10,11 +11,11 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-/// The file in the log's directory. It holds the difference in parts per million.
+/// The name of the file in the log's directory. It contains the drift in parts per million.
 const FILE_NAME: &str = "CLOCK";
 
-/// Loads the difference that an earlier core of this log measured. All logs share the node's clock, so the value of
-/// `default` is the fallback.
+/// Loads the drift that an earlier core of this log measured. If there is none, falls back to the value stored for
+/// `default`, because all logs share the node's clock.
 pub(super) fn load(settings: &Settings) -> Option<i64> {
     let read = |dir: &Path| fs::read_to_string(dir.join(FILE_NAME)).ok()?.trim().parse().ok();
     read(&settings.data_dir).or_else(|| read(settings.node_dir()))

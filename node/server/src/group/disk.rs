@@ -72,8 +72,8 @@ pub(crate) fn open(
     }
     let store =
         Store::open(dir, &identity, store_settings, hooks, registry).map_err(|error| open_failure(settings, &error))?;
-    // This must come after the directory is created, so that the files in it belong to a node, and before the node
-    // promises anything.
+    // The order matters. Save the configuration after creating the directory, so that its files have a recorded owner,
+    // and before the node makes any promise.
     settings
         .save_initial_configuration()
         .map_err(during("cannot store the initial configuration in the data directory"))?;
@@ -84,8 +84,8 @@ pub(crate) fn open(
     Ok(store)
 }
 
-/// Rejects a data directory that this process cannot access. Such a directory would look empty, as if its disk were
-/// lost.
+/// Rejects a data directory that this process cannot access. Such a directory would otherwise look empty, as if the
+/// disk had been lost.
 fn check_access(dir: &Path) -> Result<(), FatalError> {
     for place in [dir.to_owned(), dir.join("journal"), dir.join("state")] {
         match access(&place, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK) {
@@ -105,8 +105,8 @@ fn check_access(dir: &Path) -> Result<(), FatalError> {
     Ok(())
 }
 
-/// Builds the error for a store that cannot be opened. A keyspace's journal needs different recovery steps than the
-/// node's.
+/// Builds the error for a store that cannot be opened. A damaged journal has different recovery instructions in
+/// `default` than in other keyspaces.
 fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
     let found = match error {
         StoreError::Condemned { why, .. } => Some(why.as_str()),
@@ -125,7 +125,8 @@ fn open_failure(settings: &Settings, error: &StoreError) -> FatalError {
     })
 }
 
-/// Returns the callbacks of the journal thread, which release the messages of durable writes and notify the core.
+/// Returns the callbacks of the journal thread. When a write is durable, they send the messages that waited for it and
+/// notify the core.
 pub(super) fn hooks(
     me: MemberId,
     outbound: MessageSender,

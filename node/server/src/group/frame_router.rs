@@ -14,8 +14,9 @@ use transport::{FrameSink, InboundFrames};
 /// The maximum number of frame batches queued for one core.
 const QUEUE_CAPACITY: usize = 4096;
 
-/// How long the frames of all logs wait for a log whose queue is full. After that, this log's frames are dropped. Peers
-/// retransmit values and promises (N2, N3), but the outcome of a forwarded command becomes unknown.
+/// How long the router waits for a log whose queue is full, which also delays the frames of all other logs. After this
+/// time the router drops the frames for the full queue. Peers retransmit values and promises (N2, N3), but the outcome
+/// of a forwarded command becomes unknown.
 const QUEUE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Routes incoming frames to the logs of this node. Clones share the same routes.
@@ -40,7 +41,8 @@ impl FrameRouter {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the only log, if there is just one. Its core checks whether a frame belongs to it.
+    /// Returns the sender of the only registered log, or `None` unless there is exactly one. A single log can receive
+    /// all frames, because its core ignores those for other logs.
     fn only(&self) -> Option<mpsc::Sender<InboundFrames>> {
         let logs = self.0.read().unwrap_or_else(PoisonError::into_inner);
         logs.values().next().filter(|_| logs.len() == 1).cloned()
@@ -55,7 +57,7 @@ impl FrameRouter {
 impl FrameSink for FrameRouter {
     async fn deliver(&self, inbound: InboundFrames) -> bool {
         if let Some(only) = self.only() {
-            // Apply backpressure to the peers while the queue is full, because no other log can be delayed by it.
+            // Apply backpressure to the peers while the queue is full. There is no other log that this could delay.
             return only.send(inbound).await.is_ok();
         }
         let InboundFrames { from, class, frames } = inbound;

@@ -15,11 +15,11 @@ use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 use tracing::{debug, info};
 
-/// The bounds of the interval at which the collector checks for work. The interval grows while there is none.
+/// The bounds of the interval at which the collector checks for work. The interval grows while the collector is idle.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause after a step, as a multiple of the step's duration. Applying and reading have priority.
+/// The pause after a step, as a multiple of the step's duration. The pause gives priority to the applier and to reads.
 const PAUSE_FACTOR: u32 = 2;
 
 /// The handle of the collector thread. Dropping it lets the thread finish its step; the next start resumes from there.

@@ -43,7 +43,8 @@ pub struct GroupHandles {
     pub consensus: Arc<ConsensusMetrics>,
     /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
-    /// Becomes true when the state has caught up with what this node had applied before it started.
+    /// Becomes true when the journal replay is done: the state again contains everything that this node had applied
+    /// before it restarted.
     pub(super) replayed: watch::Sender<bool>,
 }
 

@@ -18,8 +18,8 @@ use tracing::{info, warn};
 /// How often the home region is checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Updates the core's reluctance when the home region or this node's region changes. After a move, a leader outside the
-/// new home transfers leadership at once. Runs until the core stops.
+/// Updates the core's reluctance when the home region or this node's region changes. When the home region changes, a
+/// leader outside the new home region transfers leadership at once. Runs until the core stops.
 pub(super) async fn run(
     settings: Arc<Settings>,
     reader: Reader<RocksTables>,
@@ -64,8 +64,8 @@ fn home_has_no_members(status: &NodeStatus, home: &str) -> bool {
     !home.is_empty() && status.role == Role::Leader && status.healthy && members.all(|member| member.region != home)
 }
 
-/// Replaces a home region that has no members. A keyspace gets the leader's region, and `default` gets none, as at the
-/// beginning. A failure is retried in the next iteration.
+/// Replaces a home region that has no members left. The leader's region becomes the new home region, except in
+/// `default`, which returns to its initial state of having no home region. A failure is retried in the next iteration.
 async fn reassign_home(settings: &Settings, reader: &Reader<RocksTables>, requests: &RequestHandle) {
     let timeout = settings.timing.request_timeout;
     // Read the latest state, because an administrator may just have moved the keyspace.
@@ -88,7 +88,8 @@ async fn reassign_home(settings: &Settings, reader: &Reader<RocksTables>, reques
     }
 }
 
-/// If this node leads from outside `home`, transfers leadership to the nearest voter there.
+/// If this node is the leader but is not in the region `home`, transfers leadership to the nearest voter in that
+/// region.
 async fn transfer_to_home(requests: &RequestHandle, home: &str) {
     let status = requests.status();
     if status.role != Role::Leader || region_of(&status) == home {

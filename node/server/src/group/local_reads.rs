@@ -1,8 +1,8 @@
-//! Local reads: the state of a log records whether they are enabled, and this task passes that on to the core.
+//! Passes the local reads setting, which is stored in the log's state, to the core.
 //!
-//! A log with local reads uses leases even if the settings disable them, and a restarted node must know that before it
-//! promises anything (D4, D12). At that point its state may be behind or lost. So a permanent marker file is written
-//! next to the journal before local reads are first enabled in the core.
+//! A log with local reads uses leases even if the settings disable them. A restarted node must know whether leases were
+//! in use before it makes any promise (D4, D12), but at that point its state may be behind or lost. So a permanent
+//! marker file is written next to the journal before local reads are first enabled in the core.
 
 use std::sync::Arc;
 use std::time::Duration;

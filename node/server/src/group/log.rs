@@ -91,11 +91,13 @@ impl OpenLog {
     /// Reopens the state, which must be closed.
     fn reopen(&self) -> Result<(StateMachine<RocksTables>, RecoveredState), FatalError> {
         let (dir, identity) = (&self.settings.data_dir, options::identity(&self.settings, self.me));
-        // Wait until the previous core's writes are durable, so that nothing depends on them any more.
+        // Wait until the previous core's writes are durable, so that none of them is still pending when the state is
+        // reopened.
         self.journal.wait_until_idle();
         let opened = Store::open_state(dir, &identity, StoreSettings::default(), &self.journal);
         let opened = opened.map_err(during("cannot reopen the state"))?;
-        // Wait until the slots below the new state are trimmed, so that no check reports them as missing.
+        // Wait until the slots that the new state covers are trimmed from the journal, so that no check reports them as
+        // missing.
         self.journal.wait_until_idle();
         Ok(opened)
     }

@@ -6,9 +6,9 @@
 //!        └─ GroupRun                   core, driver, applier, GC, …       lives from opening a state to closing it
 //! ```
 //!
-//! All parts that exist once per log are here, and they start and stop together. `OpenLog` holds what lives as long as
-//! the journal is open, and shares it with one `GroupRun` after another. The [`Group`] is the node's handle to both,
-//! and to the threads that check the disk.
+//! This module has all parts that exist once per log, and they start and stop together. `OpenLog` owns the parts that
+//! live as long as the journal is open, and shares them with each successive `GroupRun`. The [`Group`] is the node's
+//! handle to both, and to the threads that check the disk.
 //!
 //! A group that has fetched a snapshot (C3) ends its run and reopens its state, which installs the snapshot. Then it
 //! starts another run, as after a crash. The handles stay valid. Requests that arrive meanwhile wait, unfinished reads

@@ -10,8 +10,9 @@ use settings::restored::RESTORE_EPOCH;
 use status::NodeStatus;
 use storage::journal::Identity;
 
-/// E6: the bounds on how many bytes may wait for the journal, and for the state machine. Within them, the limit is
-/// twice what a leader may have in flight. The journal's own limit is higher.
+/// E6: the lower and upper bound of the backlog limit, which is the number of bytes that may wait for the journal or
+/// for the state machine. The limit is twice the bytes that a leader may have in flight, clamped to these bounds. The
+/// journal's own queue limit is higher.
 const BACKLOG_BYTES: (usize, usize) = (128 << 20, 512 << 20);
 
 /// Log entries are trimmed once this many bytes can be removed.
@@ -75,8 +76,8 @@ pub(super) fn options(settings: &Settings, me: MemberId, boot: u64, home: &str) 
     }
 }
 
-/// Returns the heartbeat interval. There may be many keyspaces, so those other than `default` send half as many
-/// heartbeats, as long as five still fit into an election timeout.
+/// Returns the heartbeat interval. Keyspaces other than `default` use twice the configured interval, because there may
+/// be many of them. The increase is capped so that five heartbeats still fit into an election timeout.
 fn heartbeat_interval(settings: &Settings) -> Duration {
     let timing = &settings.timing;
     let interval = timing.heartbeat_interval;

@@ -1,9 +1,10 @@
-//! Detects when, after a start, the state has caught up with everything that clients have seen on this node.
+//! Detects the end of the journal replay after a start. At that point, the state contains everything that clients have
+//! seen on this node.
 //!
 //! The journal's [applied mark](storage::journal::AppliedMark) gives the slot up to which the journal must be replayed.
 //! After a power failure the mark may be too low. So if the journal has votes beyond the mark, the node also waits
-//! until those are applied, or until a leader has confirmed its state. Without a quorum it stops waiting after a
-//! timeout, because serializable reads must stay available.
+//! until those slots are applied, or until a read barrier through the leader succeeds. Without a quorum the node stops
+//! waiting after a timeout, because serializable reads must stay available.
 
 use std::time::Duration;
 
@@ -17,17 +18,18 @@ use super::GroupHandles;
 /// How often the applied slot is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// The delay before retrying after a leader has failed to confirm the state.
+/// The delay before retrying a failed read barrier.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Signals on `handles` when the state has been replayed from `recovered`. Waits for a leader for at most `leader_timeout`.
+/// Waits until the journal that `recovered` describes is replayed, and then sets `handles.replayed`. Waits for a leader
+/// for at most `leader_timeout`.
 pub(super) fn run(
     handles: GroupHandles,
     recovered: &RecoveredState,
     leader_timeout: Duration,
 ) -> impl Future<Output = ()> + use<> {
-    // A lost state must be fetched as a snapshot, which takes long. Reads are rejected meanwhile, and other calls need
-    // not wait.
+    // Do not wait if the state was lost, because fetching a snapshot takes a long time. Reads are rejected until it
+    // arrives, and other calls do not need the state.
     let is_lost = recovered.applied < recovered.trimmed;
     let slots = (!is_lost).then(|| (recovered.chosen, last_without_gap(recovered)));
     async move {

@@ -1,8 +1,9 @@
-//! Reports the free disk space to the core, and lets the node use its disk reserve to vote if the log has no quorum
-//! otherwise.
+//! Reports the free disk space to the core. If the log would otherwise have no quorum, lets the node keep voting by
+//! using its disk reserve.
 //!
-//! Deleting keys or a keyspace is a write. If every node with a full disk abstained, a cluster of full disks could never free space. So a
-//! node that a quorum needs keeps voting, down to half of its reserve. Its alarm stays, and all nodes refuse requests that add data.
+//! Deleting keys or a keyspace is a write. If every node with a full disk stopped voting, a cluster whose disks are all
+//! full could never free space. So a node that is needed for a quorum keeps voting until half of its reserve is used.
+//! Its alarm stays raised, and all nodes reject requests that add data.
 
 use std::time::Duration;
 
@@ -17,7 +18,7 @@ use tracing::{info, warn};
 
 use super::space::has_enough_space;
 
-/// How often a node with a full disk checks whether a quorum needs it.
+/// How often a node with a full disk checks whether it is needed for a quorum.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until the core ends.

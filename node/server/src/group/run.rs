@@ -1,4 +1,4 @@
-//! One run of a group: a core and its helpers, working on one state until that is closed.
+//! One run of a group: a core and its background threads and tasks. A run lasts from opening a state until closing it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ pub(super) struct GroupRun {
     state_flusher: StateFlusher,
     gc: GcHandle,
     dispatcher: WatchDispatcher,
-    /// The last handle to the state.
+    /// The reader that is dropped last, which closes the state.
     reader: Reader<RocksTables>,
 }
 
@@ -201,7 +201,7 @@ impl GroupRun {
     }
 
     /// Stops the remaining parts after the driver has exited. Calls `withdraw_state` to stop client reads, then closes
-    /// the state. Returns the watches, which stay open.
+    /// the state. Returns the clients' watches, so that the next run can continue them.
     pub(super) async fn shut_down(mut self, withdraw_state: impl FnOnce()) -> Result<OpenWatches, FatalError> {
         self.tasks.shutdown().await;
         self.waiters.close();
@@ -215,8 +215,8 @@ impl GroupRun {
     }
 }
 
-/// Starts a new process on the store, and updates `recovered` with what the previous process had applied. Returns the
-/// new process number and its applied mark.
+/// Assigns a new process number, and updates `recovered` with the slot that the previous process had applied. Returns
+/// the process number, and the mark in which this process records its applied slot.
 fn begin_process(
     log: &OpenLog,
     machine: &StateMachine<RocksTables>,

@@ -52,8 +52,8 @@ impl Group {
         let (failed, failures) = mpsc::channel::<String>(4);
         let core = CoreSender::default();
         let outbound = MessageSender::new(node.transport.clone());
-        // Count the damage that made the previous process exit, because that process's counter may never have been
-        // scraped.
+        // If a damaged state made the previous process exit, count that fault again in this process, because Prometheus
+        // may never have scraped the previous process's counter.
         let was_damaged = Store::is_state_marked_damaged(&settings.data_dir);
         let store = open(disk::hooks(me, outbound, core.clone(), failed.clone()))?;
         let newest = store.recovered.configurations.as_ref().map(Configurations::newest);
@@ -131,12 +131,12 @@ impl Group {
         }
     }
 
-    /// Stops the log and waits until its state is flushed. A failed log is not waited for (A5).
+    /// Stops the log and waits until its state is flushed. If the log has `failed`, does not wait (A5).
     pub async fn stop(self, failed: bool) {
         self.halt.send_replace(true);
         if !failed && !self.runs.is_finished() {
             match tokio::time::timeout(CLOSE_TIMEOUT, self.runs).await {
-                Ok(Ok(Err(failure))) => warn!(%failure, "failed to close the state cleanly"),
+                Ok(Ok(Err(failure))) => warn!(error = %failure, "failed to close the state cleanly"),
                 Ok(_) => {}
                 Err(_elapsed) => warn!("timed out flushing the state, stopping anyway"),
             }

@@ -1,12 +1,13 @@
 //! Monitors the disk of the data directory: its free space, and background write errors of the state.
 //!
-//! On a full disk the first write that does not fit fails, and the first journal failure stops the node (A5). So the
-//! node stops writing earlier: when free space falls below a reserve, the core accepts no more writes, and those in
-//! progress still fit. The core resumes automatically when space is freed. Even earlier, when space becomes scarce, the
-//! core trims the part of the log that it retains only for other nodes.
+//! On a full disk, the first journal write that does not fit would fail and stop the node (A5). So the node stops
+//! writing earlier: when free space falls below a reserve, the core accepts no more writes, and those in progress still
+//! fit. The core resumes automatically when space is freed. Even earlier, when space becomes scarce, the core trims the
+//! log entries that it retains only for other nodes.
 //!
-//! This thread also detects failed background writes of the state, which end the node like any failed write. It detects
-//! them without new writes, and while a write is blocked by the failure. The journal has its own check.
+//! This thread also detects failed background writes of the state, which stop the node like any other failed write.
+//! Polling finds such a failure even if no new writes arrive, or if the failure has blocked a write. The journal has
+//! its own check.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -22,7 +23,8 @@ use tracing::{error, info, warn};
 
 /// How often the free space is checked while there is plenty.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it is checked when space is low. A busy node writes several hundred megabytes per second.
+/// How often the free space is checked when it is low. The interval is short because a busy node writes several hundred
+/// megabytes per second.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The free space, in multiples of the reserve, above which the slow interval applies.
 const SLOW_POLL_RESERVES: u64 = 4;
@@ -88,7 +90,8 @@ impl SpaceChecker {
         let (free, total) = match free_and_total(&self.dir) {
             Ok(bytes) => bytes,
             Err(reason) => {
-                // An unreadable value does not count as a full disk. If the disk is full, a write will fail.
+                // Failing to read the free space does not count as a full disk. If the disk really is full, a write
+                // will fail.
                 if !std::mem::replace(&mut self.unreadable, true) {
                     warn!(dir = %self.dir.display(), %reason, "failed to read free disk space");
                 }
@@ -128,8 +131,8 @@ fn classify(free: u64, reserve: u64, before: DiskSpace) -> DiskSpace {
     }
 }
 
-/// Returns whether at least `least` bytes are free. If they were not `before`, an eighth more is required, so that the
-/// result does not flap.
+/// Returns whether at least `least` bytes are free. `before` is the previous result: if it was false, `least` is raised
+/// by an eighth, so that the result does not flap.
 pub(super) fn has_enough_space(free: u64, least: u64, before: bool) -> bool {
     free >= if before { least } else { least.saturating_add(least / 8) }
 }

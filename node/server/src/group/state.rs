@@ -19,13 +19,14 @@ use storage::snapshot::{PIECE_BYTES, SnapshotOrigin, SnapshotSource};
 use storage::tables::{RocksTables, TablesError};
 use tokio::sync::watch;
 
-/// How often a backup piece is offered again to a slow client.
+/// How often sending a backup piece to a slow client is retried.
 const SEND_RETRY_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Reads this node's applied state. If the state is replaced during a read, the read is repeated in the new one.
 pub(super) struct LocalState {
     pub(super) present: Arc<CurrentState>,
-    /// Becomes true when the state has caught up with what this node had applied before it started.
+    /// Becomes true when the journal replay is done: the state again contains everything that this node had applied
+    /// before it restarted.
     pub(super) restored: watch::Receiver<bool>,
     /// The compacted revision up to which old versions have been garbage-collected.
     pub(super) swept: watch::Sender<i64>,
@@ -65,7 +66,8 @@ impl LocalState {
         StateReadError::Stopping
     }
 
-    /// Reads the pieces of a snapshot for a client. If the state must be closed, it is released at once, even if the client is slow.
+    /// Reads the pieces of a backup and sends them to `client`. If the state must be closed, stops at once instead of
+    /// waiting for a slow client.
     fn pieces(
         &self,
         reader: &Reader<RocksTables>,

@@ -24,8 +24,9 @@ const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const FLUSH_SIZE_DIVISOR: u64 = 16;
 const FLUSH_BYTES_RANGE: (u64, u64) = (4 << 20, 20 << 20);
 
-/// The number of different flush thresholds, which go up to nearly twice the base value. All nodes apply the same
-/// bytes, so without this they would flush at the same time, and a phase 2 quorum would often wait for a busy disk.
+/// The number of different flush thresholds, which range from the base value to nearly twice that. A node selects one
+/// by its ID. All nodes apply the same bytes, so with a single threshold they would flush at the same time, and commits
+/// would often wait for a busy disk.
 const STAGGER_STEPS: u64 = 4;
 
 /// The number of unflushed slots that triggers a flush.

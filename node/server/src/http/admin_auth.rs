@@ -1,11 +1,11 @@
 //! Authentication of administrators on the admin port.
 //!
-//! Without an admin token (`admin.token_file`), administrators must connect from the node's own machine: over
-//! loopback, through `ssh`, or through `kubectl exec` or `port-forward`, which check their Kubernetes permissions. With
-//! a token, every request must carry it, even over loopback, because a proxy next to the node may make all requests
-//! look local.
+//! Without an admin token (`admin.token_file`), administrators must connect from the node's own machine: over loopback,
+//! through `ssh`, or through `kubectl exec` or `port-forward`, where Kubernetes checks the administrator's permissions.
+//! With a token, every request must carry it, even over loopback, because a proxy next to the node may make all
+//! requests look local.
 //!
-//! Any web page in a browser on this machine can send requests. With DNS rebinding, a foreign page can make its own
+//! Any web page in a browser on this machine can send requests. With DNS rebinding, a malicious page can make its own
 //! host name resolve to this node, and the browser would treat both as the same site. So a request without a token must
 //! address the node by IP address or as `localhost`, which such a page cannot do.
 
@@ -29,7 +29,7 @@ use super::AdminState;
 enum AdminAuthError {
     /// The request comes from another machine, and the node has no token.
     RemoteClient(IpAddr),
-    /// The request addresses this node by a host name, which a foreign page may control.
+    /// The request addresses this node by a host name, which an attacker may control through DNS rebinding.
     HostNameUsed,
     /// The request has no token, or a wrong one.
     InvalidToken,
@@ -55,7 +55,7 @@ pub(super) async fn authenticate(
     ) {
         Ok(()) => next.run(request).await,
         Err(denied) => {
-            warn!(%peer, path = request.uri().path(), ?denied, "admin request rejected: authentication failed");
+            warn!(%peer, path = request.uri().path(), reason = ?denied, "admin request rejected: authentication failed");
             denied.into_response()
         }
     }

@@ -111,7 +111,7 @@ impl KeyspaceDirectory {
         &self.awaited
     }
 
-    /// Records why this node does not serve a keyspace, and logs a new failure.
+    /// Records why this node does not serve a keyspace. A failure is logged unless it is the same as before.
     pub(crate) fn set_unserved(&self, name: &str, reason: UnservedReason) {
         let entries = self.entries.read().unwrap_or_else(PoisonError::into_inner);
         let is_known = matches!(entries.get(name), Some(Err(known)) if *known == reason);

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{AdminState, require_admin};
 
-/// Maximum timeout of a drain: proxies close connections that are silent for longer.
+/// The maximum timeout of a drain. Proxies would close a connection that stays idle for longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The request of `/v1/drain`. Both times are in milliseconds.
@@ -66,7 +66,7 @@ pub enum StopIntent {
     /// The node keeps running, or restarts.
     #[default]
     Run,
-    /// The node waits for a maintenance permit, and is not known to come back.
+    /// The node waits for a maintenance permit in order to stop, and may not come back.
     Stop,
     /// An administrator has told the node to stop without a permit. Like a drain, this lasts until the node restarts.
     Force,

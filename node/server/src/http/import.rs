@@ -35,30 +35,32 @@ use super::{AdminState, require_admin};
 /// The path for the steps of an import, in each keyspace.
 pub const PATH: &str = "/v1/copy";
 
-/// A `POST` here rolls a migration back: it fences the keyspace, which sends its clients to their other endpoints.
+/// A `POST` here rolls a migration back. It fences the keyspace, so that clients fail over to their other endpoints.
 pub const ROLLBACK_PATH: &str = "/v1/copy/back";
 
-/// A `POST` here is a dry run, which fails if steps would fail. It returns whether an import has begun or could begin.
+/// A `POST` here is a dry run: it returns an error if import steps would fail. Otherwise it returns whether an import
+/// has begun or could begin.
 pub const CHECK_PATH: &str = "/v1/copy/check";
 
 /// A `POST` of a key returns the [`MirrorPage`] that starts at that key, while the keyspace is being migrated.
 pub const PAGE_PATH: &str = "/v1/copy/page";
 
-/// A `GET` of this path plus `/NAME` in `default` returns whether clients could reach a keyspace with that name on this
-/// node.
+/// A `GET` of this path followed by `/NAME`, in `default`, returns whether this node has a host name or port at which
+/// clients could reach a keyspace named `NAME`.
 pub const ADDRESS_PATH: &str = "/v1/copy/address";
 
 /// The maximum size of a request body. A larger step would not fit into a frame to a peer.
 const MAX_BODY_BYTES: usize = MAX_FRAME / 3 * 4;
 
-/// What a sender must know before the first step.
+/// The information that an importing client needs before its first step.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ImportInfo {
     /// The maximum size of a key together with its value.
     pub max_request_bytes: usize,
     /// The progress of the import on this node, if one has begun.
     pub copied: Option<CopyProgress>,
-    /// The clients that have called this node in the last minute, while the keyspace is being migrated.
+    /// The addresses of the clients that have sent requests to this node in the last minute. Recorded only during a
+    /// migration.
     pub callers: Vec<IpAddr>,
     /// The disk space of the members, and the quota. Older builds omit this field.
     #[serde(default)]
@@ -87,8 +89,8 @@ pub type StepResponse = Result<CopyProgress, MirrorRejection>;
 
 type ErrorResponse = (StatusCode, String);
 
-/// Returns the routes under `/v1/migration`, and the same under their old names, which the CLI keeps calling because nodes of every
-/// version serve them.
+/// Returns the routes under `/v1/migration`, and the same routes under their old name `/v1/copy`. The CLI calls the old
+/// paths, because nodes of every version serve them.
 pub(super) fn router(pages: &Arc<AdminState>) -> Router<Arc<AdminState>> {
     let routes = |[steps, rollback, precheck, read_page, address]: [&str; 5]| {
         let changes = Router::new()
@@ -273,7 +275,7 @@ fn cost(step: &CopyStep, bytes: usize) -> Option<RequestCost> {
     Some(RequestCost::Page { keys, bytes })
 }
 
-/// Returns the log message for a step that administrators may search for.
+/// Returns the log message for a step, if the step is a milestone that administrators may search the log for.
 fn event(step: &CopyStep) -> Option<&'static str> {
     match step {
         CopyStep::Begin { .. } => Some("restore from backup started"),
@@ -369,7 +371,7 @@ mod tests {
             versions: Vec::new(),
             more: false,
         };
-        // A step that passes the checks fails later, at the missing core.
+        // The test has no core, so a step that passes the checks then fails with `Stopping`.
         let proposed = request_error_response(RequestError::Stopping);
         for step in [MirrorStep::Page(extent, Vec::new()), changes] {
             for (headroom, quota, setting) in [(1, 0, "storage.reserve_bytes"), (1 << 30, 1, "storage.quota_bytes")] {

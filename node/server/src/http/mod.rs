@@ -100,7 +100,7 @@ pub struct AdminState {
     pub backup: MethodRouter,
     /// The log's state on this node.
     pub state: Arc<engine::current_state::CurrentState>,
-    /// The clients that call while the keyspace is being migrated.
+    /// The clients that have recently sent requests, recorded while the keyspace is being migrated.
     pub callers: api::RecentClients,
     /// The maximum size of a client request.
     pub largest_request: usize,
@@ -346,7 +346,7 @@ mod tests {
         answer
     }
 
-    /// Returns the admin state of a node with this status. Its core is gone, so nothing is ever committed.
+    /// Returns the admin state of a node with this status. The node has no core, so nothing is ever committed.
     pub(super) fn test_state(status: NodeStatus) -> Arc<AdminState> {
         let (requests, _inbox) = engine::requests::open(base::clock::Clock::start(), 1, status);
         let registry = Registry::new();

@@ -21,7 +21,7 @@ const ANALYSIS_BUDGET: Duration = Duration::from_millis(500);
 pub struct OtherKeyspaces {
     /// The keyspaces that run on this node.
     pub directory: KeyspaceDirectory,
-    /// The state of `default`, which holds the keyspace catalogue.
+    /// The state of `default`, which contains the keyspace catalogue.
     pub present: Arc<CurrentState>,
     /// This node.
     pub node: NodeId,
@@ -35,7 +35,7 @@ pub(super) struct LocalKeyspace {
     number: u64,
     pub(super) name: String,
     pub(super) entry: KeyspaceEntry,
-    /// Whether this node is a member, as far as it knows.
+    /// Whether this node is a member of the keyspace, as far as the node knows.
     pub(super) is_member: bool,
 }
 
@@ -45,8 +45,8 @@ pub(super) struct LocalKeyspace {
 pub(super) struct HostNameError(String);
 
 impl OtherKeyspaces {
-    /// Checks that the host name of a new keyspace does not belong to a node, because clients of `default` would end up
-    /// in that keyspace.
+    /// Checks that the host name of a new keyspace is not already the host name of a node. Otherwise clients that use
+    /// that name for `default` would be routed to the new keyspace.
     pub(super) fn check_new_name(&self, name: &str) -> Result<(), HostNameError> {
         match self.names.domain().map(|domain| format!("{name}.{domain}")) {
             Some(host) if self.names.is_node(&host) => Err(HostNameError(host)),
@@ -54,7 +54,8 @@ impl OtherKeyspaces {
         }
     }
 
-    /// The reverse check: returns an error message if one of `members` would get the host name of a keyspace.
+    /// Returns an error message if the host name of one of `members` is already the host name of a keyspace. This is
+    /// the reverse of `check_new_name`.
     pub(crate) fn host_name_conflict(&self, members: &[Member]) -> Option<String> {
         let domain = self.names.domain()?;
         self.directory.all().keys().find_map(|name| {

@@ -2,7 +2,7 @@
 //!
 //! The route takes a [`ChangeRequest`] as JSON and responds with a [`ChangeResponse`]. The leader validates the change,
 //! whichever node receives the request. Repeating a request is safe, because its epoch identifies the configuration
-//! that it follows (R2). The body must be declared as JSON, which a foreign web page cannot do without a preflight
+//! that it replaces (R2). The content type must be JSON, which a cross-origin web page cannot send without a preflight
 //! request.
 
 use std::sync::Arc;
@@ -27,11 +27,11 @@ use super::AdminState;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChangeRequest {
-    /// The members and the quorum system, with the epoch after the newest one. White space around names and regions is
-    /// ignored.
+    /// The new members and quorum system. The epoch must be the successor of the newest epoch. White space around names
+    /// and regions is ignored.
     #[serde(deserialize_with = "deserialize_trimmed")]
     pub configuration: Proposal,
-    /// The accepted risks; all others are refused.
+    /// The risks that the administrator accepts. A change with any other risk is rejected.
     #[serde(default)]
     pub accept: Vec<ChangeRisk>,
 }
@@ -69,7 +69,7 @@ pub enum ChangeResponse {
     },
     /// The change was rejected, and certainly not made.
     Refused {
-        /// The reason, and the next step.
+        /// The reason, followed by a suggested fix.
         reason: String,
         /// Whether the same request may succeed a little later.
         again: bool,
@@ -81,8 +81,8 @@ pub enum ChangeResponse {
     },
 }
 
-/// Converts the accepted risks for the core. Accepting the loss of writes with one disk implies accepting it with that
-/// disk's zone.
+/// Converts the accepted risks into the core's waivers. Accepting `OneDisk` implies accepting `OneZone`, because losing
+/// a zone also loses its disks.
 #[must_use]
 pub fn waivers(accept: &[ChangeRisk]) -> RiskWaivers {
     let accepts = |risk| accept.contains(&risk);
@@ -150,11 +150,11 @@ fn is_temporary(refusal: RejectionReason) -> bool {
 /// The first wire version that supports every kind of quorum system. Older builds support only the basic kinds.
 const ALL_SYSTEMS_SINCE: u16 = 6;
 
-/// Returns an error message if a member's build is too old, or unknown, to read this configuration from the log. This
-/// is checked in advance, because a member stops permanently at an entry that it cannot read.
+/// Returns an error message if a member's build is unknown, or too old to read this configuration from the log. This is
+/// checked in advance, because a member cannot get past a log entry that it cannot read.
 fn unsupported_reason(status: &NodeStatus, wanted: &Configuration) -> Option<String> {
-    // If the log already has such a system, the check protects nobody, and it would keep a dead member from being
-    // replaced.
+    // Skip the check if the log already contains a quorum system that older builds cannot read. The check would then
+    // protect no member, and would prevent replacing a dead one.
     let is_in_log = |newest: &ConfigurationStatus| !newest.configuration.system.is_legacy_compatible();
     if wanted.spec().is_legacy_compatible() || status.newest().is_some_and(is_in_log) {
         return None;

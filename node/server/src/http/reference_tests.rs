@@ -26,7 +26,8 @@ const DESCRIBED_ELSEWHERE: [&str; 4] = [
     "outlook.phase2",
 ];
 
-/// Collects the string literals that start with a slash from the code in `dir`, without its tests. A router cannot list its routes.
+/// Finds the routes by collecting the string literals that start with a slash from the non-test code in `dir`. This is
+/// necessary because a router cannot list its routes.
 fn collect_routes(dir: &Path, routes: &mut Vec<String>) {
     for entry in fs::read_dir(dir).expect("the sources are readable") {
         let path = entry.expect("the sources are readable").path();

@@ -19,8 +19,8 @@ use crate::group::options::identity;
 use crate::http::UnservedReason;
 
 /// Finds the keyspace's directory, or creates it if this node is a new member. `disk` is this node's identity in
-/// `default`, and `trusted` is whether its disk has passed the watermark check there (A10). The error is the reason why
-/// this node does not serve the keyspace.
+/// `default`, and `trusted` tells whether a peer has confirmed in `default` that the disk is not outdated (A10). The
+/// error is the reason why this node does not serve the keyspace.
 pub(super) fn find(
     settings: &Settings,
     roster: &mut KeyspaceRoster,
@@ -100,7 +100,7 @@ fn rejoin_command(node: NodeId, name: &str) -> String {
     format!("synod member replace {node} --keyspace {name}")
 }
 
-/// Returns the record of this node as `member` of the keyspace.
+/// Returns the keyspace record for this node. Fails unless the catalogue lists this node as `member`.
 fn record_of(keyspace: &Keyspace, node: NodeId, member: Option<MemberId>) -> Result<KeyspaceRecord, FatalError> {
     let record = KeyspaceRecord::new(keyspace, node).filter(|record| record.member(node) == member);
     record.ok_or_else(|| FatalError("the log of default does not know its newest members yet".to_owned()))
@@ -204,7 +204,7 @@ mod tests {
         }
     }
 
-    /// S2: the directory still has the node's promises.
+    /// S2: the node may continue because the directory still contains its promises.
     #[test]
     fn a_node_that_has_lost_only_the_record_goes_on_with_its_directory() {
         let mut node = TestNode::new();
@@ -227,7 +227,7 @@ mod tests {
         assert!(node.find().is_ok());
     }
 
-    /// A volume that was thought lost is mounted again, over the directory of the later incarnation.
+    /// A volume that was thought lost is mounted again, and hides the directory of the node's newer incarnation.
     #[test]
     fn the_directory_of_an_earlier_member_does_not_pass_for_that_of_a_later_one() {
         let mut node = TestNode::new();

@@ -16,7 +16,8 @@ use tracing::{info, warn};
 use crate::group::GroupHandles;
 use crate::maintenance::MissingQuorumError;
 
-/// How often the leader checks. Each check makes at most one change, and learners may have to catch up before the next.
+/// How often the leader compares the keyspace's members with the cluster's. Each check makes at most one change, and
+/// learners may have to catch up before the next change.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The task that keeps the members of one keyspace in sync with those of the cluster.
@@ -74,7 +75,8 @@ impl MemberSync {
     pub(super) async fn run(self) {
         let mut rounds = interval(SYNC_INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // The epochs at which there was nothing to change, and the last error that was logged.
+        // `settled` has the epochs of the last check that found nothing to change. `last_error` avoids logging the same
+        // error repeatedly.
         let (mut settled, mut last_error) = (None, String::new());
         loop {
             rounds.tick().await;
@@ -110,7 +112,8 @@ impl MemberSync {
             return Ok(false);
         };
         if row.newest().is_none_or(|known| known.epoch() < present.epoch()) {
-            // New members start once they find themselves in the catalogue.
+            // Record the current configuration in the catalogue, because new members start only once they find
+            // themselves there.
             let change = KeyspaceChange::introduce(self.number, present);
             return self.propose(&self.default.requests, change).await.map(|()| false);
         }
@@ -133,7 +136,7 @@ impl MemberSync {
             .map_err(MemberSyncError::InvalidConfiguration)?;
         let (epoch, members) = (next.epoch(), next.members().len());
         self.check_quorums(&row.name, &present, &next).await?;
-        // S4: this must come after reading the current configuration.
+        // S4: the `Follow` command must be proposed after the current configuration was read.
         let (waivers, cluster) = (RiskWaivers::required_by(&cluster), cluster.epoch());
         self.propose(&self.requests, KeyspaceChange::Follow { cluster }).await?;
         self.requests.reconfigure(next, waivers, self.timeout).await?;
@@ -141,8 +144,8 @@ impl MemberSync {
         Ok(false)
     }
 
-    /// V7: checks that the members that vote now form the quorums of `next`. A node with a new disk starts in the
-    /// keyspace only after the change, so it counts if it already votes in `default`.
+    /// V7: checks that the members that can vote now form both quorums of `next`. A node with a new disk starts in the
+    /// keyspace only after the change, so it is counted if it already votes in `default`.
     async fn check_quorums(
         &self,
         name: &str,
@@ -172,7 +175,8 @@ impl MemberSync {
     }
 }
 
-/// Returns a member that matches the cluster in `newest`, and that the keyspace would change back after `next`.
+/// Checks whether the member sync would undo a manual change from `newest` to `next`. Returns a member that the change
+/// alters and that the sync would then restore to its entry in `newest`.
 fn undone_member(
     row: &Keyspace,
     newest: &Configuration,
@@ -180,7 +184,7 @@ fn undone_member(
     cluster: &Configuration,
 ) -> Option<NodeId> {
     let followed = row.target_configuration(next, cluster).ok()?;
-    // Incarnations are not compared: the catalogue learns of a new one only after the change.
+    // Incarnations are not compared, because the catalogue learns of a new incarnation only after the change.
     let entry = |configuration: &Configuration, node| {
         let member = configuration.member(node)?.clone();
         Some((member.role, member.name, member.region, member.zone, member.address))
@@ -189,7 +193,8 @@ fn undone_member(
     nodes.find(|node| entry(newest, *node) == entry(&followed, *node) && entry(next, *node) != entry(&followed, *node))
 }
 
-/// Logs the voters of the cluster for which the keyspace's quorum system has no place.
+/// Warns about each voter of the cluster that stays a learner in this keyspace, because the keyspace's quorum system
+/// cannot include it.
 fn warn_of_learners(name: &str, own: &Configuration, cluster: &Configuration) {
     let votes_in_cluster = |member: &Member| cluster.member(member.node).is_some_and(|member| member.role.votes());
     for learner in (own.members().iter()).filter(|member| !member.role.votes() && votes_in_cluster(member)) {

@@ -15,9 +15,9 @@ pub struct HostResolver {
     domain: Option<String>,
     ports: Vec<(String, u16)>,
     directory: KeyspaceDirectory,
-    /// The state of `default`, which holds the keyspace catalogue.
+    /// The state of `default`, which contains the keyspace catalogue.
     present: Arc<CurrentState>,
-    /// The log of `default`, whose status has the members.
+    /// The request handle of `default`, whose status lists the cluster's members.
     requests: RequestHandle,
 }
 
@@ -40,9 +40,9 @@ impl HostResolver {
         }
     }
 
-    /// Returns whether this node was removed from the cluster. Such a node serves no clients: it gets no more catalogue
-    /// updates, so it would serve a deleted keyspace forever. It still votes, because a keyspace may need that to
-    /// complete its own membership change.
+    /// Returns whether this node was removed from the cluster. A removed node serves no clients: it gets no more
+    /// catalogue updates, so it would serve a deleted keyspace forever. It still votes, because a keyspace may need its
+    /// vote to complete the keyspace's own membership change.
     fn is_removed(&self) -> bool {
         self.requests.status().may_stop.is_some()
     }
@@ -68,12 +68,12 @@ impl KeyspaceResolver for HostResolver {
     }
 
     fn is_known_absent(&self, name: &str) -> bool {
-        // The catalogue is stale on a node that is behind or was removed.
+        // Only an up-to-date node can tell, because the catalogue is stale on a node that is behind or was removed.
         self.requests.status().is_current() && !self.present.is_unavailable() && !self.contains(name)
     }
 
-    /// Initial members that have left count too, because Go clients send the name of their first endpoint to every
-    /// node.
+    /// Returns whether `word` is the host name of a node. This includes initial members that have since been removed,
+    /// because Go clients send the host name of their first endpoint to every node.
     fn is_node(&self, word: &str) -> bool {
         let status = self.requests.status();
         let configurations = status.configurations.iter().map(|one| &one.configuration);

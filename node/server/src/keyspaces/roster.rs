@@ -1,7 +1,8 @@
 //! S2: the roster, which records the keyspaces that this disk has joined, and under which incarnation.
 //!
-//! The roster is stored in the journal directory of `default`, without which the node does not start. So it is still
-//! there when `keyspaces/` is missing, for example because a volume is not mounted or a copy omitted it.
+//! The roster is stored in the journal directory of `default`, without which the node does not start. So the roster is
+//! still available when `keyspaces/` is missing, for example because a volume is not mounted or a copy of the data
+//! directory omitted it.
 //!
 //! ```text
 //! NUMBER INCARNATION      a line for each keyspace
@@ -26,7 +27,7 @@ use tracing::warn;
 const DIRECTORY: &str = "journal";
 const FILE: &str = "KEYSPACES";
 
-/// The incarnation of this node in each keyspace, by its number.
+/// This node's incarnation in each keyspace, by keyspace number.
 type Incarnations = BTreeMap<u64, Incarnation>;
 
 /// The roster of a data directory.
@@ -76,8 +77,8 @@ impl KeyspaceRoster {
         self.joined.is_some()
     }
 
-    /// Rebuilds a missing roster from the catalogue as of the slot `applied`, provided that it includes everything that
-    /// the node knew when it stopped.
+    /// Rebuilds a missing roster from `known`, the catalogue as of the slot `applied`. Does nothing until `applied` has
+    /// reached the last slot that the node may have applied before it stopped.
     pub(super) fn rebuild(&mut self, applied: Slot, known: &Keyspaces) {
         if self.is_known() || applied < self.last {
             return;

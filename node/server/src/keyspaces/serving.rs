@@ -97,11 +97,11 @@ pub(super) async fn serve(
     }
 }
 
-/// Serves the replica to clients while this node is a member. Resolves once the node is removed and its log has
-/// reported that it may stop.
+/// Serves the keyspace to clients while this node is a member. Resolves once the node is removed and the keyspace's log
+/// reports that the node may stop.
 ///
-/// R6: the catalogue learns of a change as soon as it is chosen. But until the previous configuration is retired, its
-/// members are needed for elections.
+/// R6: the catalogue learns of a change as soon as the change is chosen. But the members of the previous configuration
+/// are needed for elections until that configuration is retired.
 async fn serve_until_retired(
     directory: &KeyspaceDirectory,
     name: &str,
@@ -113,7 +113,8 @@ async fn serve_until_retired(
     wait_until_retired(&open.requests, left_out, set_served).await;
 }
 
-/// Resolves once this node is left out and `log` reports that it may stop. Calls `on_change` with whether the node is still a member.
+/// Resolves once this node is removed from the keyspace and `log` reports that the node may stop. Whenever the
+/// membership changes, calls `on_change` with whether the node is still a member.
 async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<bool>, on_change: impl Fn(bool)) {
     loop {
         let is_left_out = *left_out.borrow_and_update();
@@ -127,8 +128,8 @@ async fn wait_until_retired(log: &RequestHandle, mut left_out: watch::Receiver<b
 }
 
 impl KeyspaceContext {
-    /// Disconnects the current clients once this node is removed from the cluster;
-    /// [`HostResolver`](super::HostResolver) rejects new ones. Never resolves.
+    /// Disconnects the current clients once this node is removed from the cluster. New clients are rejected by
+    /// [`HostResolver`](super::HostResolver). Never resolves.
     async fn disconnect_clients_once_removed(&self, shut: watch::Sender<bool>) {
         while self.default.requests.status().may_stop.is_none() {
             sleep(REMOVAL_CHECK_INTERVAL).await;
@@ -212,7 +213,7 @@ impl RunningKeyspace {
         };
         let (node, shut) = (self.node.shut.clone(), self.shut.clone());
         let emptied = async {
-            // The keyspace's clients are disconnected together with the node's, but the log keeps running.
+            // When the node disconnects its clients, disconnect those of this keyspace too. The log keeps running.
             stopped(node).await;
             shut.send_replace(true);
             std::future::pending::<()>().await;

@@ -1,7 +1,7 @@
-//! The keyspace supervisor: starts and stops the keyspaces that have a directory on this node, and those that the
-//! catalogue adds.
+//! The keyspace supervisor starts and stops the keyspaces of this node. It finds them in the data directory and in the
+//! catalogue.
 //!
-//! Existing directories are opened first. So a node serves the keyspaces that it has even if `default`, which holds the
+//! Existing directories are opened first. So a node serves its existing keyspaces even if `default`, which contains the
 //! catalogue, is damaged or has no quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,10 +43,11 @@ pub struct KeyspaceSupervisor {
     tasks: BTreeMap<u64, KeyspaceTask>,
     /// The keyspaces that are no longer served but still have a directory.
     closed: BTreeMap<u64, KeyspaceRecord>,
-    /// The keyspaces that this node has not joined, by number, each with its catalogue entry at the last check and the
-    /// time of that check.
+    /// The keyspaces that this node could not join, by number. Each has its catalogue entry at the last attempt, and
+    /// the time of that attempt.
     not_joined: BTreeMap<u64, (Keyspace, Instant)>,
-    /// The last catalogue that was seen. The next field has this node's identity in each of its keyspaces.
+    /// The last catalogue that was seen. The next field, `members`, has this node's identity in each keyspace of that
+    /// catalogue.
     known: Arc<Keyspaces>,
     members: BTreeMap<u64, MemberId>,
     /// When this process learned of each keyspace's deletion.
@@ -64,8 +65,9 @@ struct KeyspaceTask {
 }
 
 impl KeyspaceSupervisor {
-    /// Starts opening the keyspaces that have a directory. `default` has the handles of that log, and `disk` is this
-    /// node's identity in it. Must be called within the tokio runtime.
+    /// Creates the supervisor, and starts opening the keyspaces that have a directory. `default` has the handles of the
+    /// keyspace `default`, and `disk` is this node's identity in that keyspace. Must be called within the tokio
+    /// runtime.
     #[must_use]
     pub fn new(
         settings: Arc<Settings>,
@@ -152,7 +154,8 @@ impl KeyspaceSupervisor {
         }
     }
 
-    /// S2: makes sure that the roster lists every keyspace being served, whichever build created its directory.
+    /// S2: makes sure that the roster lists every keyspace being served, including those whose directory was created by
+    /// a build that kept no roster.
     async fn complete_roster(&mut self) {
         let present = self.shared.default.current_state.clone();
         while !self.roster.is_known() {
@@ -244,8 +247,8 @@ impl KeyspaceSupervisor {
         known.is_none_or(|known| task.record.member(known.node) >= Some(*known))
     }
 
-    /// Returns whether an earlier keyspace with the same name is still being closed, and so still owns the name's
-    /// entry.
+    /// Returns whether an earlier keyspace with the same name is still being closed, and so still occupies that name in
+    /// the `KeyspaceDirectory`.
     fn is_name_in_use(&self, keyspace: &Keyspace) -> bool {
         let mut served = self.tasks.values().map(|task| &task.record);
         served.any(|record| record.name() == keyspace.name && record.number() != keyspace.number)
@@ -265,7 +268,8 @@ impl KeyspaceSupervisor {
                 self.start_keyspace(record);
             }
             Err(reason) => {
-                // The disk is verified within seconds of a start. Until then, check again in every iteration.
+                // Delay the next attempt only if the disk is trusted. A disk becomes trusted within seconds of a start,
+                // so until then retry in every iteration.
                 if trusted {
                     self.not_joined
                         .insert(keyspace.number, (keyspace.clone(), Instant::now()));
@@ -278,8 +282,8 @@ impl KeyspaceSupervisor {
     /// Proposes to purge a keyspace a day after its deletion, if this node leads `default`. A failure is retried in a
     /// later iteration.
     fn purge(&mut self, number: u64, deleted: u64) {
-        // A wall clock may be wrong by days. So this process must also have known of the deletion for a day, by its
-        // monotonic clock.
+        // A wall clock may be wrong by days. So also require that, by the monotonic clock, this process has known of
+        // the deletion for a day.
         let known = self.deleted.entry(number).or_insert_with(Instant::now).elapsed();
         let default = &self.shared.default.requests;
         let busy = self.purging.as_ref().is_some_and(|purging| !purging.is_finished());
@@ -294,7 +298,7 @@ impl KeyspaceSupervisor {
         let (default, timeout) = (default.clone(), self.shared.settings.timing.request_timeout);
         self.purging = Some(tokio::spawn(async move {
             if let Err(failure) = default.propose(command, timeout).await {
-                debug!(%failure, number, "failed to purge deleted keyspace, will retry");
+                debug!(error = %failure, number, "failed to purge deleted keyspace, will retry");
             }
         }));
     }

@@ -25,7 +25,7 @@ pub(crate) struct ClusterLogs {
     /// This node.
     pub(crate) me: NodeId,
     pub(crate) default: RequestHandle,
-    /// The state of `default`, which holds the keyspace catalogue.
+    /// The state of `default`, which contains the keyspace catalogue.
     pub(crate) state: Arc<CurrentState>,
     pub(crate) directory: KeyspaceDirectory,
     /// Calls other nodes about the keyspaces that this node does not serve.
@@ -63,21 +63,21 @@ impl ClusterLogs {
         leaves: &MaintenancePermits,
         node: NodeId,
     ) -> Result<(), PermitRejection> {
-        // Check `default` first. Most rejections come from it, and waiting nodes retry often, so this spares the
-        // keyspaces those queries.
+        // Check `default` first, because most rejections come from it. Waiting nodes retry often, so an early rejection
+        // saves many queries to the other keyspaces.
         let mut hearings = vec![self.poll_default().await];
         self.count_as_running(node, &mut hearings);
         leaves.check(node, &hearings)?;
         hearings.extend(self.poll_keyspaces().await);
         self.count_as_running(node, &mut hearings);
-        // A keyspace that has failed on this node cannot depend on this node.
+        // Ignore the keyspaces that have failed on this node, because stopping this node cannot affect them.
         let has_failed = |log: &str| matches!(self.directory.find(log), Some(Err(UnservedReason::Failed(_))));
         hearings.retain(|hearing| node != self.me || !has_failed(&hearing.log));
         leaves.check(node, &hearings)
     }
 
-    /// Counts `node` as running in each log where this node sees it voting. A node that is down gets a permit more
-    /// easily (V2), so a node that was only slow to respond to its leader must not be taken for down.
+    /// Marks `node` as running in each log in which this node sees it voting. A node that is down gets a permit more
+    /// easily (V2), so a node that was only slow to respond to its leader must not be mistaken for one that is down.
     fn count_as_running(&self, node: NodeId, hearings: &mut [LogAvailability]) {
         for hearing in hearings {
             let log = match hearing.log.as_str() {
@@ -99,7 +99,7 @@ impl ClusterLogs {
         hearings
     }
 
-    /// Returns the first log of which this node is a member, but whose leader would not get its vote.
+    /// Returns the first log in which this node is a member but, according to the log's leader, cannot vote.
     pub(crate) fn first_without_own_vote<'h>(&self, hearings: &'h [LogAvailability]) -> Option<&'h LogAvailability> {
         hearings.iter().find(|hearing| {
             let mut configurations = hearing.configurations.iter();
@@ -107,7 +107,8 @@ impl ClusterLogs {
         })
     }
 
-    /// Returns the voters of those keyspaces in `names` that this node serves, for a peer that does not serve them.
+    /// Polls the voters of the keyspaces in `names` on behalf of a peer that does not serve them. Skips the keyspaces
+    /// that this node does not serve either.
     pub(crate) async fn voters_of_served(&self, names: Vec<String>) -> BTreeMap<String, KeyspaceVoters> {
         let served = names
             .into_iter()

@@ -1,4 +1,5 @@
-//! The background task that times and ends maintenance permits (V5), and publishes them to the logs and the metrics.
+//! The background task that ends expired and used maintenance permits (V5), and publishes the active permits to the
+//! logs and the metrics.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -39,8 +40,9 @@ impl MaintenanceManager {
         tokio::join!(news, ends);
     }
 
-    /// Records the start slot early if this process begins by fetching a snapshot, because its first read would wait
-    /// for the whole transfer. A permit granted meanwhile is for a future stop, and must not be ended as used.
+    /// Records the start slot early if this process begins by fetching a snapshot. Normally the first linearizable read
+    /// sets the start slot, but that read would wait for the whole transfer. A permit granted during the transfer would
+    /// then appear to predate this process, and be ended as already used.
     fn note_start_before_snapshot(&self) {
         let status = self.logs.default.status();
         if status.catching_up.is_some() && status.has_healthy_leader() {

@@ -6,8 +6,8 @@
 //!                               └────────────── the permits changed meanwhile (V4) ◀───────────┘
 //! ```
 //!
-//! Any node can handle a request for any node. `storage` holds the list of permits and the quorum check; this module
-//! does the network queries and the timing.
+//! Any node can handle a request for any node. The `storage` crate implements the list of permits and the quorum check;
+//! this module does the network queries and the timing.
 //!
 //! * `cluster_logs`: polls the leaders
 //! * `expiry`: ends permits, and publishes them to the logs
@@ -41,8 +41,8 @@ const MAX_ATTEMPTS: usize = 5;
 /// Grants and ends the cluster's maintenance permits on this node.
 pub(crate) struct MaintenanceManager {
     logs: ClusterLogs,
-    /// The slot that marks the start of this process (V5): that of its first linearizable read, or the log's chosen
-    /// prefix when it began to fetch a snapshot.
+    /// The log position at which this process started (V5). It is the slot of the process's first linearizable read, or
+    /// the end of the chosen prefix when the process began to fetch a snapshot.
     start_slot: OnceLock<Slot>,
     times: Mutex<PermitTimers>,
     /// Publishes the nodes in maintenance to every log of this node (V6).
@@ -56,7 +56,8 @@ struct PermitTimers {
     learned: BTreeMap<NodeId, (u64, Instant)>,
     /// The nodes whose requests this node keeps rejecting, with the times of the first and the last rejection.
     refused: BTreeMap<NodeId, (Instant, Instant)>,
-    /// The log that was last reported as the reason why this node's own permit is still active.
+    /// The last log that was reported to be keeping this node's permit active, because this node does not vote in it
+    /// yet.
     awaited_log: Option<String>,
 }
 
@@ -78,14 +79,15 @@ enum PermitError {
 enum GrantStep {
     /// End the node's permit for an earlier stop, and start over.
     EndUsedPermit(PermitChange),
-    /// Grant the permit if every log can spare the node.
+    /// Grant the permit if every log keeps its quorums without the node.
     CheckQuorums,
     /// Grant the permit without a check.
     Grant,
 }
 
 impl GrantStep {
-    /// Decides the next step. `own_start` is the start slot of this process if `node` is this node, and otherwise `None`.
+    /// Decides the next step. `own_start` is the start slot of this process if the request is for this node, and `None`
+    /// otherwise.
     fn next(leaves: &MaintenancePermits, node: NodeId, kind: PermitKind, own_start: Option<Slot>) -> GrantStep {
         match own_start.and_then(|start| leaves.end_after_restart(node, start)) {
             Some(end) => GrantStep::EndUsedPermit(end),
@@ -135,7 +137,8 @@ impl MaintenanceManager {
             if step == GrantStep::CheckQuorums
                 && let Err(reason) = self.logs.check_can_spare(&leaves, node).await
             {
-                // V5: withdraw any earlier permit, because two permits that cannot be used would block each other.
+                // V5: withdraw any earlier permit of this node. Otherwise two nodes whose permits cannot be used would
+                // block each other.
                 self.end(leaves.end(node), "its renewal was rejected").await?;
                 let withdrawn = if leaves.nodes.contains_key(&node) {
                     "; its earlier maintenance permit is withdrawn"
@@ -159,7 +162,8 @@ impl MaintenanceManager {
         ))
     }
 
-    /// Returns the command that ends this node's permit, if the permit was for a stop before this process started (V5).
+    /// Returns the command that ends this node's permit if the permit is used up, which means that the node has
+    /// restarted since it was granted (V5).
     fn end_used_permit(&self, leaves: &MaintenancePermits) -> Option<PermitChange> {
         leaves.end_after_restart(self.logs.me, *self.start_slot.get()?)
     }
@@ -191,7 +195,7 @@ impl MaintenanceManager {
         self.logs.state.permits()
     }
 
-    /// Returns the permits after a linearizable read, so with every acknowledged change.
+    /// Reads the permits linearizably, so that they include every acknowledged change.
     async fn read_permits(&self) -> Result<Arc<MaintenancePermits>, PermitError> {
         let slot = self.logs.default.read_barrier(LEADER_TIMEOUT).await;
         let slot = slot.map_err(default_unavailable)?;

@@ -22,10 +22,10 @@ use tokio::time::timeout;
 use super::{MaintenanceManager, PermitError};
 use crate::http::{AdminState, drain, require_admin};
 
-/// The path of these routes that nodes of every version serve.
+/// The old path of these routes, which nodes of every version serve.
 pub const PATH: &str = "/v1/absence";
 
-/// The standard name of [`PATH`]. The CLI keeps calling the old one, which nodes of every version serve.
+/// The current name of [`PATH`]. The CLI calls the old path, because nodes of every version serve it.
 const STANDARD_PATH: &str = "/v1/maintenance";
 
 /// The time within which a node responds to a request for a permit.

@@ -1,9 +1,9 @@
 //! Determines whether an initial member that starts on an empty disk with `--bootstrap` has run before.
 //!
-//! Silence proves nothing, because the peers that remember the node may be down or partitioned. So the node bootstraps
-//! only when it forms a quorum of both phases with the members that have no record of it. A cluster cannot work with
-//! fewer members, so this wait does not delay its first write. Meanwhile the node gives the same response to the other
-//! initial members, which wait in the same way.
+//! A missing response proves nothing, because the peers that remember the node may be down or partitioned. So the node
+//! bootstraps only when it forms an election quorum and a commit quorum together with the members that have no record
+//! of it. A cluster cannot work with fewer members, so this wait does not delay the cluster's first write. The other
+//! initial members wait in the same way, and meanwhile this node tells them that it has no record of them.
 
 use std::collections::BTreeSet;
 use std::slice;
@@ -33,7 +33,7 @@ pub(super) async fn has_run_before(
     }
 }
 
-/// Responds to other initial members that they have not run. This disk is empty, so it has no record of any node.
+/// Tells other initial members that this node has no record of them, which is true because its disk is empty.
 async fn respond_has_not_run(mut calls: mpsc::Receiver<IncomingCall>) -> std::convert::Infallible {
     while let Some(call) = calls.recv().await {
         let answer = match serde_json::from_slice(&call.request) {
@@ -51,8 +51,8 @@ async fn poll_until_known(genesis: &Configuration, me: NodeId, caller: &CallClie
     let mut reported = Vec::new();
     loop {
         let mut reasons = Vec::new();
-        // Wait for all responses even after a quorum has responded, because a single member that remembers this node
-        // decides.
+        // Wait for all responses even after a quorum has responded, because one member that remembers this node is
+        // enough to prove that it has run.
         let mut answers = caller.call_all(&peers, &CallRequest::HasRun);
         while let Some(answer) = answers.join_next().await {
             let Ok((peer, answer)) = answer else { continue };

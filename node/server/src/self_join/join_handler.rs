@@ -17,8 +17,8 @@ use crate::calls::{CallResponse, JoinGrant};
 use crate::http::OtherKeyspaces;
 use crate::maintenance::{ClusterLogs, MissingQuorumError};
 
-/// The maximum number of replacements within [`REPLACEMENT_WINDOW`]. A node that needs more has a fault that a new
-/// identity does not repair.
+/// How often one node may get a new identity within [`REPLACEMENT_WINDOW`]. A node that needs more replacements has a
+/// fault that a new identity does not repair.
 const MAX_REPLACEMENTS: usize = 3;
 const REPLACEMENT_WINDOW: Duration = Duration::from_secs(24 * 3600);
 
@@ -143,8 +143,8 @@ impl JoinHandler {
         let (node, name) = (joiner.node, joiner.name.clone());
         let hearings = self.logs.poll_all().await;
         let status = self.logs.default.status();
-        // The change builds on the configuration whose voters were polled. If that is outdated, the change is void
-        // (R2).
+        // Base the change on the configuration whose voters were polled. If that configuration is outdated, the change
+        // has no effect (R2).
         let (Some(present), Some(genesis)) = (hearings[0].configurations.last(), status.genesis.clone()) else {
             return Err(RetryableJoinError::Starting.into());
         };
@@ -180,9 +180,9 @@ impl JoinHandler {
     }
 }
 
-/// V7: checks that no log needs the node's earlier disk, which may only be unmounted, or its new one, which may never
-/// start. The first poll is that of `default`, where the change needs a phase 1 quorum (R3) even if it only adds a
-/// learner.
+/// V7: checks that every log keeps its quorums without the joining node. Neither of the node's disks can be relied on:
+/// the old one may only be unmounted, and the new one may never start. `hearings` starts with `default`, in which the
+/// change needs a phase 1 quorum (R3) even if it only adds a learner.
 fn check_dispensable(
     node: NodeId,
     hearings: &[LogAvailability],
@@ -207,8 +207,8 @@ fn check_dispensable(
     Ok(())
 }
 
-/// Returns the configuration in which the joining node has a new incarnation: with its current role, or as a new
-/// learner.
+/// Returns the configuration that gives the joining node a new incarnation. An existing member keeps its role, and a
+/// new node is added as a learner.
 fn with_new_incarnation(present: &Configuration, joiner: Member) -> Result<Configuration, FatalJoinError> {
     let node = joiner.node;
     let mut proposal = present.proposal().clone();
@@ -235,10 +235,11 @@ fn with_new_incarnation(present: &Configuration, joiner: Member) -> Result<Confi
 /// The membership changes that this process has observed, whoever made them.
 #[derive(Default)]
 struct MemberHistory {
-    /// The members at the last update. Empty while this node catches up, because it sees old changes then.
+    /// The members at the last update. Empty while this node is catching up, so that old changes from the log are not
+    /// counted as recent.
     members: Vec<MemberId>,
     replacements: BTreeMap<NodeId, Vec<Instant>>,
-    /// The members that have run under any incarnation.
+    /// The members that have been started at least once, under any incarnation.
     has_run: BTreeSet<NodeId>,
 }
 
@@ -272,7 +273,7 @@ impl MemberHistory {
 mod tests {
     use super::*;
 
-    /// Returns the poll of a log with five voters, of which those in `heard` respond.
+    /// Returns the poll result of a log with five voters, of which those in `heard` respond.
     fn hearing(log: &str, system: &str, heard: &[u64]) -> LogAvailability {
         let mut text = format!("system = \"{system}\"\n");
         for node in 1..=5 {

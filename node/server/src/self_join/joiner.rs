@@ -29,7 +29,7 @@ const ADMISSION_TIMEOUT: Duration = Duration::from_secs(120);
 /// Pause between two rounds of calls.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long to wait for callers to be told that the port is closing.
+/// How long to wait for the transport to notify peers that the port is closing.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The reason why the cluster does not admit this node.
@@ -49,7 +49,8 @@ enum AdmissionError {
     },
 }
 
-/// The reason why the data directory cannot be created. It is checked first, so that no identity is wasted.
+/// The reason why the data directory cannot be created. This is checked before joining, so that the cluster does not
+/// issue an identity that cannot be stored.
 #[derive(Debug, thiserror::Error)]
 enum DirectoryError {
     #[error("{0} is a symbolic link to nothing. If its volume is not mounted, mount it")]
@@ -60,8 +61,9 @@ enum DirectoryError {
     Unwritable(PathBuf, io::Error),
 }
 
-/// Gets an identity and creates the data directory, if the disk is empty and self-join is enabled. `may_bootstrap` is
-/// whether the node may start as an initial member; the result is whether it still may.
+/// If the disk is empty and self-join is enabled, gets an identity from the cluster and creates the data directory.
+/// `may_bootstrap` tells whether the node may start as an initial member. Returns the new value of that flag, which is
+/// false after a self-join.
 pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Result<bool, FatalError> {
     let is_empty = matches!(
         Store::directory_status(&settings.data_dir),
@@ -72,7 +74,8 @@ pub(crate) fn join_if_empty(settings: &mut Settings, may_bootstrap: bool) -> Res
     };
     if settings.introduced.is_some() {
         if settings.join_document.is_none() {
-            // An earlier process was admitted, and died before its data directory was complete. It never ran.
+            // An earlier process was admitted but died before its data directory was complete. That process never took
+            // part in the log, so its identity can be reused.
             create_data_directory(settings, false)?;
         }
         return Ok(may_bootstrap);
@@ -112,7 +115,7 @@ async fn join_or_bootstrap(
     let (caller, initial) = (CallClient::new(settings, transport.clone()), settings.member().cloned());
     if initial.is_some() && may_bootstrap {
         let calls = transport.accept_calls();
-        // A transport accepts connections once it knows its peers.
+        // A transport accepts connections only after its peers have been set, so set an empty list.
         transport.set_peers(&[]);
         if !bootstrap::has_run_before(settings, &caller, calls).await {
             return Ok(None);
@@ -127,8 +130,9 @@ async fn join_or_bootstrap(
     )))
 }
 
-/// The join document and the promotion marker are written while the directory is still unfinished. So after a crash at any step the directory is
-/// either empty, or complete enough for the next process to go on under the same identity.
+/// Creates the data directory. The join document and the promotion marker are written before the directory is marked as
+/// complete. So after a crash at any step, the directory is either empty, or has enough for the next process to
+/// continue under the same identity.
 fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result<(), FatalError> {
     let dir = &settings.data_dir;
     let write_files = |_: &Path| {
@@ -139,7 +143,7 @@ fn create_data_directory(settings: &Settings, is_to_be_promoted: bool) -> Result
     };
     let created = Store::create_with(dir, &identity(settings, options::me(settings)?), write_files);
     if created.is_err() && !dir.join("journal").exists() {
-        // Without a journal these files would make the directory look like one that has lost it.
+        // Remove these files. Otherwise the directory would look as if it had lost its journal.
         for name in [settings::join::FILE_NAME, promotion::MARKER] {
             let _ = fs::remove_file(dir.join(name));
             let _ = fs::remove_file(dir.join(format!("{name}.new")));
@@ -169,8 +173,8 @@ async fn request_admission(
     let question = CallRequest::Admit(me);
     let mut reasons: BTreeMap<NodeId, String> = BTreeMap::new();
     while begun.elapsed() < ADMISSION_TIMEOUT && !peers.is_empty() {
-        // The first request finds the peers that respond, nearest first. The admission request goes to one at a time,
-        // because two peers must never work on it at once.
+        // `HasRun` serves as a ping that finds the responsive peers, nearest first. The admission request goes to one
+        // peer at a time, because two peers must never handle it concurrently.
         let mut found = caller.call_all(&peers, &CallRequest::HasRun);
         while let Some(Ok((peer, first))) = found.join_next().await {
             let answer = match first {

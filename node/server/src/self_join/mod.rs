@@ -10,12 +10,12 @@
 //!     └────── CallResponse::Admitted ◀───────┘ only if its own change has taken effect (R2)
 //! ```
 //!
-//! So each response carries an incarnation that was created for it, and no two disks ever start as the same member
-//! (A6). A lost response costs one more change. The change passes all of the leader's checks, and accepts no risk.
-//! Keyspaces update their members automatically (S4).
+//! So each response carries an incarnation that was created only for that response, and no two disks ever start as the
+//! same member (A6). If a response is lost, the retry makes another membership change. Each change goes through all of
+//! the leader's checks, with no risk waived. Keyspaces update their members automatically (S4).
 //!
 //! The joining node may die at any step and never come back. So no step is taken unless every log can commit and elect
-//! a leader without it (V7).
+//! a leader without that node (V7).
 //!
 //! * [`joiner`]: the node that requests an identity
 //! * [`bootstrap`]: whether an initial member with an empty disk has run before
@@ -35,8 +35,8 @@ use crate::http::OtherKeyspaces;
 use crate::maintenance::ClusterLogs;
 pub(crate) use join_handler::JoinHandler;
 
-/// If self-join is enabled, starts this node's own promotion and returns the handler for join requests. Must be called
-/// within the tokio runtime.
+/// If self-join is enabled, starts the task that promotes this node to a voter, and returns the handler for other
+/// nodes' join requests. Must be called within the tokio runtime.
 pub(crate) fn start(settings: &Settings, logs: &ClusterLogs, others: &OtherKeyspaces) -> Option<Arc<JoinHandler>> {
     if settings.self_join.as_ref()?.promotes {
         tokio::spawn(promotion::run(

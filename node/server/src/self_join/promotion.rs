@@ -60,7 +60,8 @@ enum UnsafePromotionError {
 /// Returns whether a node that has just been admitted should promote itself. `is_new` comes from the join handler, if
 /// its build reports it.
 ///
-/// A learner that has run before stays one, because an administrator may have demoted it. So does one that is a learner in the settings.
+/// A learner that has run before stays a learner, because an administrator may have demoted it. A node that the
+/// settings list as a learner also stays one.
 pub(super) fn is_due(settings: &Settings, is_new: Option<bool>) -> bool {
     let initial = settings.genesis.member(settings.node);
     let is_learner = settings.member().is_some_and(|me| me.role == Role::Learner);
@@ -134,8 +135,8 @@ async fn attempt(logs: &ClusterLogs, role: Role) -> Result<(), PromotionError> {
     Ok(())
 }
 
-/// V7: while a voter is unavailable, the log must not come to depend on this node. If all voters are available it may,
-/// because otherwise a single voter could never grow to two.
+/// V7: checks that the promotion does not make this node necessary for a quorum while another voter is unavailable. The
+/// check is skipped if all voters are available, because otherwise a cluster could never grow from one voter to two.
 fn check_dispensable(default: &LogAvailability, next: &Configuration, me: NodeId) -> Result<(), MissingQuorumError> {
     let after = Voters::new(slice::from_ref(next), |node| default.is_reachable(node));
     if after.unavailable().is_empty() {
@@ -144,8 +145,8 @@ fn check_dispensable(default: &LogAvailability, next: &Configuration, me: NodeId
     MissingQuorumError::check(&default.log, &after.without(me))
 }
 
-/// Returns the configuration in which this node is a voter, unless that is worse in any way. The leader checks the rest
-/// (R5, R7).
+/// Returns the configuration in which this node is a voter. Fails if that configuration is invalid or tolerates fewer
+/// failures in any way. The leader makes the remaining checks (R5, R7).
 fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configuration, UnsafePromotionError> {
     let mut proposal = present.proposal().clone();
     let me = proposal.members.iter_mut().filter(|member| member.node == node);
@@ -171,8 +172,8 @@ fn promoted(present: &Configuration, node: NodeId, role: Role) -> Result<Configu
 mod tests {
     use super::*;
 
-    /// Returns a configuration with one member per letter of `regions`, which names its region. The last member is a
-    /// learner.
+    /// Returns a configuration with one member for each letter of `regions`. The letter is the member's region, and the
+    /// last member is a learner.
     fn with_learner(system: &str, regions: &str) -> (Configuration, NodeId) {
         let mut text = format!("system = \"{system}\"\n");
         for (node, region) in (1..).zip(regions.chars()) {

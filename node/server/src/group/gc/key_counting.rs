@@ -1,4 +1,4 @@
-//! The thread that counts the keys in advance, so that a client's count need not read every key.
+//! The thread that precomputes key counts, so that a count request need not read every key.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};

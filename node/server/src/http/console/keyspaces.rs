@@ -27,7 +27,7 @@ pub(super) struct KeyspaceRow {
     take_over: Option<String>,
     /// The members that do not vote, grouped by reason.
     abstentions: Vec<String>,
-    /// The fault tolerance, in the same form as in the cluster's `now`; null if it is unknown.
+    /// The fault tolerance, in the same form as in the field `now` of `/v1/cluster`; null if it is unknown.
     may_still_be_lost: Value,
     /// The reason why this node does not serve the keyspace.
     unserved: Option<String>,

@@ -43,7 +43,7 @@ enum AdminAddress {
 }
 
 impl AdminAddress {
-    /// Returns the new value after a request that returned `page`.
+    /// Returns the updated address after a status request. `page` is the response, or `None` if the request failed.
     fn after(before: Option<AdminAddress>, page: Option<&PeerStatus>) -> AdminAddress {
         match (page, before) {
             (Some(page), _) => AdminAddress::At(page.endpoint.clone(), 0),
@@ -141,7 +141,7 @@ fn fetch_all(own: &NodeStatus, endpoint: &str, places: &AdminAddresses) -> Vec<P
     })
 }
 
-/// Fetches the status at `endpoint`, and returns it if it belongs to this node of this cluster.
+/// Fetches the status at `endpoint`. Returns `None` unless the response comes from `node` of `cluster`.
 fn read(endpoint: &str, cluster: u64, node: NodeId) -> Option<PeerStatus> {
     let page = parse(endpoint, &get(endpoint, "/v1/status", REQUEST_TIMEOUT).ok()?)?;
     (page.status.cluster_id == cluster && page.status.node == node.0).then_some(page)
@@ -189,7 +189,7 @@ mod tests {
         text.to_string()
     }
 
-    /// Serves that status on a new loopback port.
+    /// Serves the status JSON of `node` on a new loopback port, and returns the port.
     fn serve(node: u64) -> u16 {
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback has ports");
         let port = listener.local_addr().expect("it is bound").port();

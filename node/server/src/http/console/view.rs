@@ -30,7 +30,7 @@ struct ClusterResponse {
     now: Value,
     /// The reason why writes do not work, if any.
     no_writes: Option<&'static str>,
-    /// The raised alarms, if nothing else stops writes.
+    /// The raised alarms. Empty if writes already fail for another reason.
     blocking_alarms: Vec<String>,
     /// Whether a restore or a migration into `default` has not finished.
     restoring: bool,
@@ -42,8 +42,8 @@ struct ClusterResponse {
     leader: Option<u64>,
     last_commit: Option<LastCommit>,
     regions: Vec<String>,
-    /// The round-trip times in milliseconds, in the order of `regions`. Within a region, it is the time between two of
-    /// its nodes.
+    /// The round-trip times between regions in milliseconds, as a matrix in the order of `regions`. The diagonal has
+    /// the time between two nodes of the same region.
     round_trips_ms: Vec<Vec<Option<f64>>>,
     members: Vec<MemberView>,
     /// All keyspaces, or nothing if `default` is the only one.
@@ -67,7 +67,7 @@ struct MemberView {
     page: Option<OwnStatus>,
 }
 
-/// A node's own status.
+/// The status that a member reports about itself.
 #[derive(Serialize)]
 struct OwnStatus {
     endpoint: String,
@@ -85,7 +85,7 @@ struct OwnStatus {
     commit_ms: Option<LatencyQuantiles>,
 }
 
-/// The status of all reachable nodes, starting with this one.
+/// The statuses of all reachable nodes. The responding node comes first.
 pub(super) struct ClusterSurvey {
     pub(super) live: ClusterStatus,
     pages: Vec<PeerStatus>,

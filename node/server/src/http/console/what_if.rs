@@ -22,7 +22,7 @@ use crate::http::AdminState;
 const MAX_SYSTEMS: usize = 12;
 /// Maximum length of a system's text.
 const MAX_SYSTEM_BYTES: usize = 4096;
-/// Maximum number of voters for the planner: with more it takes too long.
+/// The maximum number of voters for the planner. With more voters, planning takes too long.
 const MAX_PLANNED_VOTERS: usize = 15;
 /// The stand-in for an infinite round-trip time, in microseconds.
 const INFINITE_ROUND_TRIP: u64 = 1 << 40;
@@ -42,7 +42,8 @@ pub(super) struct WhatIfRequest {
     best: bool,
 }
 
-/// The response: the current quorum system first, then the requested ones, then the planner's.
+/// The response of `/v1/what-if`. It lists the current quorum system first, then the requested systems, then those that
+/// the planner recommends.
 #[derive(Serialize)]
 struct WhatIfResponse {
     systems: Vec<SystemRow>,
@@ -144,8 +145,8 @@ fn compare(survey: &ClusterSurvey, question: &WhatIfRequest) -> WhatIfResponse {
     WhatIfResponse { systems: rows, no_plan }
 }
 
-/// The cluster as two inputs for the planner: one with the minimum and one with the maximum for unknown round-trip
-/// times.
+/// Two versions of the planner's input for the cluster. Unknown round-trip times are zero in `least`, and infinite in
+/// `most`.
 struct PlannerInput {
     least: PlanRequest,
     most: PlanRequest,
@@ -268,7 +269,8 @@ mod tests {
 
     use super::*;
 
-    /// Two nodes in "us", where node 1 leads, two in "eu" and one in "ap"; the distance between the last two is unknown.
+    /// Returns a cluster with two nodes in "us", two in "eu" and one in "ap". Node 1, in "us", is the leader. The
+    /// round-trip time between "eu" and "ap" is unknown.
     fn input() -> PlannerInput {
         let regions = ["us", "eu", "ap"].map(str::to_owned).to_vec();
         let member = |(node, region): (u64, &str)| -> Member {
@@ -312,7 +314,7 @@ mod tests {
         assert_eq!(every_day.commit, Some(70_000));
         let waits: Vec<Option<u64>> = every_day.clients.iter().map(|wait| wait.write).collect();
         assert_eq!(waits, [Some(71_000), Some(140_000), Some(220_000)]);
-        // The remaining nodes are those with the unknown distance.
+        // Only "eu" and "ap" remain, and the round-trip time between them is unknown.
         let without_us = told(&[1, 2]);
         assert!(without_us.writes && without_us.elections);
         assert_eq!((without_us.commit, without_us.leader), (None, None));

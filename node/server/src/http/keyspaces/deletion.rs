@@ -1,9 +1,10 @@
 //! Deletes, undeletes and purges keyspaces.
 //!
-//! A deletion first seals the keyspace's own log, and then marks it in the catalogue, which makes the nodes close it.
-//! The seal keeps partitioned members from continuing alone. A log without a quorum cannot be sealed: its members serve
-//! it until they read the catalogue, and the writes that they acknowledge meanwhile are lost with the keyspace. Such
-//! writes never reach a later keyspace of the same name, which has its own number, directory and log.
+//! A deletion first seals the keyspace's own log, so that it accepts no more writes. Then it marks the keyspace as
+//! deleted in the catalogue, which makes the nodes close it. The seal keeps members that cannot see the catalogue from
+//! continuing to accept writes. A log without a quorum cannot be sealed: its members serve it until they read the
+//! catalogue, and the writes that they acknowledge meanwhile are lost with the keyspace. Such writes never reach a
+//! later keyspace of the same name, which has its own number, directory and log.
 
 use std::time::Duration;
 
@@ -48,8 +49,8 @@ impl KeyspaceAdmin {
         Ok(warning)
     }
 
-    /// Seals the log, so that it accepts no more writes. If there is no quorum for that, returns the rejection, which
-    /// an administrator may override.
+    /// Seals the log, so that it accepts no more writes. If the log has no quorum or is not served on this node,
+    /// returns `Ok(Some(error))`, because an administrator may override that error.
     async fn seal(&self, row: &Keyspace) -> Result<Option<KeyspaceError>, KeyspaceError> {
         let log = match self.log_of(row) {
             Ok(log) => log,
@@ -62,8 +63,9 @@ impl KeyspaceAdmin {
         }
     }
 
-    /// Returns a warning if the risk of deleting without a seal is accepted, either in this request or earlier with the
-    /// quorum system.
+    /// Checks whether the risk of deleting an unsealed keyspace is accepted, and returns a warning if so. The risk is
+    /// accepted either in this request, or earlier by choosing a quorum system that can lose writes with a region that
+    /// is now unreachable.
     fn accept_unsealed(&self, row: &Keyspace, accept: &[DeletionRisk]) -> Option<String> {
         let name = &row.name;
         let cause = if accept.contains(&DeletionRisk::LostWrites) {
@@ -106,7 +108,7 @@ impl KeyspaceAdmin {
         }
     }
 
-    /// Erases a deleted keyspace. Returns a remark if there is nothing to purge.
+    /// Erases a deleted keyspace. Returns a note for the administrator if there is nothing to purge.
     pub(super) async fn purge(&self, name: &str) -> Result<Option<String>, KeyspaceError> {
         let known = self.read_catalogue().await?;
         if name != DEFAULT && !known.catalogue.contains_key(name) {
@@ -126,8 +128,8 @@ impl KeyspaceAdmin {
     }
 }
 
-/// Returns a region that can commit alone in this keyspace, and in which this node reaches no voter. `cluster` is this
-/// node's status in `default`.
+/// Returns a region that is a commit quorum of this keyspace by itself, and whose voters are all unreachable from this
+/// node. `cluster` is this node's status in `default`.
 fn lost_with_region(row: &Keyspace, cluster: &NodeStatus) -> Option<String> {
     let newest = row.newest()?;
     let is_away = |index: u8| {

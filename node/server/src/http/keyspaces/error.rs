@@ -1,4 +1,4 @@
-//! The error responses of the keyspace routes, each with the next step.
+//! The error responses of the keyspace routes. Each message includes a suggested fix.
 
 use axum::Json;
 use axum::http::StatusCode;
@@ -19,7 +19,7 @@ pub(super) struct KeyspaceError {
     pub(super) reason: String,
 }
 
-/// Returns the next steps for a keyspace whose log has no quorum.
+/// Returns the suggested fix for a keyspace whose log has no quorum.
 #[must_use]
 pub fn no_quorum_advice(name: &str) -> String {
     format!(

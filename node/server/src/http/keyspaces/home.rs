@@ -39,7 +39,8 @@ impl KeyspaceAdmin {
     ) -> Result<Option<Keyspace>, KeyspaceError> {
         check_name(&name).map_err(KeyspaceError::permanent)?;
         proposal.epoch = if for_restore { RESTORE_EPOCH } else { Epoch(1) };
-        // These URLs belong to `default`. Each node gives clients the current URL of this keyspace itself.
+        // Clear the client URLs, because they are those of `default`. Each node computes the URLs of this keyspace when
+        // a client asks for them.
         proposal.members.iter_mut().for_each(|member| member.client_url.clear());
         let genesis = Configuration::new(proposal).map_err(KeyspaceError::permanent)?;
         let known = self.read_catalogue().await?;
@@ -70,7 +71,8 @@ impl KeyspaceAdmin {
         self.write(name, &log, KeyspaceChange::Home { region: home }).await
     }
 
-    /// Checks that an existing keyspace matches the request, either as it was created or as it is now.
+    /// Checks that an existing keyspace matches a request to create it. The request may match either the keyspace's
+    /// initial settings or its current ones.
     fn check_same(&self, row: &Keyspace, home: &str, wanted: &Configuration) -> Result<(), KeyspaceError> {
         let name = &row.name;
         if row.deleted.is_some() {
@@ -95,8 +97,8 @@ impl KeyspaceAdmin {
         )))
     }
 
-    /// Checks that all members support keyspaces before the first one is recorded in `default`. After that, a member
-    /// that is down does not matter.
+    /// Checks that all members support keyspaces. The check is needed only until the first keyspace entry is written to
+    /// `default`, so after that a member that is down does not block changes.
     fn check_versions(&self, known: &Keyspaces) -> Result<(), KeyspaceError> {
         if *known != Keyspaces::default() {
             return Ok(());
@@ -126,7 +128,7 @@ fn check_members(members: &[Member], cluster: &[Member]) -> Result<(), KeyspaceE
     }
 }
 
-/// Checks that a member in the region `home` may lead.
+/// Checks that the region `home` has a member that can become leader.
 fn check_home(members: &[Member], home: &str) -> Result<(), KeyspaceError> {
     let leaders = members.iter().filter(|member| member.role.leads());
     let mut regions: Vec<&str> = leaders.map(|member| member.region.as_str()).collect();

@@ -14,7 +14,7 @@ impl KeyspaceAdmin {
         let is_limited = log.status().write_limit.is_some();
         match self.check_all_versions(&log, LIMITS_SINCE, "write rate limits") {
             Err(reason) if !is_limited && writes.is_some() => Err(KeyspaceError::temporary(reason)),
-            // There is no limit to remove, and an older build could not read the entry that removes it.
+            // There is no limit to remove, so write nothing: an older build could not read the log entry.
             Err(_) if !is_limited => Ok(()),
             _ => self.write(name, &log, KeyspaceChange::Limit(writes)).await,
         }

@@ -37,11 +37,11 @@ use settings::keyspace::DEFAULT;
 use super::{AdminState, KeyspaceDirectory, LookupError, UnservedReason, admin_auth};
 use error::KeyspaceError;
 
-/// The sources of the keyspace routes.
+/// The data sources that the keyspace routes read.
 pub struct KeyspaceSources {
     /// The keyspaces that run on this node.
     pub directory: KeyspaceDirectory,
-    /// The state of `default`, which holds the keyspace catalogue.
+    /// The state of `default`, which contains the keyspace catalogue.
     pub present: Arc<CurrentState>,
 }
 
@@ -53,7 +53,7 @@ pub enum KeyspaceRequest {
     Create {
         /// The name of the keyspace.
         name: String,
-        /// The home region, in which the keyspace is led.
+        /// The home region, in which the keyspace's leader should run.
         home: String,
         /// The initial members and quorum system. The members are some or all of the cluster's.
         configuration: Proposal,
@@ -184,7 +184,7 @@ impl KeyspaceAdmin {
         self.catalogue.present.keyspaces().unwrap_or_default()
     }
 
-    /// Returns the catalogue after a linearizable read, so with every acknowledged change.
+    /// Reads the catalogue linearizably, so that it includes every acknowledged change.
     async fn read_catalogue(&self) -> Result<Arc<Keyspaces>, KeyspaceError> {
         let barrier = self.pages.requests.read_barrier(self.pages.request_timeout).await;
         barrier.map_err(|failure| KeyspaceError::request_failed(DEFAULT, failure))?;
@@ -220,8 +220,8 @@ impl KeyspaceAdmin {
             .map_err(|reason| KeyspaceError::unserved(name, &reason))
     }
 
-    /// Checks the wire versions of a log's members, and of the cluster's members, which become members of every
-    /// keyspace.
+    /// Checks the wire versions of a log's members. Also checks the cluster's members, because they eventually become
+    /// members of every keyspace.
     fn check_all_versions(&self, log: &RequestHandle, since: u16, what: &str) -> Result<(), VersionError> {
         let statuses = [log.status(), self.pages.requests.status()];
         statuses

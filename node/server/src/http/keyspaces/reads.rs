@@ -30,7 +30,7 @@ impl KeyspaceAdmin {
         let upgraded = self.check_all_versions(&log, LOCAL_READS_SINCE, "local reads");
         match (upgraded, write_within) {
             (Err(reason), Some(_)) if !log.status().reads.everywhere => Err(KeyspaceError::temporary(reason)),
-            // Local reads are already disabled, and an older build could not read the entry that disables them.
+            // Local reads are already disabled, so write nothing: an older build could not read the log entry.
             (Err(_), None) if !log.status().reads.everywhere => Ok(()),
             _ if dry_run => Ok(()),
             _ => {

@@ -1,11 +1,11 @@
-// Elements, made of names, attributes and children. A text is always a text: nothing here reads HTML.
+// Helpers that build DOM elements. Strings always become text nodes, and are never parsed as HTML.
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** An element of HTML. Attributes: functions listen, `--names` are for styles, false and null are left out. */
+/** Creates an HTML element. A function attribute is an event listener, `--name` is a CSS variable, and false or null is omitted. */
 export const html = (name, attributes, ...children) => furnish(document.createElement(name), attributes, children);
 
-/** An element of SVG. */
+/** Creates an SVG element. */
 export const svg = (name, attributes, ...children) => furnish(document.createElementNS(SVG, name), attributes, children);
 
 function furnish(element, attributes, children) {
@@ -36,7 +36,7 @@ export function draw(root, from, make) {
   if (stay) [...root.querySelectorAll("[data-stay]")].find((element) => element.dataset.stay === stay)?.focus({ preventScroll: true });
 }
 
-/** A command to run elsewhere, which is copied with a click where browsers allow that. */
+/** Shows a shell command. A click copies it to the clipboard, if the browser allows that. */
 export function command(line) {
   const copy = async (event) => {
     await navigator.clipboard.writeText(line);

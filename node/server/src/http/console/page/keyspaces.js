@@ -45,7 +45,7 @@ function row(keyspace) {
 
 const HEADS = ["keyspace", "state", "home", "leader region", "leader", "writes", "data", "tolerates losing"];
 
-/** Hidden while there is only `default`. */
+/** Draws the table of keyspaces. It is hidden while `default` is the only keyspace. */
 export function showKeyspaces(section, root, { keyspaces }) {
   section.hidden = !keyspaces.length;
   const rows = keyspaces.map(row);

@@ -56,7 +56,7 @@ function part(regions, { left, right, top, bottom }) {
   }
 }
 
-/** The voters and the leader: as it was at the last commit, or as it would be with the simulated failures. */
+/** Returns the leader and the voters of the last commit, or the predicted ones if failures are simulated. */
 function quorum(view, gone, told) {
   if (gone.size || view.no_writes) return { leader: told?.leader, voters: told?.quorum ?? [] };
   return { leader: view.leader, voters: view.last_commit?.voters ?? told?.quorum ?? [] };

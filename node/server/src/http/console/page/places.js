@@ -3,14 +3,14 @@
 const ROUNDS = 200;
 /** The minimum distance between two regions, as a fraction of the longest distance. */
 const LEAST = 0.45;
-/** A distance that has changed by less leaves the map as it is. */
+/** The layout is recomputed only if a distance has changed by at least this much. */
 const SAME = 0.2;
 
 let kept = { wanted: [], places: [] };
 /** The last known distances, so that a node that is down keeps its position. */
 let last = [];
 
-/** A place for each region, `[x, y]` from 0 to 1 each, from round trips that may be unknown. */
+/** Returns a position `[x, y]` for each region, with coordinates from 0 to 1. Some round-trip times may be unknown. */
 export function places(trips) {
   const before = last.length === trips.length ? last : trips;
   last = trips.map((row, a) => row.map((trip, b) => trip ?? trips[b][a] ?? before[a][b]));

@@ -20,7 +20,7 @@ function row({ keyspace, everywhere, writes_per_second, regions: trades }, regio
   );
 }
 
-/** Hidden in a single region, unless a keyspace has local reads enabled. */
+/** Draws the table of read latencies. In a single-region cluster it is hidden, unless a keyspace uses local reads. */
 export function showReads(section, root, { reads, regions }) {
   section.hidden = regions.length < 2 && !reads.some((keyspace) => keyspace.everywhere);
   const rows = reads.map((keyspace) => row(keyspace, regions));

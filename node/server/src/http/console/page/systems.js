@@ -47,7 +47,7 @@ function details(view, row) {
   );
 }
 
-/** The regions share one heading. */
+/** Builds the table header, in which the columns of all regions share one heading. */
 function head(first, regions) {
   const tall = (text) => html("th", { scope: "col", rowspan: 2 }, text);
   return html(

@@ -1,11 +1,11 @@
-// The versions of a key side by side, the newest first, with what each has changed.
+// Shows the versions of a key side by side, newest first, and highlights the changes.
 
 import { call } from "./ask.js";
 import { fromBase64, shown, toBase64 } from "./bytes.js";
 import { html } from "./dom.js";
 import { size } from "./words.js";
 
-/** Versions that are shown at a time. */
+/** The number of versions that are loaded at a time. */
 const SHOWN = 6;
 /** The maximum number of characters shown of a value. */
 const MAX_CHARACTERS = 20_000;
@@ -66,7 +66,7 @@ export function hideVersions(root) {
   root.replaceChildren();
 }
 
-/** `guarded` runs what may need a new login. */
+/** Shows the versions of a key. `guarded` wraps requests, and asks for a login if one is needed. */
 export async function showVersions(root, keyspace, key, guarded) {
   opened = key;
   const title = html("h3", null, html("code", null, shown(key)));

@@ -1,6 +1,6 @@
 // Formats numbers and names for display.
 
-/** 0.42 ms, 7.1 ms, 71 ms, 1.2 s; unknown is a question mark. */
+/** Formats milliseconds, as in "7.1 ms" or "1.2 s". An unknown value is shown as "?". */
 export function millis(value) {
   if (value === null || value === undefined) return "?";
   if (value >= 1000) return `${(value / 1000).toFixed(1)} s`;
@@ -9,15 +9,15 @@ export function millis(value) {
 
 export const micros = (value) => millis(value === null || value === undefined ? null : value / 1000);
 
-/** 1 node, 2 nodes. */
+/** Formats a count, as in "1 node" or "2 nodes". */
 export const count = (number, thing) => `${number} ${thing}${number === 1 ? "" : "s"}`;
 
-/** a, b and c. */
+/** Formats a list, as in "a, b and c". */
 export function list(names) {
   return names.length < 2 ? names.join("") : `${names.slice(0, -1).join(", ")} and ${names.at(-1)}`;
 }
 
-/** 3 minutes. */
+/** Formats a duration, as in "3 minutes". */
 export function span(seconds) {
   for (const [unit, size] of [["day", 86400], ["hour", 3600], ["minute", 60]]) {
     if (seconds >= size) return count(Math.floor(seconds / size), unit);
@@ -25,7 +25,7 @@ export function span(seconds) {
   return count(Math.floor(seconds), "second");
 }
 
-/** 12 GB. */
+/** Formats a size, as in "12.0 GB". */
 export function size(bytes) {
   const units = ["bytes", "kB", "MB", "GB", "TB"];
   let unit = 0;
@@ -36,13 +36,13 @@ export function size(bytes) {
   return `${unit === 0 || bytes >= 100 ? Math.round(bytes) : bytes.toFixed(1)} ${units[unit]}`;
 }
 
-/** 7.5/s. */
+/** Formats a rate, as in "7.5/s". */
 export function rate(times) {
   if (times < 0.05) return "none";
   return `${times.toFixed(times < 10 ? 1 : 0)}/s`;
 }
 
-/** Any 2 nodes, or any 1 region; nothing if none may be. `of` has numbers for `nodes` and `regions`. */
+/** Formats tolerated failures, as in "any 2 nodes, or any 1 region". The result is empty if none are tolerated. */
 export function spare({ nodes, regions }) {
   const parts = [nodes > 0 && `any ${count(nodes, "node")}`, regions > 0 && `any ${count(regions, "region")}`].filter(Boolean);
   return parts.join(", or ");
@@ -50,7 +50,7 @@ export function spare({ nodes, regions }) {
 
 export const capital = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
-/** Whether a member counts in quorums now, if its role lets it. */
+/** Returns whether a member is currently able to vote, regardless of its role. */
 export const votes = (member) => member.up && !member.abstains;
 
 /** Returns why a member does not count in quorums. */
